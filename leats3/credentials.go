@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/leatlog/leat/internal/base/textfile"
 )
 
 // source obtains credentials. Their Expiration is zero if they do not expire.
@@ -52,6 +54,7 @@ func chooseSource(o options, p profile, region string, transport http.RoundTripp
 	iam.Container.CredentialsFullURI = os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")
 	switch {
 	case iam.Container.CredentialsRelativeURI != "" || iam.Container.CredentialsFullURI != "":
+		iam.Container.AuthorizationTokenFile = os.Getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
 		return roleKeys("the container", iam, direct), nil
 	case !o.instanceMetadata:
 		return nil, denied{errors.New("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; " +
@@ -130,6 +133,11 @@ func roleKeys(origin string, iam credentials.IAM, transport http.RoundTripper) s
 	return func(ctx context.Context) (credentials.Value, error) {
 		ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
+		// minio-go reads the token file without a limit, and reports its other errors.
+		token, err := textfile.Read(cmp.Or(iam.EKSIdentity.TokenFile, iam.Container.AuthorizationTokenFile), textfile.SecretBytesMax)
+		if errors.Is(err, textfile.ErrTooLarge) {
+			return credentials.Value{}, fmt.Errorf("get credentials from %s: %w", origin, err)
+		}
 		keys, err := iam.RetrieveWithCredContext(&credentials.CredContext{Context: ctx})
 		if err == nil {
 			return keys, checkKeys(keys, origin)
@@ -138,7 +146,6 @@ func roleKeys(origin string, iam credentials.IAM, transport http.RoundTripper) s
 		text := err.Error()
 		rejected := strings.HasPrefix(text, "401 ") || strings.HasPrefix(text, "403 ")
 		if sts, ok := errors.AsType[credentials.ErrorResponse](err); ok {
-			token, _ := os.ReadFile(iam.EKSIdentity.TokenFile)
 			text = redact(sts.STSError.Code+": "+sts.STSError.Message, strings.TrimSpace(string(token)))
 			rejected = isDenial(sts.STSError.Code)
 		}

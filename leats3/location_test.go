@@ -2,11 +2,16 @@ package leats3
 
 import (
 	"encoding/pem"
+	"io/fs"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base/textfile"
 )
 
 func TestOpenRejectsURL(t *testing.T) {
@@ -83,6 +88,38 @@ func TestCABundle(t *testing.T) {
 	require.ErrorContains(t, err, "no PEM certificate")
 	setFile(t, "AWS_CA_BUNDLE", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
 	require.NoError(t, mustOpen(t, url, keys).Delete(t.Context(), "a"))
+}
+
+func TestFilesHaveASizeLimit(t *testing.T) {
+	server := httptest.NewServer(newFakeS3())
+	defer server.Close()
+	for _, variable := range []string{"AWS_CA_BUNDLE", "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE",
+		"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"} {
+		t.Run(variable, func(t *testing.T) {
+			t.Setenv("AWS_ENDPOINT_URL_STS", server.URL)
+			t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", server.URL)
+			path := setFile(t, variable, strings.Repeat("x", textfile.PEMBytesMax+1))
+			b, err := Open("s3://leat?endpoint=" + server.URL)
+			if err == nil { // a token is read for the first request
+				defer b.Close()
+				err = b.Delete(t.Context(), "a")
+			}
+			require.ErrorContains(t, err, path+": file is too large")
+		})
+	}
+}
+
+// A server is restarted after these errors, because the file may arrive later.
+func TestOpenWithMissingFile(t *testing.T) {
+	missing := filepath.Join(t.TempDir(), "missing")
+	t.Setenv("AWS_CA_BUNDLE", missing)
+	_, err := Open("s3://leat", WithCredentials(keyID, secret, ""))
+	require.ErrorIs(t, err, fs.ErrNotExist)
+
+	t.Setenv("AWS_PROFILE", "backup")
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", missing)
+	_, err = Open("s3://leat")
+	require.ErrorIs(t, err, fs.ErrPermission)
 }
 
 func FuzzParseLocation(f *testing.F) {

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/leatlog/leat/internal/base/textfile"
 )
 
 // profile is a section of AWS's shared config and credentials files.
@@ -32,9 +34,9 @@ func loadProfile() (profile, error) {
 
 func (p profile) reload() (profile, error) {
 	p.settings = make(map[string]string)
-	found := p.name == "default"
+	found, missing := p.name == "default", false
 	for _, path := range p.paths {
-		text, err := os.ReadFile(path)
+		text, err := textfile.Read(path, textfile.ConfigBytesMax)
 		// A service often cannot enter its home directory, and then has no default profile.
 		if errors.Is(err, fs.ErrPermission) && p.name == "default" {
 			if _, statErr := os.Stat(path); statErr != nil {
@@ -42,6 +44,7 @@ func (p profile) reload() (profile, error) {
 			}
 		}
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+			missing = true
 			continue
 		} else if err != nil {
 			return profile{}, err
@@ -58,7 +61,11 @@ func (p profile) reload() (profile, error) {
 		}
 	}
 	if !found {
-		return profile{}, fmt.Errorf("AWS_PROFILE names the profile %q, which is in neither %s nor %s", p.name, p.paths[0], p.paths[1])
+		err := fmt.Errorf("AWS_PROFILE names the profile %q, which is in neither %s nor %s", p.name, p.paths[0], p.paths[1])
+		if missing { // like other credentials, the file may arrive later
+			err = denied{err}
+		}
+		return profile{}, err
 	}
 	return p, nil
 }
@@ -69,7 +76,7 @@ func parseSections(text string) map[string]map[string]string {
 	var section map[string]string
 	var parent string // a setting without a value, to which the lines with a deeper indent belong
 	var parentIndent int
-	for line := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {
+	for line := range strings.Lines(text) {
 		indent := len(line) - len(strings.TrimLeft(line, " \t"))
 		line = " " + line
 		for _, comment := range []string{" #", " ;", "\t#", "\t;"} {

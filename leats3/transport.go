@@ -10,6 +10,8 @@ import (
 	"os"
 	"sync/atomic"
 	"time"
+
+	"github.com/leatlog/leat/internal/base/textfile"
 )
 
 const (
@@ -36,9 +38,9 @@ func newTransport(p profile) (*http.Transport, error) {
 		ExpectContinueTimeout: expectContinueTimeout,
 	}
 	if path := cmp.Or(os.Getenv("AWS_CA_BUNDLE"), p.settings["ca_bundle"]); path != "" {
-		pem, err := os.ReadFile(path)
+		pem, err := textfile.Read(path, textfile.PEMBytesMax)
 		if err != nil {
-			return nil, fmt.Errorf("read the CA bundle: %v", err)
+			return nil, fmt.Errorf("read the CA bundle: %w", err)
 		}
 		t.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
 		if !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {

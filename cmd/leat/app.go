@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"strings"
 	"syscall"
 
@@ -25,7 +26,7 @@ type app struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	getenv         func(name string) string
-	environ        []string // as from os.Environ; only searched for misspelled names
+	environ        []string // as from os.Environ; only searched for mistakes
 
 	client connection // flags shared by all commands that connect to brokers
 	dir    directory
@@ -72,8 +73,9 @@ func (a *app) run(ctx context.Context, args []string) int {
 		return exitOK
 	}
 	status := exitFailed
-	var usage *usageError
-	if !a.running || errors.As(err, &usage) {
+	if errors.As(err, new(*fs.PathError)) { // the file may appear later, so a supervisor must try again
+		err = explainLiteralPath(err)
+	} else if !a.running || errors.As(err, new(*usageError)) {
 		status = exitUsage
 	} else if errors.Is(err, errNoRow) {
 		status = exitNoRow
@@ -124,6 +126,7 @@ func (a *app) root() *cobra.Command {
 		SilenceErrors: true,
 		SilenceUsage:  true,
 	}
+	root.PersistentPreRunE = func(*cobra.Command, []string) error { return checkEnvironment(a.environ) }
 	root.SetIn(a.stdin)
 	root.SetOut(a.stdout)
 	root.SetErr(a.stderr)

@@ -48,7 +48,7 @@ func (a *app) addKeyFileFlag(f *pflag.FlagSet, k *keyFile) {
 func openBucket(argument, rawURL string, keys keyFile) (b leat.Bucket, release func(), err error) {
 	var secrets [][]byte
 	if keys != "" {
-		text, err := textfile.Read(string(keys))
+		text, err := textfile.Read(string(keys), textfile.SecretBytesMax)
 		if err != nil {
 			return nil, nil, fmt.Errorf("key file: %w", err)
 		}
@@ -65,6 +65,9 @@ func openBucket(argument, rawURL string, keys keyFile) (b leat.Bucket, release f
 		}
 		b, release = s3, func() { _ = s3.Close() } // it never fails
 	} else if dir, ok := directoryOf(rawURL); ok {
+		if err := rejectLiteralDirectory(argument, dir); err != nil {
+			return nil, nil, err
+		}
 		b, release = leat.DirBucket(dir), func() {}
 	} else {
 		return nil, nil, usagef("%s must have the form %s", argument, bucketForms)

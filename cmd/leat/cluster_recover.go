@@ -17,6 +17,9 @@ import (
 	"github.com/leatlog/leat/internal/cluster/recovery"
 )
 
+// recoveryReportBytesMax bounds a file of --others, which has about 200 bytes for each partition.
+const recoveryReportBytesMax = 64 << 20
+
 func (a *app) clusterRecoverCommand() *cobra.Command {
 	var cfg recovery.Config
 	var lost []uint
@@ -56,7 +59,7 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 			cfg.Lost = append(cfg.Lost, uint64(n))
 		}
 		for _, name := range others {
-			b, err := textfile.Read(name)
+			b, err := textfile.Read(name, recoveryReportBytesMax)
 			if err != nil {
 				return err
 			}

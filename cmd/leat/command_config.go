@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -34,8 +35,6 @@ var (
 	propertyName = regexp.MustCompile(`^[a-z0-9._]+$`)
 	// brokerWords matches the names that other programs have for bootstrap.servers.
 	brokerWords = regexp.MustCompile(`(?i)(^|[^a-z])bootstrap|broker.?list|^(leat.)?brokers?$|^zookeeper.connect$`)
-	// strayProperty matches a value that has swallowed a property, as after "export" or a stray backslash.
-	strayProperty = regexp.MustCompile(`(bootstrap\.servers|security\.protocol)"?\s*[=:]`)
 )
 
 // clientFile holds the settings of --command-config.
@@ -74,7 +73,7 @@ func (c *connection) applyFile() error {
 		return nil
 	}
 	if err := c.readFile(); err != nil {
-		return usagef("--command-config: %w", err)
+		return fmt.Errorf("--command-config: %w", err)
 	}
 	c.fileApplied = true
 	return nil
@@ -86,7 +85,8 @@ func (c *connection) readFile() (err error) {
 	if err != nil {
 		return err
 	}
-	if f.settings, err = readProperties(c.file, text); err != nil {
+	// A comment that is joined to one of clientProperties is always an error, and never a doubt.
+	if f.settings, _, err = parseProperties(c.file, text, newSettingNames(clientProperties)); err != nil {
 		return err
 	}
 	if len(f.settings) == 0 && !c.flags.Changed("brokers") { // a failed export must not select the default brokers
@@ -135,8 +135,6 @@ func (f *clientFile) rejectUnsupported() error {
 		value := f.value(s.name)
 		p, ofBroker := securityProperties[s.name]
 		switch hint := clientProperties.hint(s.name); {
-		case strayProperty.MatchString(value):
-			return s.problem(f.path, "its value contains another property; write one name=value on each line")
 		case slices.Contains(clientProperties, s.name):
 			if hasProviders && placeholder.MatchString(value) {
 				return s.problem(f.path, "config providers are not supported; replace the placeholder by its value")

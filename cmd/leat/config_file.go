@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,7 +24,7 @@ import (
 
 const (
 	// configFileBytesMax bounds the size of a config file and the expansion of its YAML aliases.
-	configFileBytesMax = 1 << 20
+	configFileBytesMax = textfile.ConfigBytesMax
 	// settingsMax bounds the number of settings. A Kafka broker has fewer than 400 properties.
 	settingsMax = 2000
 	// nameRunesMax and messageRunesMax bound how much of the file an error quotes.
@@ -45,6 +45,8 @@ type setting struct {
 	unset []unsetVariable
 	// unexpanded is set if a YAML value has a ${ that is not a reference to a variable.
 	unexpanded bool
+	// escaped is set if a YAML value has $${, which asks for the text ${.
+	escaped bool
 }
 
 type settingForm uint8
@@ -66,7 +68,7 @@ func (c *serveConfig) applyFile(flags *pflag.FlagSet, getenv func(string) string
 	if file == "" {
 		return nil
 	}
-	written, err := readConfigFile(file, getenv)
+	written, err := c.readFile(serverSettingNames(flags), getenv)
 	if err != nil {
 		return err
 	}
@@ -97,6 +99,9 @@ func (c *serveConfig) applyFile(flags *pflag.FlagSet, getenv func(string) string
 			return s.problem(file, "%v", err)
 		}
 		translated[s.name] = true
+		if s.escaped {
+			c.escaped = append(c.escaped, s.flagName())
+		}
 	}
 	// Some properties take effect without a flag, or besides their flags.
 	for _, s := range written {
@@ -174,20 +179,24 @@ func boolWord(s string) string {
 	return s
 }
 
-// readConfigFile returns the file's settings in order.
-func readConfigFile(file string, getenv func(string) string) ([]setting, error) {
+// readFile returns the settings of the config file in order, and sets c.commented.
+func (c *serveConfig) readFile(names settingNames, getenv func(string) string) (settings []setting, err error) {
+	file := c.file
 	text, err := readConfigText(file)
 	if err != nil {
 		return nil, err
 	}
 	if isProperties(file, text) {
-		return readProperties(file, text)
+		settings, c.commented, err = parseProperties(file, text, names)
+		return settings, err
 	}
 	if line := firstLine(text, func(l []byte) bool { return !utf8.Valid(l) }); line > 0 {
 		return nil, usagef("%s:%d: is not UTF-8: save the file as UTF-8", file, line)
 	}
-	settings, err := parseYAML(file, text)
-	if err != nil {
+	if settings, err = parseYAML(file, text, names); err != nil {
+		return nil, err
+	}
+	if c.commented, err = names.checkYAMLComments(file, text); err != nil {
 		return nil, err
 	}
 	return settings, expandEnv(file, settings, getenv)
@@ -195,18 +204,10 @@ func readConfigFile(file string, getenv func(string) string) ([]setting, error) 
 
 // readConfigText returns the decoded text of a server's or a client's config file.
 func readConfigText(file string) ([]byte, error) {
-	f, err := os.Open(file)
+	text, err := textfile.Read(file, configFileBytesMax)
 	if err != nil {
 		return nil, fmt.Errorf("config file: %w", err)
 	}
-	text, err := io.ReadAll(io.LimitReader(f, configFileBytesMax+1))
-	if err := errors.Join(err, f.Close()); err != nil {
-		return nil, fmt.Errorf("config file: %w", err)
-	}
-	if len(text) > configFileBytesMax {
-		return nil, usagef("config file %s is larger than %s", file, bytesize.Format(configFileBytesMax))
-	}
-	text = textfile.Decode(text)
 	if line := firstLine(text, func(l []byte) bool { return bytes.IndexByte(l, 0) >= 0 }); line > 0 {
 		return nil, usagef("%s:%d: contains a NUL byte, as UTF-16 without a byte-order mark does: save the file as UTF-8", file, line)
 	}
@@ -244,19 +245,19 @@ func isProperties(file string, text []byte) bool {
 	return false
 }
 
-func parseYAML(file string, text []byte) ([]setting, error) {
+func parseYAML(file string, text []byte, names settingNames) ([]setting, error) {
 	var doc yaml.Node
 	dec := yaml.NewDecoder(bytes.NewReader(text))
 	switch err := dec.Decode(&doc); {
 	case errors.Is(err, io.EOF):
 		return nil, nil // empty file
 	case err != nil:
-		return nil, yamlError(file, text, err)
+		return nil, yamlError(file, text, names, err)
 	}
 	switch err := dec.Decode(new(yaml.Node)); {
 	case errors.Is(err, io.EOF):
 	case err != nil:
-		return nil, yamlError(file, text, err)
+		return nil, yamlError(file, text, names, err)
 	default:
 		return nil, usagef("%s has more than one YAML document", file)
 	}
@@ -264,8 +265,11 @@ func parseYAML(file string, text []byte) ([]setting, error) {
 	if isNull(m) {
 		return nil, nil
 	}
+	if m.Kind == yaml.SequenceNode {
+		return nil, usagef("%s:%d: must be lines of the form \"name: value\" or one JSON object, not a YAML list or JSON array", file, m.Line)
+	}
 	if m.Kind != yaml.MappingNode {
-		return nil, usagef("%s:%d: must be lines of the form \"name: value\"", file, m.Line)
+		return nil, usagef("%s:%d: %s", file, m.Line, cmp.Or(separatorMistake(m.Value), `must be lines of the form "name: value"`))
 	}
 	var out []setting
 	lines := make(map[string]int) // by name
@@ -274,6 +278,13 @@ func parseYAML(file string, text []byte) ([]setting, error) {
 		key, value := m.Content[i], m.Content[i+1]
 		s := setting{name: key.Value, line: key.Line, isYAML: true}
 		s.form, s.values = valuesOf(value)
+		mistake := separatorMistake(s.name) // {dir:data} is a name without a value
+		if mistake != "" {
+			return nil, usagef("%s:%d: %s", file, s.line, mistake)
+		}
+		if err := names.checkYAMLValue(file, s, value); err != nil {
+			return nil, err
+		}
 		if first, twice := lines[s.name]; twice {
 			return nil, s.problem(file, "already set on line %d", first)
 		}
@@ -290,9 +301,25 @@ func parseYAML(file string, text []byte) ([]setting, error) {
 	return out, nil
 }
 
+// wrongSeparator matches a setting that lacks YAML's colon and space.
+var wrongSeparator = regexp.MustCompile(`^([\w.-]+)(:\S|[ \t]*=)`)
+
+// separatorMistake explains a line such as dir:data or dir=data, or returns "".
+func separatorMistake(line string) string {
+	m := wrongSeparator.FindStringSubmatch(line)
+	if m == nil {
+		return ""
+	}
+	name := abridge(m[1], nameRunesMax)
+	if m[2][0] == ':' {
+		return fmt.Sprintf(`%s: YAML needs a space after the colon; write "%[1]s: value"`, name)
+	}
+	return fmt.Sprintf(`%s: YAML has a colon and a space in place of =; write "%[1]s: value", or name the file *.properties`, name)
+}
+
 // yamlError returns an error with the line at which the text stops being valid YAML. The parser's
 // own line number is the start of the mapping, or is zero-based.
-func yamlError(file string, text []byte, err error) error {
+func yamlError(file string, text []byte, names settingNames, err error) error {
 	msg := strings.TrimPrefix(err.Error(), "yaml: ")
 	if line, rest, ok := strings.Cut(msg, ": "); ok && strings.HasPrefix(line, "line ") {
 		msg = rest
@@ -307,6 +334,19 @@ func yamlError(file string, text []byte, err error) error {
 		end -= len(lines[bad-1])
 		if yaml.Unmarshal(text[:end], new(yaml.Node)) == nil {
 			break
+		}
+	}
+	// A wrong separator on the first lines makes them one valid scalar, so the parser stops only later.
+	for i, line := range lines[:bad] {
+		mistake := separatorMistake(string(line))
+		if mistake != "" {
+			return usagef("%s:%d: %s", file, i+1, mistake)
+		}
+	}
+	if name, value, ok := strings.Cut(string(lines[bad-1]), ": "); ok {
+		for a := range names.assignments(strings.TrimSpace(value)) {
+			return usagef("%s:%d: invalid YAML: %s is followed by another property%s; %s", file, bad,
+				abridge(strings.TrimSpace(name), nameRunesMax), inParentheses(a.name), adviceOnePerLine)
 		}
 	}
 	return usagef("%s:%d: invalid YAML on this or the previous line: %s: %q", file, bad, msg, abridge(string(bytes.TrimSpace(lines[bad-1])), nameRunesMax))
@@ -356,32 +396,35 @@ func valuesOf(n *yaml.Node) (settingForm, []string) {
 	return otherSetting, nil
 }
 
-// readProperties returns the settings in the text of a properties file. Text that is not UTF-8 is
-// Latin-1, as in Java.
-func readProperties(file string, text []byte) (settings []setting, err error) {
-	if !utf8.Valid(text) {
-		text, err = charmap.ISO8859_1.NewDecoder().Bytes(text)
-	}
-	if err == nil {
-		settings, err = parseProperties(text)
-	}
-	if err != nil {
-		return nil, usagef("%s:%w", file, err)
-	}
-	return settings, nil
+// splitLines splits text at \n, \r\n and \r.
+func splitLines(text []byte) []string {
+	return strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n")
 }
 
-// parseProperties parses the java.util.Properties format in UTF-8: "name=value", "name: value" or
-// "name value" lines, # and ! comments, backslash continuations, and the escapes \t, \n, \r, \f and
-// \uXXXX. As in Java, the last setting of a name wins. Errors begin with the line number.
-func parseProperties(text []byte) ([]setting, error) {
+// parseProperties parses the java.util.Properties format: "name=value", "name: value" or "name value"
+// lines, # and ! comments, backslash continuations, and the escapes \t, \n, \r, \f and \uXXXX. As in
+// Java, the last setting of a name wins, and text that is not UTF-8 is Latin-1. Unlike Java, it rejects
+// a line to which another setting is joined.
+func parseProperties(file string, text []byte, names settingNames) (out []setting, commented []commentedSetting, err error) {
+	if !utf8.Valid(text) {
+		if text, err = charmap.ISO8859_1.NewDecoder().Bytes(text); err != nil {
+			return nil, nil, usagef("%s: %w", file, err)
+		}
+	}
 	const blanks = " \t\f"
-	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n")
-	var out []setting
+	lines := splitLines(text)
 	last := make(map[string]int) // line of the last setting, by name
 	for i := 0; i < len(lines); i++ {
 		at, line := i+1, strings.TrimLeft(lines[i], blanks)
-		if line == "" || line[0] == '#' || line[0] == '!' {
+		if line == "" {
+			continue
+		}
+		if line[0] == '#' || line[0] == '!' {
+			doubts, err := names.checkComment(file, at, line)
+			if err != nil {
+				return nil, nil, err
+			}
+			commented = append(commented, doubts...)
 			continue
 		}
 		var joined strings.Builder
@@ -400,21 +443,23 @@ func parseProperties(text []byte) ([]setting, error) {
 			end++
 		}
 		end = min(end, len(line))
-		value := strings.TrimLeft(line[end:], blanks)
-		if value != "" && (value[0] == '=' || value[0] == ':') {
-			value = strings.TrimLeft(value[1:], blanks)
+		raw := strings.TrimLeft(line[end:], blanks)
+		if raw != "" && (raw[0] == '=' || raw[0] == ':') {
+			raw = strings.TrimLeft(raw[1:], blanks)
 		}
-		name, err := unescapeProperty(line[:end])
-		if err == nil {
-			value, err = unescapeProperty(value)
+		name, nameErr := unescapeProperty(line[:end])
+		value, valueErr := unescapeProperty(raw)
+		if err := cmp.Or(nameErr, valueErr); err != nil {
+			return nil, nil, usagef("%s:%d: %w", file, at, err)
 		}
-		if err != nil {
-			return nil, fmt.Errorf("%d: %w", at, err)
+		s := setting{name: name, line: at, values: []string{strings.TrimRight(value, blanks)}}
+		if err := names.checkValue(file, s, raw); err != nil {
+			return nil, nil, err
 		}
 		last[name] = at
-		out = append(out, setting{name: name, line: at, values: []string{strings.TrimRight(value, blanks)}})
+		out = append(out, s)
 	}
-	return slices.DeleteFunc(out, func(s setting) bool { return s.line != last[s.name] }), nil
+	return slices.DeleteFunc(out, func(s setting) bool { return s.line != last[s.name] }), commented, nil
 }
 
 // isContinued reports whether line ends in an unescaped backslash.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"log/slog"
 	"regexp"
@@ -87,40 +86,6 @@ func (c *serveConfig) beneath(flags *pflag.FlagSet) (apply func(setting, *pflag.
 		return s.set(flags, flag)
 	}
 	return apply, func() { c.listeners = append(c.listeners, overrides...) }
-}
-
-// curlyQuotes are the characters that word processors put in place of " and '.
-const curlyQuotes = "“”„‘’‚"
-
-// These match at the start of a value, which may be the second part of name=value.
-var (
-	leadingTilde      = regexp.MustCompile(`(^|=)~([\w.-]*/|$)`)
-	leadingCurlyQuote = regexp.MustCompile(`(^|=)[` + curlyQuotes + `]`)
-)
-
-// warnOfLiteralCharacters logs the settings that begin with a character that was probably meant as syntax.
-// They are not errors, because a server may already have its data in a directory with such a name.
-func (c *serveConfig) warnOfLiteralCharacters(logger *slog.Logger) {
-	for _, s := range c.given {
-		values, isList := s.Value.([]string)
-		if !isList {
-			values = []string{fmt.Sprint(s.Value)}
-		}
-		if slices.ContainsFunc(values, leadingTilde.MatchString) {
-			logger.Warn("setting: ~ is not expanded, and names a directory in the working directory; use an absolute path", "setting", s.Name, "source", s.Source)
-		}
-		if slices.ContainsFunc(values, leadingCurlyQuote.MatchString) {
-			logger.Warn("setting: curly quotes are part of the value; remove them", "setting", s.Name, "source", s.Source)
-		}
-	}
-}
-
-// explainCurlyQuotes adds a hint to a usageError that quotes a value with curly quotes.
-func explainCurlyQuotes(err error) error {
-	if errors.As(err, new(*usageError)) && strings.ContainsAny(err.Error(), curlyQuotes) {
-		return hintf(err, "curly quotes are part of the value; remove them")
-	}
-	return err
 }
 
 // publicValue returns the value of a flag without secrets.
@@ -245,6 +210,7 @@ func expandEnv(file string, settings []setting, getenv func(string) string) erro
 		s := &settings[k]
 		for i := range s.values {
 			unset = ""
+			s.escaped = s.escaped || strings.Contains(s.values[i], "$${")
 			s.unexpanded = s.unexpanded || strings.Contains(envReference.ReplaceAllString(s.values[i], " "), "${")
 			if s.values[i] = envReference.ReplaceAllStringFunc(s.values[i], expand); inserted > configFileBytesMax {
 				return s.problem(file, "environment variables add more than %s to the file", bytesize.Format(configFileBytesMax))

@@ -313,29 +313,20 @@ func (l *login) options() ([]kgo.Opt, error) {
 	return []kgo.Opt{kgo.SASL(m)}, nil
 }
 
-// secretBytesMax bounds a password or token file, to catch a wrong file name.
-const secretBytesMax = 64 << 10
-
 // readSecret returns the content of a file without the trailing newline. The name "-" means stdin,
 // unless stdin is nil.
-func readSecret(flag, file string, stdin io.Reader) (string, error) {
-	in := stdin
-	if file != "-" || stdin == nil {
-		f, err := os.Open(file)
-		if err != nil {
-			return "", usagef("%s: %w", flag, err)
-		}
-		defer f.Close()
-		in = f
+func readSecret(flag, file string, stdin io.Reader) (_ string, err error) {
+	var text []byte
+	if file == "-" && stdin != nil {
+		text, err = textfile.ReadFrom(stdin, "stdin", textfile.SecretBytesMax)
+	} else {
+		text, err = textfile.Read(file, textfile.SecretBytesMax)
 	}
-	b, err := io.ReadAll(io.LimitReader(in, secretBytesMax+1))
 	if err != nil {
-		return "", fmt.Errorf("%s %s: %w", flag, file, err)
+		return "", fmt.Errorf("%s: %w", flag, err)
 	}
-	secret := strings.TrimRight(string(textfile.Decode(b)), "\r\n")
+	secret := strings.TrimRight(string(text), "\r\n")
 	switch {
-	case len(b) > secretBytesMax:
-		return "", usagef("%s %s is larger than %d KiB, too large for a password or token", flag, file, secretBytesMax>>10)
 	case secret == "":
 		return "", usagef("%s %s is empty", flag, file)
 	case strings.ContainsAny(secret, "\r\n\x00"), !utf8.ValidString(secret):

@@ -131,7 +131,8 @@ func (c *produceConfig) reader(r io.Reader) (*recordReader, error) {
 		return nil, usagef("--encoding %w", err)
 	}
 	rr := newRecordReader(r, delimiter, int(c.maxRecordBytes))
-	rr.json, rr.emptyNull, rr.isText = c.input == "json", c.emptyNull, c.encoding == encodingAuto
+	rr.json, rr.emptyNull = c.input == "json", c.emptyNull
+	rr.isText, rr.isGuessed = c.encoding != encodingBinary, c.encoding == encodingAuto
 	if separator != "" {
 		rr.separator = []byte(separator)
 	}

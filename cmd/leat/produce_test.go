@@ -2,8 +2,10 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -72,6 +74,106 @@ func TestProduceFiles(t *testing.T) {
 			mustLeat(t, tt.stdin, append([]string{"produce", topic, "--create", "--brokers", brokers}, strings.Fields(tt.args)...)...)
 			require.Equal(t, "bj\u00f6rn=lamp\nada=chair\n", mustLeat(t, "", "consume", topic, "-e", "--format", `%k=%v\n`, "--brokers", brokers))
 		})
+	}
+}
+
+// TestProduceConcatenatedFiles joins files that each begin with a byte-order mark. The last one is empty.
+func TestProduceConcatenatedFiles(t *testing.T) {
+	t.Parallel()
+	utf16le, utf16be := unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)
+	encodings := map[string]encoding.Encoding{"utf-8": unicode.UTF8, "utf-16le": utf16le, "utf-16be": utf16be}
+	for _, format := range []struct {
+		record string
+		config produceConfig
+	}{
+		{"ada,%d\n", produceConfig{input: "lines", keySeparator: ","}},
+		{"ada,%d\r\n", produceConfig{input: "lines", keySeparator: ","}},
+		{"ada,%d;", produceConfig{input: "lines", keySeparator: ",", delimiter: ";", hasDelimiter: true}},
+		{`{"key":"ada","value":"%d"}` + "\n", produceConfig{input: "json"}},
+	} {
+		file := func(e encoding.Encoding, n int) string { return encoded(t, e, "\ufeff"+fmt.Sprintf(format.record, n)) }
+		for name, first := range encodings {
+			for _, flag := range []string{encodingAuto, name} {
+				c := format.config
+				c.encoding = flag
+				records, warning, err := readRecords(t, c, file(first, 1)+file(first, 2)+encoded(t, first, "\ufeff"))
+				require.NoError(t, err, "%s: %+v", name, c)
+				require.Equal(t, []string{"ada=1", "ada=2"}, records, "%s: %+v", name, c)
+				require.Empty(t, warning)
+
+				for other, second := range encodings {
+					if other != name {
+						records, _, err = readRecords(t, c, file(first, 1)+file(second, 2))
+						require.Equal(t, []string{"ada=1"}, records, "%s, then %s: %+v", name, other, c)
+						require.ErrorContains(t, err, "2 of the input begins with the byte-order mark of another encoding")
+					}
+				}
+			}
+		}
+	}
+}
+
+// readRecords returns the records that produce finds in stdin, as key=value.
+func readRecords(t *testing.T, c produceConfig, stdin string) (records []string, warning string, err error) {
+	c.maxRecordBytes, c.delimiter, c.encoding = 100, cmp.Or(c.delimiter, `\n`), cmp.Or(c.encoding, encodingAuto)
+	reader, err := c.reader(strings.NewReader(stdin))
+	require.NoError(t, err)
+	for {
+		r, _, err := reader.next()
+		if errors.Is(err, io.EOF) {
+			return records, reader.warning, nil
+		} else if err != nil {
+			return records, reader.warning, err
+		}
+		records = append(records, string(r.Key)+"="+string(r.Value))
+	}
+}
+
+func TestProduceMarkInsideRecord(t *testing.T) {
+	t.Parallel()
+	lines, json := produceConfig{input: "lines", keySeparator: ","}, produceConfig{input: "json"}
+	for _, tt := range []struct {
+		config               produceConfig
+		stdin, want, warning string
+	}{
+		{lines, "a,1\ufeffb,2\n", "a=1\ufeffb,2", "line 1 .* in its value.* lacks its last line ending"},
+		{lines, "\"\ufeffa\",1\n", "\"\ufeffa\"=1", "line 1 .* in its key"},
+		{json, `{"key":"\ufeffa","value":"1"}`, "\ufeffa=1", "line 1 .* in its key"},
+		{json, `{"key":"a","value":"\ufeff1"}`, "a=\ufeff1", "^$"},
+		{produceConfig{input: "lines", keySeparator: ",", encoding: encodingBinary}, "\ufeffa,1", "\ufeffa=1", "^$"},
+	} {
+		records, warning, err := readRecords(t, tt.config, tt.stdin)
+		require.NoError(t, err)
+		require.Equal(t, []string{tt.want}, records)
+		require.Regexp(t, tt.warning, warning)
+	}
+}
+
+// A timestamp is stored as it is written, or the line is rejected.
+func TestProduceSpecialTimestamps(t *testing.T) {
+	t.Parallel()
+	brokers := leattest.ServeKafka(t, newLog(t))
+	const outside, malformed = "outside the years 1678 to 2261", "must be an RFC 3339 time with a zone"
+	for i, tt := range []struct{ timestamp, millis, err string }{
+		{`"0001-01-01T00:00:00Z"`, "", outside},
+		{`"0001-01-01T01:00:00.0000000+01:00"`, "", outside},
+		{`"0000-01-01T00:00:00Z"`, "", outside},
+		{`"1601-01-01T00:00:00Z"`, "", outside},
+		{`"9999-12-31T23:59:59Z"`, "", "INVALID_TIMESTAMP|further from now"},
+		{`"0001-01-01T00:00:00"`, "", malformed},
+		{`"0000-00-00 00:00:00Z"`, "", malformed},
+		{`""`, "", malformed},
+		{`0`, "", malformed},
+		{`-1`, "", malformed},
+		{`"1970-01-01T00:00:00Z"`, "0", ""},
+		{`"1969-12-31T23:59:59.999Z"`, "-1", ""},
+		{`"1900-01-01T00:00:00Z"`, "-2208988800000", ""},
+	} {
+		topic := fmt.Sprint("t", i)
+		r := leatIn(t, testContext(t), `{"value":"x","timestamp":`+tt.timestamp+"}\n", "produce", topic, "--create", "-i", "json", "--brokers", brokers)
+		require.Equal(t, tt.err == "", r.status == exitOK, "%s: %s", tt.timestamp, r.stderr)
+		require.Regexp(t, tt.err, r.stderr, tt.timestamp)
+		require.Equal(t, tt.millis, mustLeat(t, "", "consume", topic, "-e", "--format", "%m", "--brokers", brokers), tt.timestamp)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/text/transform"
 
 	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/internal/base/textfile"
 )
 
 // recordReader reads delimited records. It is not safe for concurrent use.
@@ -23,7 +25,8 @@ type recordReader struct {
 	bytesMax  int
 	json      bool
 	lines     bool   // split at \n or \r\n
-	isText    bool   // check the input for encoding mistakes
+	isText    bool   // the input is not binary, so byte-order marks are not data
+	isGuessed bool   // no encoding was named: check the input for encoding mistakes
 	separator []byte // between key and value; nil if there is no key
 	emptyNull bool   // an empty value is null
 	unit      string // "line" or "record", for messages
@@ -39,7 +42,7 @@ func newRecordReader(r io.Reader, delimiter string, bytesMax int) *recordReader 
 		unit, delimiter = "line", "\n"
 	}
 	s := bufio.NewScanner(r)
-	s.Buffer(nil, bytesMax+len("\r")+len(delimiter))
+	s.Buffer(nil, len(textfile.ByteOrderMark)+bytesMax+len("\r")+len(delimiter))
 	end := func(piece []byte) []byte {
 		if lines {
 			return bytes.TrimSuffix(piece, []byte("\r"))
@@ -79,6 +82,12 @@ func (r *recordReader) next() (rec *kgo.Record, at int64, err error) {
 		}
 		r.read++
 		piece := bytes.Clone(r.scanner.Bytes())
+		if r.isText { // each of several concatenated files can begin with a mark
+			piece = bytes.TrimLeft(piece, textfile.ByteOrderMark)
+			if r.partial && len(piece) == 0 && bytes.HasPrefix(r.scanner.Bytes(), []byte(textfile.ByteOrderMark)) {
+				continue // the last file is empty
+			}
+		}
 		if r.json && len(bytes.TrimSpace(piece)) == 0 {
 			continue // blank line between records
 		}
@@ -90,6 +99,7 @@ func (r *recordReader) next() (rec *kgo.Record, at int64, err error) {
 		if err != nil {
 			return nil, r.read, fmt.Errorf("%s %w", r.position(r.read), err)
 		}
+		r.warnOfMark(rec)
 		return rec, r.read, nil
 	}
 }
@@ -100,7 +110,11 @@ func (r *recordReader) tooLong() error {
 }
 
 func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
-	if r.isText {
+	if r.isText && hasForeignMark(piece) {
+		return nil, hintf(errors.New("begins with the byte-order mark of another encoding"),
+			"produce files with different encodings separately, or use --encoding binary to keep the raw bytes")
+	}
+	if r.isGuessed {
 		if err := r.checkEncoding(piece); err != nil {
 			return nil, err
 		}
@@ -143,6 +157,36 @@ func (r *recordReader) checkEncoding(piece []byte) error {
 			"it, or --encoding binary for binary data"
 	}
 	return nil
+}
+
+// warnOfMark records a warning if a byte-order mark is left inside a record. A value in JSON is exempt,
+// because it can be a whole document.
+func (r *recordReader) warnOfMark(rec *kgo.Record) {
+	if !r.isText || r.warning != "" {
+		return
+	}
+	switch mark := []byte(textfile.ByteOrderMark); {
+	case bytes.Contains(rec.Key, mark):
+		r.warning = r.position(r.read) + " has an invisible byte-order mark in its key, and was stored unchanged"
+	case !r.json && bytes.Contains(rec.Value, mark):
+		r.warning = r.position(r.read) + " has an invisible byte-order mark in its value, and was stored unchanged; " +
+			"if files were concatenated, one lacks its last line ending"
+	}
+}
+
+// foreignMarks are what a byte-order mark becomes if it is decoded with the encoding of an earlier file.
+var foreignMarks = []string{
+	"\ufffe",           // UTF-16 as UTF-16 of the other byte order
+	"\ubbef", "\uefbb", // UTF-8 as UTF-16
+	"ï»¿", "ÿþ", "þÿ", // UTF-8 and UTF-16 as Latin-1
+}
+
+// hasForeignMark reports whether piece is the start of a file in another encoding than the input before it.
+func hasForeignMark(piece []byte) bool {
+	if bytes.HasPrefix(piece, []byte("\xff\xfe")) || bytes.HasPrefix(piece, []byte("\xfe\xff")) { // UTF-16 as UTF-8, or binary data
+		return bytes.IndexByte(piece, 0) >= 0
+	}
+	return slices.ContainsFunc(foreignMarks, func(mark string) bool { return bytes.HasPrefix(piece, []byte(mark)) })
 }
 
 // utf16Like returns the encoding's name if b looks like Latin text in UTF-16, or else "".

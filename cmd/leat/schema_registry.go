@@ -3,7 +3,7 @@ package main
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"os"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -59,12 +59,12 @@ func (c *registryConfig) open() (_ recordjson.Registry, release func(), _ error)
 		opts = append(opts, leatschema.WithBasicAuth(user, password))
 	}
 	if c.ca != "" {
-		pem, err := os.ReadFile(c.ca)
+		pem, err := textfile.Read(c.ca, textfile.PEMBytesMax)
 		if err != nil {
-			return nil, nil, usagef("--%s: %w", registryCAFlag, err)
+			return nil, nil, fmt.Errorf("--%s: %w", registryCAFlag, err)
 		}
 		roots := x509.NewCertPool()
-		if !roots.AppendCertsFromPEM(textfile.Decode(pem)) {
+		if !roots.AppendCertsFromPEM(pem) {
 			return nil, nil, usagef("--%s %s has no PEM certificate", registryCAFlag, c.ca)
 		}
 		opts = append(opts, leatschema.WithTLS(&tls.Config{RootCAs: roots}))

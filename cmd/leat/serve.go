@@ -116,7 +116,10 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	if err != nil {
 		return err
 	}
-	c.warnOfLiteralCharacters(logger)
+	c.warnOfJoinedSettings(a.environ, logger)
+	if err := c.checkLiteralValues(logger); err != nil {
+		return err
+	}
 	cfg, err := c.logConfig(logger)
 	if err != nil {
 		return err

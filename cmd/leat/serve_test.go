@@ -223,7 +223,6 @@ func TestServeConfigFile(t *testing.T) {
 		{"", "either --dir or --in-memory"},
 		{"# nothing\n", "either --dir or --in-memory"},
 		{"~\n", "either --dir or --in-memory"},
-		{strings.Repeat("#", configFileBytesMax+1), "is larger than 1 MiB"},
 	} {
 		write(tt.text)
 		r := leatIn(t, testContext(t), "", "serve", "--config", file)
@@ -266,7 +265,7 @@ func TestServeRejectsInvalidFlags(t *testing.T) {
 		{"--in-memory --tls-cert " + certFile + " --tls-key " + keyFile + " --tls-client-ca " + keyFile, exitFailed, "no valid PEM certificate"},
 		{"--in-memory --tls-cert /nonexistent --tls-key " + keyFile, exitFailed, "/nonexistent"},
 		{"--in-memory --brokers b:1", exitUsage, "--brokers is a client flag"},
-		{"--config /nonexistent", exitUsage, "/nonexistent"},
+		{"--config /nonexistent", exitFailed, "/nonexistent"},
 		{"--dir /dev/null/x --listen 127.0.0.1:0", exitFailed, "/dev/null"},
 	} {
 		args := append([]string{"serve"}, strings.Fields(tt.args)...)

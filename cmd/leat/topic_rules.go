@@ -75,7 +75,8 @@ func (t *topicRules) check(r *kgo.Record, now time.Time) error {
 			t.topic, kerr.InvalidTimestamp, r.Timestamp.UTC().Format(timeFormat))
 	}
 	if at := r.Timestamp; !time.Unix(0, at.UnixNano()).Equal(at) { // kgo encodes it by way of its nanoseconds
-		return fmt.Errorf("timestamp %s is outside the years 1678 to 2261", at.UTC().Format(timeFormat))
+		return hintf(fmt.Errorf("timestamp %s is outside the years 1678 to 2261", at.UTC().Format(timeFormat)),
+			"correct the timestamp, or remove the field to use the current time")
 	}
 	return nil
 }

@@ -10,8 +10,6 @@ import (
 	"strings"
 
 	"github.com/go-jose/go-jose/v4"
-
-	"github.com/leatlog/leat/internal/base/textfile"
 )
 
 // skippedKeysMax bounds how many unusable keys of a set are reported.
@@ -43,7 +41,7 @@ func parseKeySet(text []byte) (keys []jose.JSONWebKey, skipped []string, err err
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
-	if err := json.Unmarshal(textfile.Decode(text), &set); err != nil {
+	if err := json.Unmarshal(text, &set); err != nil {
 		return nil, nil, fmt.Errorf("not a JSON Web Key Set: %w", err)
 	}
 	for i, raw := range set.Keys {

@@ -6,11 +6,9 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -19,11 +17,12 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/base/textfile"
 )
 
 const (
 	// keySetBytesMax bounds the size of a JWKS, and keysMax the number of keys tried for one token.
-	keySetBytesMax = 1 << 20
+	keySetBytesMax = textfile.ConfigBytesMax
 	keysMax        = 100
 	// refreshIntervalMin is the minimum time between attempts to load the JWKS, no matter how many
 	// tokens refer to unknown keys.
@@ -181,12 +180,7 @@ func (s *keySource) refresh(ctx context.Context) {
 
 func (s *keySource) load(ctx context.Context) ([]byte, error) {
 	if s.client == nil {
-		f, err := os.Open(s.from)
-		if err != nil {
-			return nil, err
-		}
-		text, err := readBounded(f)
-		return text, errors.Join(err, f.Close())
+		return textfile.Read(s.from, keySetBytesMax)
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.from, nil)
 	if err != nil {
@@ -198,15 +192,7 @@ func (s *keySource) load(ctx context.Context) ([]byte, error) {
 	}
 	var text []byte
 	if err = fmt.Errorf("unexpected HTTP status %s", resp.Status); resp.StatusCode == http.StatusOK {
-		text, err = readBounded(resp.Body)
+		text, err = textfile.ReadFrom(resp.Body, "the response", keySetBytesMax)
 	}
 	return text, errors.Join(err, resp.Body.Close())
-}
-
-func readBounded(r io.Reader) ([]byte, error) {
-	text, err := io.ReadAll(io.LimitReader(r, keySetBytesMax+1))
-	if err == nil && len(text) > keySetBytesMax {
-		err = fmt.Errorf("JWKS is larger than %d bytes", keySetBytesMax)
-	}
-	return text, err
 }

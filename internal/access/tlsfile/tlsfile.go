@@ -40,7 +40,7 @@ func (p PEM) read() ([]byte, error) {
 	if p.Text != "" {
 		return []byte(p.Text), nil
 	}
-	return textfile.Read(p.File)
+	return textfile.Read(p.File, textfile.PEMBytesMax)
 }
 
 // Options holds the arguments of Source and the other TLS settings of a Kafka broker or client.

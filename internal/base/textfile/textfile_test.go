@@ -1,7 +1,10 @@
 package textfile_test
 
 import (
+	"crypto/rand"
 	"encoding/binary"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"unicode/utf16"
@@ -24,6 +27,19 @@ func TestDecode(t *testing.T) {
 	} {
 		require.Equal(t, want, string(textfile.Decode([]byte(text))), "%q", text)
 	}
+}
+
+func TestReadLimit(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	require.NoError(t, os.WriteFile(file, make([]byte, 2<<10), 0o600))
+	text, err := textfile.Read(file, 2<<10)
+	require.NoError(t, err)
+	require.Len(t, text, 2<<10)
+
+	_, err = textfile.Read(file, 2<<10-1)
+	require.ErrorIs(t, err, textfile.ErrTooLarge)
+	_, err = textfile.ReadFrom(rand.Reader, "endless", 1<<20)
+	require.EqualError(t, err, "read endless: file is too large: the limit is 1 MiB")
 }
 
 // FuzzDecode checks that text reads the same in each encoding.

@@ -1,0 +1,248 @@
+//go:build unix
+
+package main
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/certtest"
+)
+
+// shellPaths maps paths that are written as in a script to the cause that leat must name.
+var shellPaths = map[string]string{
+	"~/data":          "~ is not expanded",
+	"~leat":           "~ is not expanded",
+	"$HOME/data":      "variables and commands are not expanded",
+	"a/${dir}/data":   "variables and commands are not expanded",
+	"$(pwd)/data":     "variables and commands are not expanded",
+	"`pwd`/data":      "variables and commands are not expanded",
+	"%APPDATA%/data":  "variables and commands are not expanded",
+	"%S/data":         "variables and commands are not expanded",
+	"{{ dir }}/data":  "variables and commands are not expanded",
+	`"/var/data"`:     "quotes are part of the value",
+	`'/var/data'`:     "quotes are part of the value",
+	`a/"my data"/b`:   "quotes are part of the value",
+	"“/var/data”":     "curly quotes are part of the value",
+	"data # the disk": "a comment",
+	"data ; the disk": "a comment",
+	"data;":           "a comment",
+	"data\r/a":        "invisible character",
+	"\u200bdata":      "invisible character",
+	`my\ data`:        "a backslash",
+}
+
+// sources gives a setting to serve in each possible way. It returns the environment and the arguments.
+var sources = map[string]func(t *testing.T, name, value string) (env, []string){
+	"flag": func(_ *testing.T, name, value string) (env, []string) {
+		return nil, []string{"--" + name + "=" + value}
+	},
+	"variable": func(_ *testing.T, name, value string) (env, []string) { return env{envName(name): value}, nil },
+	"YAML": func(t *testing.T, name, value string) (env, []string) {
+		return nil, []string{"--config", fileWith(t, "leat.yaml", name+": "+strconv.Quote(value))}
+	},
+	"properties": func(t *testing.T, name, value string) (env, []string) {
+		if name == "dir" {
+			name = "log.dirs"
+		}
+		return nil, []string{"--config", fileWith(t, "server.properties", name+"="+strings.NewReplacer(`\`, `\\`, "\r", `\r`).Replace(value))}
+	},
+}
+
+// It is not parallel, because it changes the working directory.
+func TestLiteralDataDirectory(t *testing.T) {
+	for path, cause := range shellPaths {
+		t.Chdir(t.TempDir())
+		for source, give := range sources {
+			e, args := give(t, "dir", path)
+			r := e.run(t, append([]string{"serve", "--check"}, args...)...)
+			assert.Equal(t, exitUsage, r.status, "%s: %s", source, path)
+			assert.Contains(t, r.stderr, cause, source)
+		}
+		require.NoError(t, os.MkdirAll(path, 0o700))
+		for source, give := range sources {
+			e, args := give(t, "dir", path)
+			r := e.run(t, append([]string{"serve", "--check"}, args...)...)
+			assert.Contains(t, r.stdout, "dir: "+strconv.Quote(path), r.stderr)
+			assert.Regexp(t, "WARN.*"+cause+".* setting=dir", r.stderr, source)
+		}
+	}
+}
+
+func TestCommandsCreateNoLiteralDirectory(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "$HOME", "data")
+	for _, args := range [][]string{
+		{"serve", "--listen", "127.0.0.1:0", "--dir", dir},
+		{"serve", "--listen", "127.0.0.1:0", "--in-memory", "--bucket", "file://" + dir},
+		{"backup", "copy", "file://" + t.TempDir(), "file://" + dir},
+	} {
+		r := env{}.run(t, args...)
+		assert.Equal(t, exitUsage, r.status, args)
+		assert.Contains(t, r.stderr, "variables and commands are not expanded", args)
+		require.NoDirExists(t, filepath.Dir(dir))
+	}
+}
+
+// fileUses returns, for each flag that names a file, a command line that reads the file. FILE stands for its name.
+// The commands fail before they connect, and nothing can listen on port 0.
+func fileUses(t *testing.T) (ofServe, ofOthers map[string]string) {
+	_, cert, key := certtest.New(t).Sign(t)
+	pem := fileWith(t, "node.pem", string(cert)+string(key))
+	withTLS := " --tls-cert " + pem + " --tls-key " + pem
+	const node = "--node-id 1 --raft-listen 127.0.0.1:2 --listen 127.0.0.1:1 --seeds 1=127.0.0.1:2"
+	ofServe = map[string]string{ // the other flags that the setting needs
+		"tls-cert":              "--tls-key " + pem,
+		"tls-key":               "--tls-cert " + pem,
+		"tls-client-ca":         withTLS,
+		"raft-tls-ca":           node + withTLS,
+		"admin-password-file":   "--admin root",
+		"token-keys":            "",
+		"bucket-key-file":       "--bucket file://" + t.TempDir(),
+		"console-password-file": "--console 127.0.0.1:0",
+		"schema-registry-ca":    "--console 127.0.0.1:0 --schema-registry https://127.0.0.1:0",
+	}
+	const list, mirror = "topic list --brokers 127.0.0.1:0 ", "mirror run m --topic t --brokers 127.0.0.1:0 --target-brokers 127.0.0.1:0 "
+	bucket := " file://" + t.TempDir()
+	ofOthers = map[string]string{
+		"config":               "serve --config FILE",
+		"config of join":       "cluster join --config FILE",
+		"listener":             "serve --check --in-memory --listener a.listen=127.0.0.1:0 --listener a.admin=root --listener a.admin-password-file=FILE",
+		"command-config":       list + "--command-config FILE",
+		"tls-ca":               list + "--tls-ca FILE",
+		"tls-cert":             list + "--tls-cert FILE --tls-key " + pem,
+		"tls-key":              list + "--tls-key FILE --tls-cert " + pem,
+		"password-file":        list + "--user ada --password-file FILE",
+		"token-file":           list + "--token-file FILE",
+		"target-config":        mirror + "--target-config FILE",
+		"target-tls-ca":        mirror + "--target-tls-ca FILE",
+		"target-tls-cert":      mirror + "--target-tls-cert FILE --target-tls-key " + pem,
+		"target-tls-key":       mirror + "--target-tls-key FILE --target-tls-cert " + pem,
+		"target-password-file": mirror + "--target-user ada --target-password-file FILE",
+		"target-token-file":    mirror + "--target-token-file FILE",
+		"new-password-file":    "user set ada --brokers 127.0.0.1:0 --new-password-file FILE",
+		"listen-tls-cert":      "console --brokers 127.0.0.1:0 --listen-tls-cert FILE --listen-tls-key " + pem,
+		"listen-tls-key":       "console --brokers 127.0.0.1:0 --listen-tls-key FILE --listen-tls-cert " + pem,
+		"schema-registry-ca":   "consume t --brokers 127.0.0.1:0 --schema-registry https://127.0.0.1:0 --schema-registry-ca FILE",
+		"bucket-key-file":      "backup list --bucket-key-file FILE" + bucket,
+		"to-key-file":          "backup copy --to-key-file FILE" + bucket + " file://" + t.TempDir(),
+		"dir-bucket-key-file":  "topic list --dir-bucket-key-file FILE --dir " + t.TempDir() + " --dir-bucket" + bucket,
+		"others":               "cluster recover --lost 2 --others FILE --dir " + t.TempDir(),
+	}
+	return ofServe, ofOthers
+}
+
+// runWithEachFile calls check with the result of every use of a file. name returns the file for a use.
+func runWithEachFile(t *testing.T, name func() string, check func(use, file string, r result)) {
+	ofServe, ofOthers := fileUses(t)
+	for flag, needs := range ofServe {
+		for source, give := range sources {
+			file := name()
+			e, args := give(t, flag, file)
+			check(flag+" from "+source, file, e.run(t, slices.Concat(strings.Fields("serve --check --in-memory "+needs), args)...))
+		}
+	}
+	for use, line := range ofOthers {
+		file, args := name(), strings.Fields(line)
+		for i := range args {
+			args[i] = strings.ReplaceAll(args[i], "FILE", file)
+		}
+		check(use, file, env{}.run(t, args...))
+	}
+}
+
+func TestFileUsesListsEveryFlag(t *testing.T) {
+	t.Parallel()
+	ofServe, ofOthers := fileUses(t)
+	listed := slices.Concat(slices.Collect(maps.Keys(ofServe)), slices.Collect(maps.Keys(ofOthers)))
+	var visit func(*cobra.Command)
+	visit = func(cmd *cobra.Command) {
+		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if strings.Contains(f.Usage, "`file") {
+				assert.Contains(t, listed, f.Name)
+			}
+		})
+		for _, c := range cmd.Commands() {
+			visit(c)
+		}
+	}
+	visit(newApp(nil, nil, nil, env{}.get).root())
+}
+
+// The systemd unit restarts the server after status 1, but not after status 2.
+func TestMissingFileExitsWithStatus1(t *testing.T) {
+	t.Parallel()
+	runWithEachFile(t, func() string { return filepath.Join(t.TempDir(), "$NAME") }, func(use, file string, r result) {
+		assert.Equal(t, exitFailed, r.status, "%s: %s", use, r.stderr)
+		assert.Contains(t, r.stderr, file+": no such file", use)
+		if !strings.HasPrefix(use, "target-") {
+			assert.Contains(t, r.stderr, "variables and commands are not expanded", use)
+		}
+	})
+}
+
+func TestLiteralFileNames(t *testing.T) {
+	t.Parallel()
+	ofServe, _ := fileUses(t)
+	for flag := range ofServe {
+		for path, cause := range shellPaths {
+			assert.Contains(t, givenSetting{Name: flag, Value: path}.literalCause(), cause, "%s: %s", flag, path)
+			assert.Contains(t, givenSetting{Name: "listener", Value: []string{"a." + flag + "=" + path}}.literalCause(), cause)
+		}
+	}
+}
+
+// endlessFile returns a FIFO that has data until its reader closes it.
+func endlessFile(t *testing.T) string {
+	name := filepath.Join(t.TempDir(), "fifo")
+	require.NoError(t, syscall.Mkfifo(name, 0o600))
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		f, err := os.OpenFile(name, os.O_WRONLY, 0)
+		if !assert.NoError(t, err) {
+			return
+		}
+		defer f.Close()
+		for block := make([]byte, 64<<10); err == nil; {
+			_, err = f.Write(block)
+		}
+	}()
+	t.Cleanup(func() {
+		for { // if nothing has read the file, the writer waits for a reader
+			f, err := os.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+			require.NoError(t, err)
+			require.NoError(t, f.Close())
+			select {
+			case <-ended:
+				return
+			case <-time.After(time.Millisecond):
+			}
+		}
+	})
+	return name
+}
+
+func TestEndlessFileIsRejected(t *testing.T) {
+	t.Parallel()
+	runWithEachFile(t, func() string { return endlessFile(t) }, func(use, file string, r result) {
+		assert.Equal(t, exitFailed, r.status, "%s: %s", use, r.stderr)
+		assert.Contains(t, r.stderr, file+": file is too large: the limit is", use)
+	})
+	both := endlessFile(t)
+	_, err := leat.KafkaTLSFiles(both, both)
+	require.ErrorContains(t, err, "file is too large")
+}
