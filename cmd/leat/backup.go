@@ -166,6 +166,9 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		if len(args) == 2 {
 			dir = args[1]
 		}
+		if err := rejectLiteralDirectory("the data directory", dir); err != nil {
+			return err
+		}
 		switch {
 		case dir == "":
 			return usagef("DIR or %s must name the data directory to create", envName("dir"))

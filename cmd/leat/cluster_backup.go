@@ -60,6 +60,9 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		if err := upload.check(cmd.Flags()); err != nil {
 			return err
 		}
+		if err := rejectLiteralDirectory("DIR", args[0]); err != nil {
+			return err
+		}
 		var to *backupUpload
 		once := func() (backupResult, error) { return a.backUp(ctx, store.Disk(), args[0], users, to) }
 		if cmd.Flags().Changed("bucket") {

@@ -23,6 +23,9 @@ func (a *app) clusterRestoreCommand() *cobra.Command {
 		if dir == "" {
 			return usagef("--dir must name the data directory to create")
 		}
+		if err := rejectLiteralDirectory("--dir", dir); err != nil {
+			return err
+		}
 		return a.restoreDirectory(ctx, args[0], dir)
 	})
 	return cmd

@@ -17,7 +17,11 @@ import (
 // appended to a file without a final line ending, after a stray backslash, and with a wrong indentation.
 // The setting would be dropped in silence, so a value or a comment that contains one is rejected.
 
-const adviceOnePerLine = "write one setting on each line"
+const (
+	adviceOnePerLine = "write one setting on each line"
+	// doubtsMax bounds the warnings about the comments of one file.
+	doubtsMax = 100
+)
 
 // settingNames is the set of the names that a config file can set.
 type settingNames map[string]bool
@@ -60,12 +64,21 @@ var (
 	wordAndSeparator = regexp.MustCompile(`([\w.-]+)("?[ \t]*(?:=|:\s|:$|:)|[ \t])`)
 	// dottedName matches the end of any Kafka property's name.
 	dottedName = regexp.MustCompile(`[a-z]{2}\.[a-z]{2,}$`)
-	// innerAssignment matches what contains name=value by design: a parameter of a URL, a placeholder, a
-	// user of a JAAS config, an option of the JVM, and the value of --topic-default or --listener.
-	innerAssignment = regexp.MustCompile(`[?&][\w.-]+=|\$\{[^}]*\}|\buser_[^\s=]*|\B-D[\w.-]+|((?:topic-default|listener)\s*[=:])\s*[\w.-]+`)
-	// jaasValue matches the quoted value of an option in a JAAS config.
-	jaasValue = regexp.MustCompile(`=\s*("(\\.|[^"\\])*"|'(\\.|[^'\\])*')`)
+	// innerAssignment matches a placeholder, a user of a JAAS config, an option of the JVM, and the value
+	// of --topic-default or --listener.
+	innerAssignment = regexp.MustCompile(`\$\{[^}]*\}|\suser_[^\s=]*|\B-D[\w.-]+|((?:topic-default|listener)\s*[=:])\s*[\w.-]+`)
+	// jaasValue matches the quoted value of an option in a JAAS config, and the name of a user before it.
+	jaasValue    = regexp.MustCompile(`(\buser_[^\s=]*)?=\s*("(\\.|[^"\\])*"|'(\\.|[^'\\])*')`)
+	urlParameter = regexp.MustCompile(`[?&][\w.-]+=`)
 )
+
+// withoutInnerAssignments removes the parts of text that contain name=value by design.
+func withoutInnerAssignments(text string) string {
+	if strings.Contains(text, "://") {
+		text = urlParameter.ReplaceAllString(text, " ")
+	}
+	return innerAssignment.ReplaceAllString(jaasValue.ReplaceAllString(text, "=0"), "$1 ")
+}
 
 // assignments yields the places in text that look like the start of a setting.
 func (names settingNames) assignments(text string) iter.Seq[assignment] {
@@ -73,7 +86,7 @@ func (names settingNames) assignments(text string) iter.Seq[assignment] {
 		if !strings.ContainsAny(text, "=: \t") { // most values
 			return
 		}
-		text := innerAssignment.ReplaceAllString(jaasValue.ReplaceAllString(text, "=0"), "$1 ")
+		text := withoutInnerAssignments(text)
 		for _, m := range wordAndSeparator.FindAllStringSubmatchIndex(text, -1) {
 			word, separator := text[m[2]:m[3]], strings.TrimLeft(text[m[4]:m[5]], " \t")
 			name := names.longestSuffix(word)
@@ -230,7 +243,7 @@ func checkEnvironment(environ []string) error {
 		case isSecretVariable(variable):
 			found = joined != ""
 		default:
-			found = joined != "" || anyAssignment.MatchString(innerAssignment.ReplaceAllString(value, " "))
+			found = joined != "" || anyAssignment.MatchString(withoutInnerAssignments(value))
 		}
 		if found {
 			return usagef("%s: its value contains another variable%s; %s of the environment file", variable, inParentheses(joined), adviceOnePerLine)
@@ -253,7 +266,7 @@ func (c *serveConfig) warnOfJoinedSettings(environ []string, logger *slog.Logger
 	warn := func(name, source string) {
 		logger.Warn("setting: ignored, because it is part of a comment or of another variable", "setting", name, "source", source)
 	}
-	for _, s := range c.commented[:min(len(c.commented), settingsMax)] {
+	for _, s := range c.commented[:min(len(c.commented), doubtsMax)] {
 		warn(s.name, fmt.Sprintf("%s:%d", c.file, s.line))
 	}
 	for _, entry := range environ {

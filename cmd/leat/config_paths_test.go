@@ -88,6 +88,10 @@ func TestCommandsCreateNoLiteralDirectory(t *testing.T) {
 	for _, args := range [][]string{
 		{"serve", "--listen", "127.0.0.1:0", "--dir", dir},
 		{"serve", "--listen", "127.0.0.1:0", "--in-memory", "--bucket", "file://" + dir},
+		{"backup", "restore", t.TempDir(), dir},
+		{"backup", "restore", "file://" + t.TempDir(), dir},
+		{"cluster", "restore", t.TempDir(), "--dir", dir},
+		{"cluster", "backup", dir, "--brokers", "127.0.0.1:0"},
 		{"backup", "copy", "file://" + t.TempDir(), "file://" + dir},
 	} {
 		r := env{}.run(t, args...)
@@ -188,9 +192,7 @@ func TestMissingFileExitsWithStatus1(t *testing.T) {
 	runWithEachFile(t, func() string { return filepath.Join(t.TempDir(), "$NAME") }, func(use, file string, r result) {
 		assert.Equal(t, exitFailed, r.status, "%s: %s", use, r.stderr)
 		assert.Contains(t, r.stderr, file+": no such file", use)
-		if !strings.HasPrefix(use, "target-") {
-			assert.Contains(t, r.stderr, "variables and commands are not expanded", use)
-		}
+		assert.Contains(t, r.stderr, "variables and commands are not expanded", use)
 	})
 }
 
