@@ -308,13 +308,23 @@ func (c *Core) AdoptTopics(img *raftmeta.Image) {
 		for d := range (raftmeta.Delta{From: last, To: img}).Topics() {
 			each(d.Old, d.New)
 		}
-		if inherit {
+		if inherit || factorChanged(last, img) { // dialed Logs learn a topic's replication factor with the topic
 			for t := range img.Topics() {
 				each(t, t)
 			}
 		}
 	}
 	c.table.last = img
+}
+
+// factorChanged reports whether a shard has another replication factor than before.
+func factorChanged(last, img *raftmeta.Image) bool {
+	for d := range (raftmeta.Delta{From: last, To: img}).Shards() {
+		if d.Old != nil && d.New != nil && d.Old.Factor != d.New.Factor {
+			return true
+		}
+	}
+	return false
 }
 
 // ChangeTopics is ChangeMetadata, but returns only after the topic table reflects the change.
