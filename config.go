@@ -44,7 +44,7 @@ type Timer = base.Timer
 // Config configures a [Log]. Zero values select the defaults.
 //
 // The settings that govern deletion are stored with the data, as its deletion policy. For these, a zero value keeps the
-// stored one:
+// stored one, and [Log.Alerts] reports it unless it is the default:
 //
 //   - TopicDefaults: CleanupPolicy, the fields of retention, compaction and segments, TimestampType and MessageTimestampAfterMax
 //   - Groups.OffsetsRetention and ProducerIDExpiration
@@ -111,8 +111,8 @@ type Config struct {
 
 	// RetentionCheckInterval is the time between retention checks
 	// (log.retention.check.interval.ms). Default 5 minutes. If negative, retention runs only
-	// through [Topic.ApplyRetention]. The first check is that long after Open, which lets consumers
-	// catch up after downtime. A program that exits sooner must call ApplyRetention.
+	// through [Topic.ApplyRetention]. The first check is that long after Open, or at Open if no check has
+	// run for an hour, so retention also works in a program that runs only briefly.
 	RetentionCheckInterval time.Duration
 	// CompactionInterval is the time between checks for partitions to compact
 	// (log.cleaner.backoff.ms). Default 15 s. If negative, compaction runs only through
@@ -186,17 +186,20 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// policy returns the settings of c that govern deletion. c must not have its defaults yet.
-func (c *Config) policy() policy.Policy {
-	return policy.Policy{Topics: c.TopicDefaults.internal(), OffsetsRetention: c.Groups.OffsetsRetention, ProducerIDExpiration: c.ProducerIDExpiration,
+// policy returns the settings of c that are stored with the data. c must not have its defaults yet.
+func (c *Config) policy() policy.Options {
+	o := policy.Options{Reset: c.ResetDeletionPolicy, ReadOnly: c.ReadOnly}
+	o.Explicit = policy.Policy{Topics: c.TopicDefaults.internal(), OffsetsRetention: c.Groups.OffsetsRetention, ProducerIDExpiration: c.ProducerIDExpiration,
 		RetentionInterval: c.RetentionCheckInterval, CompactionInterval: c.CompactionInterval}
+	o.Fixed.OffsetsPartitions = c.Groups.OffsetsPartitions
+	if n := c.Cluster; n != nil {
+		o.Node, o.Fixed.ReplicationFactor, o.Fixed.ShardsPerFactor = base.NodeID(n.NodeID), n.ReplicationFactor, n.ShardsPerFactor
+	}
+	return o
 }
 
-func (l *Log) newPolicy(explicit policy.Policy) *policy.Keeper {
-	o := policy.Options{Explicit: explicit, Reset: l.cfg.ResetDeletionPolicy, Catalog: l.catalog, Store: l.store, Clock: l.cfg.Clock, Logger: l.cfg.Logger}
-	if c := l.cfg.Cluster; c != nil {
-		o.Node = base.NodeID(c.NodeID)
-	}
+func (l *Log) newPolicy(o policy.Options) *policy.Keeper {
+	o.Catalog, o.Store, o.Clock, o.Logger = l.catalog, l.store, l.cfg.Clock, l.cfg.Logger
 	return policy.New(o)
 }
 

@@ -27,8 +27,9 @@ type TypedTopic[K, V any] struct {
 // OpenTopic returns a typed topic, and creates the topic with cfg if it does not exist. Several goroutines
 // and nodes may open a topic at once.
 //
-// An existing topic keeps its config, unless cfg.AlterExisting is set. If that would change a value, OpenTopic
-// logs a warning, and [Log.Alerts] reports the difference until the topic has the declared value.
+// An existing topic keeps its config, except for the fields that cfg.AlterExisting applies. If it then differs from the
+// topic that cfg would create, OpenTopic logs a warning, and [Log.Alerts] reports each difference with its remedy until it is
+// resolved. That includes the zero fields of cfg, so every program that opens a topic should pass the same config.
 //
 // OpenTopic returns a [*ConfigError] for an invalid codec, the errors of [Log.CreateTopic]
 // other than ErrTopicExists, and with AlterExisting those of [Log.AlterTopic].
@@ -50,7 +51,7 @@ func (l *Log) declare(ctx context.Context, t *Topic, cfg TopicConfig) error {
 			return public(err)
 		}
 	}
-	l.declarations.Declare(t.entry, cfg.internal(), l.cfg.Logger)
+	l.declarations.Declare(l.admin, t.entry, cfg.internal(), l.cfg.Logger)
 	return nil
 }
 

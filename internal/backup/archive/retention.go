@@ -53,6 +53,9 @@ func (w *writer) inherit(ctx context.Context, id string, last *header, previous 
 	} else if stored != 0 && stored != w.retention {
 		w.Logger.Info("changing the bucket's retention", "from", max(stored, 0), "to", w.retention)
 	}
+	if alert := w.unsetRetention(); alert != "" {
+		w.Logger.Warn("deletion policy needs attention", "alert", alert)
+	}
 	return w.clock.load(w.Clock)
 }
 
@@ -106,10 +109,22 @@ func (w *writer) alerts(c collection) (all []string) {
 		all = append(all, "the bucket stores no retention, and its history does not prove the default, so no backup expires; "+
 			"set RemoteConfig.Retention (--bucket-retention, or --retention for a cluster) once")
 	}
+	if alert := w.unsetRetention(); alert != "" {
+		all = append(all, alert)
+	}
 	if c.lost != nil {
 		all = append(all, fmt.Sprintf("earlier times of the backup may not be restorable: %v; check the bucket's lifecycle rules and keys", c.lost))
 	}
 	return all
+}
+
+// unsetRetention returns an alert if the writer sets no retention and the bucket's is not the default, or else "".
+func (w *writer) unsetRetention() string {
+	if w.Retention > 0 || w.retention <= 0 || w.retention == defaultRetention {
+		return ""
+	}
+	return fmt.Sprintf("the bucket keeps its stored retention of %v, which the config does not set; set RemoteConfig.Retention "+
+		"(--bucket-retention, or --retention for a cluster) to that value, or to %v to apply the default", w.retention, defaultRetention)
 }
 
 // bucketClock is the confirmed time of a bucket. Its state is in the manifests, so it advances even if every writer

@@ -88,3 +88,7 @@ func DialMachine(ctx context.Context) Machine {
 	m, _ := ctx.Value(machineKey{}).(Machine)
 	return Machine{MergeWindow: m.MergeWindow}
 }
+
+// OnDemand is the negative RetentionCheckInterval and CompactionInterval that package leattest sets. The test has not
+// chosen it, so it is not stored in the deletion policy.
+const OnDemand time.Duration = -1234

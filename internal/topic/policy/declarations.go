@@ -21,7 +21,8 @@ const alertsMax = 10
 // to use, and it is safe for concurrent use.
 type Declarations struct {
 	mu    sync.Mutex
-	unmet map[*catalog.Topic]map[string]string // the declared values that are not in effect; no map is empty
+	admin *catalog.Admin                  // set by Declare
+	unmet map[*catalog.Topic][]difference // no slice is empty, or modified once it is stored
 }
 
 // alterable returns the properties that cfg sets, without those that only a new topic can take.
@@ -51,59 +52,69 @@ func Apply(ctx context.Context, a *catalog.Admin, t *catalog.Topic, cfg topiccon
 	return a.Alter(ctx, t, alter, false)
 }
 
-// Declare compares the fields that cfg sets with the topic's effective config, and logs a new difference.
-func (d *Declarations) Declare(t *catalog.Topic, cfg topicconfig.Config, logger *slog.Logger) {
+// Declare compares a topic with the one that cfg would create, and logs a new difference.
+func (d *Declarations) Declare(a *catalog.Admin, t *catalog.Topic, cfg topicconfig.Config, logger *slog.Logger) {
+	factor := a.Topics.ReplicationFactor(t.ID)
+	found := compare(a, t, cfg)
 	d.mu.Lock()
-	before, declared := d.unmet[t], make(map[string]string)
-	maps.Copy(declared, before)
-	maps.Copy(declared, alterable(cfg))
-	d.setLocked(t, declared)
+	d.admin = a
+	before := d.unmet[t]
+	// One part of the program declares a value, and another part opens the topic without it. The value is still unmet.
+	for _, old := range before {
+		if old.set && !found[old.name].set {
+			found[old.name] = old
+		}
+	}
+	all := slices.SortedFunc(maps.Values(found), func(a, b difference) int { return strings.Compare(a.name, b.name) })
+	unmet := d.setLocked(t, all, factor)
 	d.mu.Unlock()
-	if len(declared) > 0 && !maps.Equal(before, declared) {
-		logger.Warn("declared topic config is not applied; set TopicConfig.AlterExisting to apply it", "topic", t.Name, "differences", describe(t, declared))
+	if len(unmet) > 0 && !slices.Equal(before, unmet) {
+		logger.Warn("declared topic config is not applied", "topic", t.Name, "differences", describe(t, unmet, factor))
 	}
 }
 
-// TopicChanged forgets the differences that a change or the deletion of a topic has resolved.
+// TopicChanged forgets the differences that a change or the deletion of a topic has resolved. It does not call the engine,
+// which may hold its locks.
 func (d *Declarations) TopicChanged(t *catalog.Topic) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if declared := d.unmet[t]; declared != nil {
-		d.setLocked(t, maps.Clone(declared))
+	if unmet := d.unmet[t]; unmet != nil {
+		d.setLocked(t, unmet, unknownFactor)
 	}
 }
 
-// setLocked removes the values in effect from declared, and keeps the rest.
-func (d *Declarations) setLocked(t *catalog.Topic, declared map[string]string) {
-	effective := t.Config().Properties()
-	maps.DeleteFunc(declared, func(name, value string) bool { return t.Deleted() || effective[name] == value })
-	if d.unmet == nil {
-		d.unmet = make(map[*catalog.Topic]map[string]string)
-	}
-	if d.unmet[t] = declared; len(declared) == 0 {
+// setLocked stores and returns those of the differences that the topic has now.
+func (d *Declarations) setLocked(t *catalog.Topic, all []difference, factor int) []difference {
+	actual := actualValues(t, factor)
+	unmet := slices.DeleteFunc(slices.Clone(all), func(x difference) bool { return t.Deleted() || actual[x.name] == x.want })
+	if len(unmet) == 0 {
 		delete(d.unmet, t)
+		return nil
 	}
-}
-
-func describe(t *catalog.Topic, declared map[string]string) string {
-	var parts []string
-	effective := t.Config().Properties()
-	for _, name := range slices.Sorted(maps.Keys(declared)) {
-		parts = append(parts, fmt.Sprintf("%s is %s instead of %s", name, effective[name], declared[name]))
+	if d.unmet == nil {
+		d.unmet = make(map[*catalog.Topic][]difference)
 	}
-	return strings.Join(parts, ", ")
+	d.unmet[t] = unmet
+	return unmet
 }
 
 // Alerts describes the differences.
 func (d *Declarations) Alerts() (alerts []string) {
 	d.mu.Lock()
-	defer d.mu.Unlock()
-	for i, t := range slices.SortedFunc(maps.Keys(d.unmet), func(a, b *catalog.Topic) int { return strings.Compare(a.Name, b.Name) }) {
-		if i == alertsMax {
-			return append(alerts, fmt.Sprintf("%d more topics differ from their declared configs", len(d.unmet)-i))
+	admin := d.admin
+	topics := slices.SortedFunc(maps.Keys(d.unmet), func(a, b *catalog.Topic) int { return strings.Compare(a.Name, b.Name) })
+	d.mu.Unlock()
+	for i, t := range topics {
+		if len(alerts) == alertsMax {
+			return append(alerts, fmt.Sprintf("%d more topics differ from their declared configs", len(topics)-i))
 		}
-		alerts = append(alerts, fmt.Sprintf("topic %q differs from its declared config: %s; alter the topic, or set TopicConfig.AlterExisting",
-			t.Name, describe(t, d.unmet[t])))
+		factor := admin.Topics.ReplicationFactor(t.ID) // it changes without a call of TopicChanged
+		d.mu.Lock()
+		unmet := d.setLocked(t, d.unmet[t], factor)
+		d.mu.Unlock()
+		if len(unmet) > 0 {
+			alerts = append(alerts, fmt.Sprintf("topic %q differs from its declared config: %s", t.Name, describe(t, unmet, factor)))
+		}
 	}
 	return alerts
 }

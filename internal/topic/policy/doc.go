@@ -15,8 +15,8 @@
 //	kept                             why the built-in retention does not apply to that data, even after grace
 //
 // A missing setting has its built-in default. Unknown keys are kept. In a declaration, an empty value
-// selects the built-in default.
+// selects the built-in default. A process that leaves a stored setting unset keeps its value, and raises an alert.
 //
-// [Declarations] does the related job for single topics: it reports where the config that a program passes to
-// OpenTopic differs from the stored one.
+// [Declarations] does the related job for single topics: it reports where a topic differs from the one that
+// the config passed to OpenTopic would create.
 package policy

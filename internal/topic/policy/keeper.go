@@ -44,7 +44,10 @@ type Options struct {
 	// Explicit has the settings of this process. With Reset, its unset fields replace the stored values too.
 	Explicit Policy
 	Reset    bool
+	Fixed    Fixed
 	Node     base.NodeID // 0 if standalone
+	// ReadOnly means that the process deletes nothing, and so need not set the stored values.
+	ReadOnly bool
 
 	// Catalog receives the effective topic defaults.
 	Catalog *catalog.Catalog
@@ -178,8 +181,11 @@ func (k *Keeper) Declare(ctx context.Context, e engine.Engine) error {
 		k.found.Store(&found)
 	}
 	k.write(ctx, true)
-	for _, alert := range k.Alerts() {
+	for _, alert := range k.policyAlerts() {
 		k.o.Logger.Warn("deletion policy needs attention", "alert", alert)
+	}
+	for _, alert := range k.ignoredAlerts() {
+		k.o.Logger.Warn("setting is not applied", "alert", alert)
 	}
 	return nil
 }
@@ -314,8 +320,10 @@ func (k *Keeper) next(now record, declare bool) (record, error) {
 
 func show(value string) string { return cmp.Or(value, "the default") }
 
-// Alerts describes where the effective policy is not the one that this process would expect.
-func (k *Keeper) Alerts() (alerts []string) {
+// Alerts describes where the settings in effect are not those that this process would expect. Declare must have been called.
+func (k *Keeper) Alerts() []string { return append(k.policyAlerts(), k.ignoredAlerts()...) }
+
+func (k *Keeper) policyAlerts() (alerts []string) {
 	add := func(format string, args ...any) { alerts = append(alerts, fmt.Sprintf(format, args...)) }
 	s := k.state.Load()
 	if s.invalid != nil {
@@ -348,5 +356,5 @@ func (k *Keeper) Alerts() (alerts []string) {
 			add("background compaction is off, because another start disabled it; set CompactionInterval (--compaction-interval)")
 		}
 	}
-	return alerts
+	return slices.Concat(alerts, k.unsetAlerts(s.merged))
 }

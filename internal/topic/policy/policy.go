@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
@@ -32,6 +33,8 @@ func (p *Policy) OffsetsRetentionMinutes() int64 {
 // setting is one stored field of Policy.
 type setting struct {
 	name string
+	// field is the field of leat.Config with its flag, and builtin the stored form of its default, if it has one.
+	field, builtin string
 	// get returns the field's stored form, and whether it is set.
 	get func(*Policy) (value string, set bool)
 	// put is the inverse of get. The empty value selects the built-in default.
@@ -67,8 +70,9 @@ var settings = []setting{
 			return math.MaxFloat64 // the default keeps the offsets of the Go API for as long as their records
 		}
 		return limit(p.OffsetsRetention)
-	}),
-	durationSetting("producer.id.expiration", func(p *Policy) *time.Duration { return &p.ProducerIDExpiration }, nil),
+	}).shownAs("Groups.OffsetsRetention, --offsets-retention", ""),
+	durationSetting("producer.id.expiration", func(p *Policy) *time.Duration { return &p.ProducerIDExpiration }, nil).
+		shownAs("ProducerIDExpiration, --producer-id-expiration", defaultProducerIDExpiration.String()),
 	checksSetting(retentionChecks, func(p *Policy) *time.Duration { return &p.RetentionInterval }),
 	checksSetting(compactionChecks, func(p *Policy) *time.Duration { return &p.CompactionInterval }),
 }
@@ -98,6 +102,11 @@ func topicSetting(name string, keeps func(topicconfig.Config) float64) setting {
 	if keeps != nil {
 		s.keeps = func(p *Policy) float64 { return keeps(p.Topics.WithDefaults()) }
 	}
+	return s.shownAs("TopicDefaults."+topicconfig.FieldName(name)+", --topic-default", topicconfig.Config{}.Properties()[name])
+}
+
+func (s setting) shownAs(field, builtin string) setting {
+	s.field, s.builtin = field, builtin
 	return s
 }
 
@@ -117,7 +126,7 @@ func checksSetting(name string, interval func(*Policy) *time.Duration) setting {
 	return setting{
 		name: name,
 		get: func(p *Policy) (string, bool) {
-			if *interval(p) < 0 {
+			if *interval(p) < 0 && *interval(p) != seam.OnDemand {
 				return off, true
 			}
 			return "", *interval(p) > 0

@@ -128,7 +128,7 @@ func TestPolicyOfAnEarlierRelease(t *testing.T) {
 		defaults.restart(unset)
 		time.Sleep(20 * time.Hour)
 		require.Contains(t, alerts(owned.Log), "stored no deletion policy")
-		require.Empty(t, owned.restart(forever).restart(unset).Alerts())
+		require.NotContains(t, alerts(owned.restart(forever).restart(unset).Log), "stored no deletion policy")
 
 		defaults.stop()
 		time.Sleep(5 * time.Hour) // counts as one

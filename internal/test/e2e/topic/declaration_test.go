@@ -23,18 +23,18 @@ func TestOpenTopicWithAnotherConfig(t *testing.T) {
 	}
 	for name, resolve := range map[string]func(string){
 		"applied": func(name string) {
-			got := open(name, leat.TopicConfig{Retention: leat.Forever, Partitions: 3, AlterExisting: true})
+			got := open(name, leat.TopicConfig{Retention: leat.Forever, RetentionBytes: 99, AlterExisting: true})
 			require.Equal(t, leat.TopicConfig{Retention: leat.Forever, RetentionBytes: 99}.Properties(), got.Properties())
 		},
 		"altered": func(name string) {
 			require.NoError(t, l.AlterTopic(t.Context(), name, func(c *leat.TopicConfig) { c.Retention = leat.Forever }))
 		},
 		"deleted":    func(name string) { require.NoError(t, l.DeleteTopic(t.Context(), name)) },
-		"redeclared": func(name string) { open(name, leat.TopicConfig{Retention: 7 * fixture.Day}) },
+		"redeclared": func(name string) { open(name, leat.TopicConfig{Retention: 7 * fixture.Day, RetentionBytes: 99}) },
 	} {
 		open(name, leat.TopicConfig{RetentionBytes: 99})
 		for _, declared := range []time.Duration{leat.Forever, leat.Forever, 0} {
-			require.Equal(t, 7*fixture.Day, open(name, leat.TopicConfig{Retention: declared}).Retention)
+			require.Equal(t, 7*fixture.Day, open(name, leat.TopicConfig{Retention: declared, RetentionBytes: 99}).Retention)
 			require.Len(t, l.Alerts(), 1)
 			require.Contains(t, l.Alerts()[0], "retention.ms is 604800000 instead of -1")
 		}
