@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,6 +59,9 @@ type census struct {
 	// wroteWAL records that overlap has written since the write-ahead log was emptied. Each such write is
 	// flushed, and so takes a whole file.
 	wroteWAL bool
+	// times has the last measurement of each large key kind, and storedTimes what censusSetting has. Both are nil before
+	// the first sweep.
+	times, storedTimes map[int]time.Time
 }
 
 // kindCensus is the last measurement of a key kind.
@@ -151,6 +155,9 @@ func (s *Store) Sweep(ctx context.Context) (err error) {
 	if garbage >= due {
 		err = s.compactStale(ctx)
 	}
+	if err == nil {
+		err = s.storeCensusTimes()
+	}
 	return errors.Join(err, s.mergeSmallFiles(ctx), s.diskErr())
 }
 
@@ -159,6 +166,11 @@ func (s *Store) takeCensus(ctx context.Context) error {
 	c := &s.census
 	if c.unchanged.Load() == 1<<keys.Kinds-1 {
 		return nil
+	}
+	if c.times == nil {
+		if err := s.beginCensus(ctx); err != nil {
+			return err
+		}
 	}
 	all, err := s.tableRuns()
 	if err != nil {
@@ -174,14 +186,19 @@ func (s *Store) takeCensus(ctx context.Context) error {
 			size += r.fileBytes
 		}
 		now := s.opts.Clock.Now()
-		wait := now.Sub(k.at).Abs() < s.Pace(size, censusIntervalMin)
-		if k.at.IsZero() { // a large store is not read at every start
-			k.at, wait = now, s.Pace(size, 0) > censusIntervalMin
+		large := s.Pace(size, 0) > censusIntervalMin
+		if k.at.IsZero() && large { // a large store is not read at every start
+			c.times[kind] = cmp.Or(c.times[kind], now)
+			k.at = c.times[kind]
 		}
+		wait := !k.at.IsZero() && now.Sub(k.at).Abs() < s.Pace(size, censusIntervalMin)
 		if wait || c.unchanged.Or(bit)&bit != 0 {
 			continue
 		}
 		k.at, k.stale = now, nil
+		if large {
+			c.times[kind] = now
+		}
 		for _, r := range runs {
 			if r.unknown {
 				c.changed(bit)

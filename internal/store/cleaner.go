@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"time"
 
@@ -51,6 +50,8 @@ type cleaner struct {
 	horizon  int64       // the delete horizon that the current chunk sets
 	snapshot bool        // a producer snapshot covers every batch that this run removes
 	revisit  int64       // see Partition.Revisit
+	progress passProgress
+	resumed  bool // an earlier run has begun the current pass
 	txns     txnCleaner
 	rows     rowCleaner
 }
@@ -92,18 +93,34 @@ func (c *cleaner) run(ctx context.Context) error {
 	if err := c.noteRemoved(upTo); err != nil {
 		return err
 	}
-	maySpill := true
-	for from := c.p.CompactedTo(); from < upTo || c.stats.Rounds == 0; from = c.p.CompactedTo() {
-		err := c.pass(ctx, from, max(from, upTo), maySpill)
+	if c.progress, c.resumed, err = c.p.readPassProgress(); err != nil {
+		return err
+	}
+	c.stats.Resumed = c.resumed
+	for maySpill := true; ; c.resumed = false {
+		from, end := c.p.CompactedTo(), upTo
+		if c.resumed {
+			end = min(end, c.progress.end)
+		} else {
+			c.progress = newPassProgress()
+		}
+		err := c.pass(ctx, from, max(from, end), maySpill)
 		c.stats.Rounds++
 		// A pass whose temporary files fail is followed by one without, which always makes progress.
-		if maySpill = !errors.Is(err, keymap.ErrSpill); !maySpill {
+		maySpill = !errors.Is(err, keymap.ErrSpill)
+		if !maySpill {
 			c.spillFailed(err)
-		} else if err != nil {
+			continue
+		}
+		if err != nil || c.resumed && c.o.OnlyResume {
 			return err
 		}
+		// Tombstones may have expired in the part of the log that an earlier run has compacted.
+		missedTombstones := c.resumed && c.revisit <= c.o.Now
+		if c.p.CompactedTo() >= upTo && !missedTombstones {
+			return nil
+		}
 	}
-	return nil
 }
 
 // cleanableEnd returns the first offset that is too recent to compact.
@@ -131,7 +148,7 @@ func (c *cleaner) cleanableEnd() (end base.Offset, err error) {
 }
 
 // pass finds the last record of each key in [from, upTo), and then removes superseded records from
-// the whole log below upTo. It covers a shorter range if the keys fit neither in memory nor on disk.
+// the log between c.progress and upTo. It covers a shorter range if the keys fit neither in memory nor on disk.
 func (c *cleaner) pass(ctx context.Context, from, upTo base.Offset, maySpill bool) (err error) {
 	c.keys = keymap.New(int64(upTo-from), c.o.MemoryBytes, c.createSpillFile)
 	defer func() {
@@ -145,8 +162,11 @@ func (c *cleaner) pass(ctx context.Context, from, upTo base.Offset, maySpill boo
 	}
 	pause := func() error { return c.pause(ctx) }
 	c.txns.begin()
-	c.revisit = math.MaxInt64
-	for at := c.p.LogStart(); at < c.end; at = max(at, c.p.LogStart()) {
+	for _, producer := range c.progress.producers {
+		c.txns.data[producer] = struct{}{}
+	}
+	c.revisit = c.progress.revisit
+	for at := max(c.progress.next, c.p.LogStart()); at < c.end; at = max(at, c.p.LogStart()) {
 		// Pass the offsets that retention has removed here, because a chunk blocks retention.
 		if err := c.keys.SkipTo(max(0, at-skipMargin), pause); err != nil {
 			return err
@@ -158,6 +178,7 @@ func (c *cleaner) pass(ctx context.Context, from, upTo base.Offset, maySpill boo
 			return err
 		}
 	}
+	c.reached(c.end)
 	return c.commit(nil, c.end)
 }
 
@@ -221,12 +242,13 @@ func (c *cleaner) compactChunk(from base.Offset) (next base.Offset, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if len(edits) == 0 && (next <= p.CompactedTo() || read < c.chunkBytes) {
-		return next, nil // there is no progress to record, or the pass is about to end
+	if read == 0 {
+		return next, nil // the pass is about to end
 	}
 	if err := c.rows.readExisting(); err != nil {
 		return 0, err
 	}
+	c.reached(min(next, c.end))
 	if err := c.commit(edits, min(next, c.end)); err != nil {
 		return 0, err
 	}
@@ -309,7 +331,7 @@ func (c *cleaner) keepUntilHorizon(h *recordbatch.Header) {
 	}
 }
 
-// commit atomically writes the edits of one chunk, and that the log is compacted below an offset. So
+// commit atomically writes the edits of one chunk, c.progress, and that the log is compacted below an offset. So
 // no batch from CompactedTo on has changed, and an interrupted run keeps its progress.
 func (c *cleaner) commit(edits []edit, compactedTo base.Offset) error {
 	p := c.p
@@ -329,6 +351,9 @@ func (c *cleaner) commit(edits []edit, compactedTo base.Offset) error {
 			return err
 		}
 		st.CompactedTo = max(st.CompactedTo, compactedTo)
+		if err := c.progress.store(b, p.id, st); err != nil {
+			return err
+		}
 		if len(edits) == 0 {
 			return p.storeTombstonesTo(b, st)
 		}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,10 +33,24 @@ func (c *cleaner) mapKeys(ctx context.Context, from, upTo base.Offset, maySpill 
 		}
 		return c.checkSpillSpace(0) // records take precedence over temporary files
 	}
+	// The keys are lost if the run ends now, and the next run may be just as short. So that run reads only the first half
+	// of what this one has read, but at least one chunk, and has time left to compact with those keys.
+	var firstChunk base.Offset
+	mapped := func(at base.Offset) error {
+		if c.resumed && at >= upTo {
+			return nil // compacts one chunk before it waits, so that even the shortest runs make progress
+		}
+		firstChunk = cmp.Or(firstChunk, at)
+		c.progress.end = max(firstChunk, from+(at-from)/2)
+		if err := c.commit(nil, from); err != nil {
+			return err
+		}
+		return pause()
+	}
 	// An estimate of the records below from: the uncompacted part has one at every offset.
 	clean := max(0, p.Records()-int64(p.HighWatermark()-from))
 	var spilled int64
-	c.end, err = c.mapBatches(from, upTo, pause, func() bool {
+	c.end, err = c.mapBatches(from, upTo, mapped, func() bool {
 		if !maySpill {
 			return false
 		}
@@ -53,15 +68,15 @@ func (c *cleaner) mapKeys(ctx context.Context, from, upTo base.Offset, maySpill 
 		return err
 	}
 	// Spilled keys cannot be looked up, so the compacted part takes part in the merge.
-	if _, err := c.mapBatches(0, from, pause, func() bool { return true }); err != nil {
+	if _, err := c.mapBatches(0, from, func(base.Offset) error { return pause() }, func() bool { return true }); err != nil {
 		return err
 	}
 	return c.keys.Merge(pause)
 }
 
 // mapBatches adds the records in [from, upTo) to c.keys. Whenever the table is full, it spills or stops
-// as spill says. It returns the offset that it has reached.
-func (c *cleaner) mapBatches(from, upTo base.Offset, pause func() error, spill func() bool) (at base.Offset, err error) {
+// as spill says. It passes the offset that it has reached to pause after each chunk, and returns the last one.
+func (c *cleaner) mapBatches(from, upTo base.Offset, pause func(at base.Offset) error, spill func() bool) (at base.Offset, err error) {
 	c.txns.begin()
 	full := false
 	for at = max(from, c.p.LogStart()); at < upTo && !full; at = max(at, c.p.LogStart()) {
@@ -80,14 +95,14 @@ func (c *cleaner) mapBatches(from, upTo base.Offset, pause func() error, spill f
 			return read < c.chunkBytes, c.mapBatch(&b)
 		})
 		c.stats.BytesRead += read
-		if err == nil {
-			err = pause()
-		}
 		if err != nil {
 			return 0, err
 		}
 		if read < c.chunkBytes && !full {
 			at = max(at, upTo) // the scan has ended; earlier compactions removed the rest
+		}
+		if err := pause(at); err != nil {
+			return 0, err
 		}
 	}
 	return at, nil

@@ -48,6 +48,8 @@ type CompactOptions struct {
 	// Pace, if not nil, is called with the statistics so far after every few MiB of I/O. It may block
 	// to limit the rate, which delays nothing but the compaction and Close. Its error ends the compaction.
 	Pace func(context.Context, CompactStats) error
+	// OnlyResume ends a compaction that has completed an interrupted pass, even if later records are left.
+	OnlyResume bool
 
 	// chunkBytes replaces chunkReadBytes in tests.
 	chunkBytes int64
@@ -83,7 +85,8 @@ func (o *CompactOptions) pastHorizon(h *recordbatch.Header) bool {
 
 // CompactStats summarizes a compaction.
 type CompactStats struct {
-	Rounds           int   // each reads the log at most twice; 1 unless temporary files cannot be used
+	Rounds           int   // each reads the log at most twice; 1 unless Resumed is set or temporary files cannot be used
+	Resumed          bool  // the first round continued an interrupted one
 	BytesRead        int64 // of batches and rows, over all passes
 	BytesWritten     int64 // size of the rewritten batches
 	BatchesRewritten int64
@@ -115,8 +118,8 @@ type CompactStats struct {
 // those fail or the volume is nearly full, it takes a pass for each MemoryBytes of keys instead.
 //
 // Appends and reads continue; readers see old records until the chunk that removes them is written.
-// After an error or crash, the log is valid and partially compacted. Compactions of one partition
-// are serialized.
+// After an error or crash, the log is valid and partially compacted, and the next call continues from there.
+// Compactions of one partition are serialized.
 //
 // The error is that of ctx or Pace, ErrClosed, ErrFailed, ErrDiskFull, ErrPartitionDropped,
 // ErrShardImporting, or a *CorruptBatchError for an unreadable batch.

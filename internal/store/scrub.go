@@ -1,11 +1,13 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"math"
+	"slices"
 	"syscall"
 	"time"
 
@@ -26,6 +28,8 @@ type ScrubOptions struct {
 	// Delay is the wait after each process start. Every is the interval between the starts of two
 	// full passes, unless a pass takes longer. The defaults are 10 minutes and 7 days.
 	Delay, Every time.Duration
+	// OnIdle, if not nil, is called whenever a pass has ended or none is due.
+	OnIdle func()
 
 	// minBytesPerSecond replaces minScrubRate in tests.
 	minBytesPerSecond int64
@@ -73,6 +77,7 @@ type scrubState struct {
 	Began     int64            `json:"began_ms"` // 0: never
 	Partition base.PartitionID `json:"partition,omitempty"`
 	Offset    base.Offset      `json:"offset,omitempty"` // in Partition
+	Key       []byte           `json:"key,omitempty"`    // the next to read, after the batches of Partition
 	Read      int64            `json:"read_bytes,omitempty"`
 	Ended     bool             `json:"ended,omitempty"`
 	// Unreadable is the first read error of the pass.
@@ -109,6 +114,8 @@ func (s *Store) Scrub(ctx context.Context, o ScrubOptions) {
 			}
 			s.opts.Logger.Warn("scrub failed; retrying", "dir", s.opts.Dir, "err", err)
 			rest = scrubRetry
+		} else if o.OnIdle != nil {
+			o.OnIdle()
 		}
 	}
 }
@@ -215,10 +222,9 @@ func (x *scrub) run(ctx context.Context) error {
 		x.at.Partition, x.at.Offset = id+1, 0
 	}
 	// A partition without batches may still have the state of share groups.
-	for _, kind := range append([]byte{keys.KindMeta, keys.KindMetaCopy, keys.KindShare}, shardKinds...) {
-		if err := x.keys(ctx, []byte{kind}, []byte{kind + 1}); err != nil {
-			return err
-		}
+	kinds := append([]byte{keys.KindMeta, keys.KindMetaCopy, keys.KindShare}, shardKinds...)
+	if err := x.kinds(ctx, kinds, func(kind byte) (from, to []byte) { return []byte{kind}, []byte{kind + 1} }); err != nil {
+		return err
 	}
 	return x.throttle(ctx, true)
 }
@@ -294,13 +300,10 @@ func (x *scrub) partition(ctx context.Context, p *Partition) error {
 			return err
 		}
 	}
-	for _, kind := range []byte{keys.KindProducers, keys.KindIndex, keys.KindAborted, keys.KindRows} {
-		if err := x.keys(ctx, keys.Partition(kind, p.id), keys.PartitionEnd(kind, p.id)); err != nil {
-			return err
-		}
-	}
 	x.read += scrubPartitionBytes
-	return x.throttle(ctx, false)
+	return x.kinds(ctx, []byte{keys.KindProducers, keys.KindIndex, keys.KindAborted, keys.KindRows}, func(kind byte) (from, to []byte) {
+		return keys.Partition(kind, p.id), keys.PartitionEnd(kind, p.id)
+	})
 }
 
 // batchIn returns the base offset of the batch that move selects among those from an offset on.
@@ -321,9 +324,32 @@ func (x *scrub) batchIn(p *Partition, from base.Offset, move func(*pebble.Iterat
 	return 0, false, nil
 }
 
+// kinds reads one range of keys for each kind, in order. It begins at x.at.Key if one of the ranges has that key.
+func (x *scrub) kinds(ctx context.Context, kinds []byte, bounds func(kind byte) (from, to []byte)) error {
+	first := slices.IndexFunc(kinds, func(kind byte) bool {
+		from, to := bounds(kind)
+		return bytes.Compare(from, x.at.Key) <= 0 && bytes.Compare(x.at.Key, to) < 0
+	})
+	for i := max(first, 0); i < len(kinds); i++ {
+		from, to := bounds(kinds[i])
+		if i == first {
+			from = x.at.Key
+		}
+		if err := x.keys(ctx, from, to); err != nil {
+			return err
+		}
+	}
+	x.at.Key = nil
+	return nil
+}
+
 // keys reads the keys and values in [from, to). Pebble verifies them and reports corruption.
 func (x *scrub) keys(ctx context.Context, from, to []byte) error {
 	for from != nil {
+		x.at.Key = from
+		if err := x.throttle(ctx, false); err != nil {
+			return err
+		}
 		next, n, err := x.s.readKeys(from, to, scrubChunkBytes)
 		if err != nil && !x.skips(err) {
 			return err
@@ -331,9 +357,6 @@ func (x *scrub) keys(ctx context.Context, from, to []byte) error {
 		x.read += n
 		if from = next; err != nil {
 			from = nil
-		}
-		if err := x.throttle(ctx, false); err != nil {
-			return err
 		}
 	}
 	return nil

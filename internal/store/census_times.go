@@ -1,0 +1,61 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+)
+
+const (
+	// censusSetting holds census.times as JSON, so that a program that runs only briefly measures large key kinds too.
+	censusSetting = "census"
+	// The first sweep checks at statsPoll, for up to statsWait, whether Pebble has loaded the statistics of all sstables.
+	statsPoll, statsWait = 50 * time.Millisecond, time.Second
+)
+
+// beginCensus prepares the first sweep after Open, which may be the only one of this process.
+func (s *Store) beginCensus(ctx context.Context) error {
+	for waited := time.Duration(0); waited < statsWait; waited += statsPoll {
+		all, err := s.tableRuns()
+		if err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(slices.Concat(all[:]...), func(r tableRun) bool { return r.unknown }) {
+			break
+		}
+		if err := base.Sleep(ctx, base.SystemClock{}, statsPoll); err != nil {
+			return err
+		}
+	}
+	v, ok, err := s.Get(censusSetting)
+	if err != nil && !errors.Is(err, ErrCorrupt) { // corruption is listed by Damages, and must not stop the sweeps
+		return err
+	}
+	c := &s.census
+	if !ok || json.Unmarshal(v, &c.storedTimes) != nil || c.storedTimes == nil {
+		c.storedTimes = make(map[int]time.Time)
+	}
+	c.times = maps.Clone(c.storedTimes)
+	return nil
+}
+
+// storeCensusTimes is called once the measured garbage is freed, or too small. Until then, the next process measures it again.
+func (s *Store) storeCensusTimes() error {
+	c := &s.census
+	if maps.Equal(c.times, c.storedTimes) {
+		return nil
+	}
+	v, err := json.Marshal(c.times)
+	if err == nil {
+		err = s.SetUnsynced(censusSetting, v)
+	}
+	if err == nil {
+		c.storedTimes = maps.Clone(c.times)
+	}
+	return err
+}
