@@ -273,6 +273,7 @@ func (l *Log) newRemote(budget memory.Budget) (*remote.Service, error) {
 	return remote.New(remote.Options{Config: cfg.Remote.internal(), Clustered: cfg.Cluster != nil, FS: cfg.Machine.FS, Dir: cfg.Dir,
 		Clock: cfg.Clock, Guard: l.clock, Logger: cfg.Logger, Labels: &l.labels, Calls: l.calls, RetentionInterval: cfg.RetentionCheckInterval,
 		EndBackup: cfg.EndBackup, Memory: budget,
+		Every: func(job string, d time.Duration, pass func(context.Context) bool) { l.maintenance.Every(job, d, pass) },
 		OnFailure: func(err error, lag time.Duration) {
 			if h := cfg.Hooks.BackupFailed; h != nil {
 				l.hook(func() { h(err, lag) })

@@ -28,7 +28,7 @@ type boundsLookup struct {
 	wg     sync.WaitGroup
 
 	mu      sync.Mutex
-	running bool
+	running chan struct{} // closed when the lookup in progress ends; nil if there is none
 	found   map[topicPartition]logBounds
 }
 
@@ -44,7 +44,7 @@ func (l *boundsLookup) get(p topicPartition) (b logBounds, ok bool) {
 func (l *boundsLookup) start(partitions map[topicPartition]string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.running {
+	if l.running != nil {
 		return
 	}
 	if len(partitions) == 0 {
@@ -52,13 +52,30 @@ func (l *boundsLookup) start(partitions map[topicPartition]string) {
 		l.faults.End(l)
 		return
 	}
-	l.running = true
+	l.running = make(chan struct{})
 	l.wg.Go(func() {
 		found := l.lookUpAll(partitions)
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.running, l.found = false, found
+		close(l.running)
+		l.running, l.found = nil, found
 	})
+}
+
+// await blocks until the lookup in progress, if any, has ended.
+func (l *boundsLookup) await(ctx context.Context) error {
+	l.mu.Lock()
+	running := l.running
+	l.mu.Unlock()
+	if running == nil {
+		return nil
+	}
+	select {
+	case <-running:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // lookUpAll omits the partitions whose lookup fails, so their offsets are kept. It logs once when lookups

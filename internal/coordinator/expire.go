@@ -1,12 +1,36 @@
 package coordinator
 
 import (
+	"context"
 	"maps"
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
+
+// ExpireOffsets deletes the expired offsets of a partition now, instead of at the next periodic check.
+func (c *Coordinator) ExpireOffsets(ctx context.Context, number int32) error {
+	// The first check requests the bounds of partitions, and the second one uses them.
+	for checks := 0; checks < 2; {
+		var bounds *boundsLookup
+		more, err := submit(ctx, c, number, func(t *tx) (bool, error) {
+			bounds = &t.partition.bounds
+			return t.expireOffsets(), nil
+		})
+		if err != nil {
+			return err
+		}
+		if more {
+			continue
+		}
+		if err := bounds.await(ctx); err != nil {
+			return err
+		}
+		checks++
+	}
+	return nil
+}
 
 // expireOffsets deletes the offsets of deleted topics, expired offsets, and then groups with
 // neither members nor offsets. It reports whether work remains that did not fit in this cycle.

@@ -84,6 +84,9 @@ func (s *Service) CheckBucket(ctx context.Context) error {
 	} else if err == nil {
 		s.watchClones(ctx, true)
 	}
+	if !copied && s.o.RetentionInterval >= 0 {
+		s.startCollector()
+	}
 	return nil
 }
 

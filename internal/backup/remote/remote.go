@@ -104,6 +104,8 @@ type Options struct {
 	Memory    memory.Budget
 	// RetentionInterval is as in maintenance.Options. Tiering follows it, but runs at least every tierInterval.
 	RetentionInterval time.Duration
+	// Every is maintenance.Manager.Every.
+	Every func(job string, interval time.Duration, pass func(context.Context) (finished bool))
 	// OnFailure is archive.Source.OnFailure.
 	OnFailure func(err error, lag time.Duration)
 }
@@ -247,20 +249,22 @@ func (s *Service) Start() {
 	if s.o.RetentionInterval < 0 {
 		return
 	}
-	s.every(min(s.o.RetentionInterval, tierInterval), s.tier.TierAll)
+	s.o.Every("tiering", min(s.o.RetentionInterval, tierInterval), s.tier.TierAll)
 	if s.o.Clustered {
 		s.every(tierInterval, func(ctx context.Context) {
 			if s.unreserved.Load() != nil {
 				_ = s.reserve(ctx, s.writer) // Alerts reports it
 			}
 		})
-		collector := &tier.Collector{Manager: s.tier, Clones: &s.clones}
-		s.every(tier.CollectInterval, func(ctx context.Context) {
-			if s.boundTo() != "" && s.original.Load() {
-				collector.Collect(ctx)
-			}
-		})
 	}
+}
+
+// startCollector starts the deletion of a cluster's expired segments. The node must be known not to be a copy.
+func (s *Service) startCollector() {
+	collector := &tier.Collector{Manager: s.tier, Clones: &s.clones}
+	s.o.Every("the deletion of tiered segments", tier.CollectInterval, func(ctx context.Context) bool {
+		return s.boundTo() == "" || collector.Collect(ctx)
+	})
 }
 
 func (s *Service) every(d time.Duration, fn func(context.Context)) {

@@ -141,9 +141,11 @@ type Collector struct {
 	version uint64
 }
 
-// Collect does nothing unless this node is the controller. It logs its errors.
-func (c *Collector) Collect(ctx context.Context) {
+// Collect does nothing unless this node is the controller. It logs its errors, and reports whether it has deleted the
+// segments that the previous call found, or has found none.
+func (c *Collector) Collect(ctx context.Context) (finished bool) {
 	const key = "collect"
+	hadDue := len(c.due) > 0
 	err := c.collect(ctx)
 	if errors.Is(err, ErrCloned) { // has its own alert
 		c.due, c.starts, err = nil, nil, nil
@@ -157,6 +159,7 @@ func (c *Collector) Collect(ctx context.Context) {
 		c.errors.Add(1)
 		c.o.Faults.Begin(slog.LevelError, key, "", err, "deleting expired segments from tiered storage failed")
 	}
+	return err == nil && (hadDue || len(c.due) == 0)
 }
 
 func (c *Collector) collect(ctx context.Context) error {

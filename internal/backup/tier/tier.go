@@ -125,12 +125,16 @@ func (m *Manager) Measure() {
 	}
 }
 
-// TierAll is Tier for all topics. It logs the errors.
-func (m *Manager) TierAll(ctx context.Context) {
+// TierAll is Tier for all topics. It logs the errors, and reports whether there were none.
+func (m *Manager) TierAll(ctx context.Context) bool {
+	succeeded := true
 	for _, t := range m.o.Catalog.All() {
-		_ = m.Tier(ctx, t)
+		if err := m.Tier(ctx, t); err != nil {
+			succeeded = false
+		}
 	}
 	m.Metrics() // forgets deleted topics
+	return succeeded
 }
 
 // Tier applies a topic's local retention to this node's replicas.

@@ -77,7 +77,7 @@ func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (
 		b.startTimeout(t, now) // its producer was using another coordinator until now
 		t.inherited = true
 	}
-	b.nextCheck = now.Add(checkInterval)
+	b.nextCheck = now // the program may not run for a whole checkInterval
 	b.markers.wake = make(chan struct{}, 1)
 	b.writeMarkers()
 	if len(b.ids) > 0 {

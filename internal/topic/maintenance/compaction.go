@@ -128,6 +128,7 @@ func (m *Manager) compactOptions(c *topicconfig.Config, background bool) store.C
 		Ahead:           c.TimestampAhead(),
 	}
 	if background {
+		o.OnlyResume = true // a further pass may not be due
 		o.SegmentAge, o.SegmentBytes = c.SegmentAge, c.SegmentBytes
 		if c.SegmentAge == topicconfig.Forever {
 			o.SegmentAge = math.MaxInt64
@@ -171,6 +172,7 @@ func (m *Manager) compact(ctx context.Context, p *catalog.Partition, lane *compa
 	stats, err := r.Compact(ctx, o)
 	if err == nil {
 		compactionOf(p).completed.Store(new(m.o.Clock.Now()))
+		compactionOf(p).behind.Store(stats.Resumed && o.OnlyResume)
 	}
 	account(stats)
 	// A batch of tombstones grows when it gets its delete horizon, to which its timestamps become relative.

@@ -24,6 +24,7 @@ type compactionState struct {
 	bytes, revisit int64
 	completed      atomic.Pointer[time.Time]         // the end of the last compaction
 	failed         atomic.Pointer[compactionFailure] // the last failure in the background
+	behind         atomic.Bool                       // the last compaction only completed an interrupted one, and more is due
 	running        atomic.Pointer[compactionLane]    // the lane that is compacting the partition
 }
 
@@ -78,9 +79,11 @@ func (m *Manager) compactAll(ctx context.Context) {
 		}
 	}
 	var awaited []chan struct{}
+	pass := compactionPass{m: m}
+	pass.lanes.Store(int32(len(lanes.all())))
 	for _, lane := range lanes.all() {
 		switch {
-		case lane.busy.Load():
+		case lane.busy.Load(): // an earlier pass reports the result
 			m.o.Calls.Go(func() { m.reclaimAfterCompaction(ctx) }) // frees what the lane has removed so far
 		case len(due[lane]) > 0:
 			lane.busy.Store(true)
@@ -88,6 +91,7 @@ func (m *Manager) compactAll(ctx context.Context) {
 			m.o.Calls.Go(func() {
 				defer close(done)
 				m.compactEach(ctx, due[lane])
+				pass.laneEnded(unclean[lane])
 				lane.busy.Store(false)
 				if ctx.Err() == nil && m.o.Store.Failure() == nil {
 					m.reclaimAfterCompaction(ctx)
@@ -96,6 +100,8 @@ func (m *Manager) compactAll(ctx context.Context) {
 			if lane == &lanes.internal || lane == &lanes.small {
 				awaited = append(awaited, done)
 			}
+		default:
+			pass.laneEnded(unclean[lane])
 		}
 	}
 	timeout := time.NewTimer(compactionPassMax)
@@ -106,6 +112,25 @@ func (m *Manager) compactAll(ctx context.Context) {
 		case <-timeout.C:
 			return
 		}
+	}
+}
+
+// compactionPass reports the result of a pass, once all its lanes have ended.
+type compactionPass struct {
+	m          *Manager
+	lanes      atomic.Int32 // that have not ended
+	unfinished atomic.Bool
+}
+
+// laneEnded takes the partitions of a lane that were unclean at the start of the pass.
+func (c *compactionPass) laneEnded(partitions []*catalog.Partition) {
+	for _, p := range partitions {
+		if s := compactionOf(p); s.failed.Load() != nil || s.behind.Load() {
+			c.unfinished.Store(true)
+		}
+	}
+	if c.lanes.Add(-1) == 0 {
+		c.m.Report(Compaction, !c.unfinished.Load())
 	}
 }
 
@@ -134,6 +159,10 @@ func (m *Manager) compactEach(ctx context.Context, due []compactionCandidate) {
 				compactionOf(c.p).failed.Store(nil)
 			} else if ctx.Err() == nil {
 				m.compactionFailed(c.p, err)
+			}
+			if behind := &compactionOf(c.p).behind; behind.Load() && ctx.Err() == nil {
+				_, due := m.compactable(c.p, c.delay)
+				behind.Store(due)
 			}
 			return cmp.Or(ctx.Err(), m.o.Store.Failure())
 		})

@@ -16,6 +16,9 @@ import (
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
+// A pass at Open checks at readyPoll, for up to readyWait, whether the node is ready. Both are real time.
+const readyPoll, readyWait = 100 * time.Millisecond, 10 * time.Second
+
 // Options configures a Manager. Only CompactionLaneBytes is optional.
 type Options struct {
 	// ReadOnly rejects DeleteRecords, which does not pass through Engine.
@@ -44,6 +47,10 @@ type Options struct {
 	Queues      Queues
 	// LoadGroups loads a partition of __consumer_offsets into its coordinator. If ctx ends, it continues in the background.
 	LoadGroups func(ctx context.Context, partition int32) error
+	// ExpireOffsets deletes the expired offsets in a partition of __consumer_offsets.
+	ExpireOffsets func(ctx context.Context, partition int32) error
+	// Ready returns an error while the node's replicas are catching up, and so may not have their leaders yet.
+	Ready func(ctx context.Context) error
 	// DeleteExpired deletes those of a table's rows that are still due at now.
 	DeleteExpired func(ctx context.Context, p *catalog.Partition, keys [][]byte, now clockguard.Reading) error
 
@@ -86,68 +93,94 @@ type Manager struct {
 	lanes      *compactionLanes
 	hookTurn   chan struct{} // held during OnCompacted
 	reclaims   atomic.Int64  // the calls of reclaimAfterCompaction that are not served yet
+	sweeping   atomic.Bool   // set during Store.Sweep
 	ttlChanges ttlChanges
+	backlog    *backlog
 }
 
 // New returns a Manager that works only on demand until Start is called.
 func New(o Options) *Manager {
-	return &Manager{o: o, retaining: make(chan struct{}, 1), hookTurn: make(chan struct{}, 1),
+	m := &Manager{o: o, retaining: make(chan struct{}, 1), hookTurn: make(chan struct{}, 1),
 		lanes:      newCompactionLanes(o.CompactionBytesPerSecond, o.CompactionLaneBytes),
 		ttlChanges: ttlChanges{signal: make(chan struct{}, 1)}}
+	m.backlog = newBacklog(&m.o)
+	return m
 }
 
 // Start starts the background goroutines, which end when Options.Calls closes. The timers of retention and
 // compaction are running when it returns.
 func (m *Manager) Start() {
-	// Earlier runs of the program may all have been too short for a pass.
-	overdue := m.o.Guard.Overdue(max(m.o.RetentionInterval, clockguard.Grace))
-	m.every(m.o.RetentionInterval, overdue, goroutine.Retention, func(ctx context.Context) {
-		m.o.Queues.Resume(ctx)
-		m.loadGroups(ctx)
-		m.retainAll(ctx)
-	})
-	m.every(m.o.CompactionInterval, overdue, goroutine.Compaction, m.compactAll)
+	m.backlog.load()
+	ctx := m.o.Calls.Context()
+	m.o.Calls.Go(func() { m.backlog.run(ctx) })
+	if d := m.o.CompactionInterval; d >= 0 {
+		m.every(d, m.backlog.expect(Compaction, d), goroutine.Compaction, m.compactAll)
+	}
+	if d := m.o.RetentionInterval; d >= 0 {
+		retain, reclaim, expire := m.backlog.expect(Retention, d), m.backlog.expect(Reclamation, d), m.backlog.expect(OffsetExpiry, 0)
+		m.every(d, retain || reclaim, goroutine.Retention, func(ctx context.Context) {
+			m.o.Queues.Resume(ctx)
+			m.loadGroups(ctx)
+			m.retainAll(ctx)
+		})
+		m.o.Calls.Go(func() { m.expireOffsets(ctx, expire) })
+	}
 	m.o.Calls.Go(m.reclaimPromptly)
 	m.o.Calls.Go(m.sweepExpired)
 	if m.o.Scrub.BytesPerSecond >= 0 {
-		m.o.Calls.Go(func() {
-			m.o.Labels.Set(goroutine.Scrub)
-			m.o.Store.Scrub(m.o.Calls.Context(), m.o.Scrub)
-		})
+		atOnce := m.backlog.expect(Scrub, 0)
+		m.o.Calls.Go(func() { m.scrub(ctx, atOnce) })
 	}
 }
 
-// loadGroups has the coordinator load the groups that this node leads. It expires only the members and offsets that it has
-// loaded, and abandoned groups send no request.
-func (m *Manager) loadGroups(ctx context.Context) {
-	t := m.o.Catalog.Topic(engine.OffsetsTopic)
-	if t == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second) // a lost quorum must not delay retention
-	defer cancel()
-	for _, p := range m.led(t.Partitions()) {
-		local, err := p.Local()
-		if err == nil && local.SizeBytes() > 0 {
-			err = m.o.LoadGroups(ctx, p.Number)
-		}
-		if err != nil && ctx.Err() == nil && m.o.Store.Failure() == nil {
-			m.o.Logger.Warn("retention failed", "topic", t.Name, "partition", p.Number, "err", err)
-		}
+// Every runs a job of the bucket by the rules of this package. pass reports whether it has finished the job. Start must
+// have been called.
+func (m *Manager) Every(name string, interval time.Duration, pass func(context.Context) bool) {
+	job := Job(name)
+	m.every(interval, m.backlog.expect(job, interval), goroutine.Remote, func(ctx context.Context) { m.Report(job, pass(ctx)) })
+}
+
+// Report records whether a job has reached its end.
+func (m *Manager) Report(job Job, finished bool) {
+	if m.o.Calls.Stopping().Err() == nil { // otherwise the job may have skipped some of its work
+		m.backlog.report(job, finished)
 	}
 }
 
-// every calls fn on a background goroutine, waiting d before each call, until the Log closes. A
-// negative d disables it. If overdue is set, the first call does not wait.
-func (m *Manager) every(d time.Duration, overdue bool, r goroutine.Role, fn func(ctx context.Context)) {
-	if d < 0 {
-		return
+// Alerts describes the jobs that are overdue.
+func (m *Manager) Alerts() []string { return m.backlog.alerts() }
+
+func (m *Manager) scrub(ctx context.Context, atOnce bool) {
+	m.o.Labels.Set(goroutine.Scrub)
+	o := m.o.Scrub
+	if atOnce && o.Delay == 0 {
+		o.Delay = time.Nanosecond
 	}
+	o.OnIdle = func() { m.Report(Scrub, true) }
+	m.o.Store.Scrub(ctx, o)
+}
+
+// every calls fn on a background goroutine, waiting d before each call, until the Log closes.
+// With atOnce, the first call waits only until the node is ready.
+func (m *Manager) every(d time.Duration, atOnce bool, r goroutine.Role, fn func(ctx context.Context)) {
 	m.o.Calls.Every(m.o.Clock, d, func() {
-		if m.o.Labels.Set(r); overdue {
+		m.o.Labels.Set(r)
+		if atOnce {
+			m.awaitReady(m.o.Calls.Context())
 			fn(m.o.Calls.Context())
 		}
 	}, fn)
+}
+
+// awaitReady waits for up to readyWait until the node is ready. An earlier pass would find no partition that the node leads.
+func (m *Manager) awaitReady(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, readyWait)
+	defer cancel()
+	for m.o.Ready(ctx) != nil {
+		if base.Sleep(ctx, base.SystemClock{}, readyPoll) != nil {
+			return
+		}
+	}
 }
 
 // beginWork registers a call and acquires turn. The returned context is canceled with

@@ -20,8 +20,17 @@ const deferredBytesMin = 16 << 20
 // ReclaimDue frees disk space at the end of a maintenance pass.
 func (m *Manager) ReclaimDue(ctx context.Context) {
 	m.o.Engine.ReleaseSpace(ctx, deferredBytesMin)
-	m.reportReclaim(ctx, m.o.Store.ReclaimDue(ctx))
-	m.o.Calls.Go(func() { m.reportReclaim(m.o.Calls.Context(), m.o.Store.Sweep(m.o.Calls.Context())) }) // too slow in a large store for the pass to wait
+	failed := m.o.Store.ReclaimDue(ctx)
+	m.reportReclaim(ctx, failed)
+	if !m.sweeping.CompareAndSwap(false, true) {
+		return
+	}
+	m.o.Calls.Go(func() { // too slow in a large store for the pass to wait
+		defer m.sweeping.Store(false)
+		err := m.o.Store.Sweep(m.o.Calls.Context())
+		m.reportReclaim(m.o.Calls.Context(), err)
+		m.Report(Reclamation, failed == nil && err == nil)
+	})
 }
 
 func (m *Manager) reportReclaim(ctx context.Context, err error) {

@@ -69,7 +69,7 @@ func (m *Manager) retainAll(ctx context.Context) {
 		return // the Log is closing
 	}
 	defer end()
-	began := m.o.Guard.Read()
+	began, failures := m.o.Guard.Read(), m.metrics.Retention.Errors.Load()
 	for _, t := range m.o.Catalog.All() {
 		if ctx.Err() != nil || m.o.Store.Failure() != nil {
 			return // a disk failure has already been reported
@@ -90,6 +90,7 @@ func (m *Manager) retainAll(ctx context.Context) {
 				"partitions", res.Partitions, "records", res.RecordsRemoved, "bytes", res.BytesRemoved)
 		}
 	}
+	m.Report(Retention, m.metrics.Retention.Errors.Load() == failures)
 	m.ReclaimDue(ctx)
 	if ctx.Err() == nil {
 		m.o.Guard.Swept(began)
