@@ -34,6 +34,7 @@ type app struct {
 
 	command *cobra.Command // set by runE
 	changes changeTracker
+	dials   dialTracker
 	running bool // the command line was valid and the command has started
 }
 
@@ -89,6 +90,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 	if cmd.Name() != "consume" { // a timeout of consume is not about its offset commits
 		err = a.changes.explain(err)
 	}
+	err = a.dials.explain(err)
 	message := errorText(err)
 	if status == exitUsage { // quotes the user's own input, and may span several lines
 		message = escape(strings.TrimSpace(err.Error()), "\n\t")
@@ -111,6 +113,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 func (a *app) runE(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		a.running, a.command = true, cmd
+		a.dials.stderr, a.dials.patience = a.stderr, a.client.timeout
 		return f(cmd.Context(), distinct(args))
 	}
 }

@@ -214,6 +214,7 @@ func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moves []reassign
 	}
 	bar := a.progress(int64(len(moves)), "partitions")
 	defer bar.end()
+	progressed, reported := time.Now(), ""
 	for left := len(moves); left > 0; {
 		within, cancel := a.withTimeout(ctx)
 		under, err := adm.ListPartitionReassignments(within, set)
@@ -224,14 +225,49 @@ func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moves []reassign
 		n := 0
 		under.Each(func(kadm.ListPartitionReassignmentsResponse) { n++ })
 		bar.add(max(0, left-n))
+		if n < left {
+			progressed = time.Now()
+		}
 		if left = n; left == 0 {
 			break
+		}
+		if time.Since(progressed) > a.client.timeout {
+			progressed = time.Now()
+			if why := a.whyMovesWait(ctx, adm, under); why != reported {
+				reported = why
+				bar.clear()
+				fmt.Fprintf(a.stderr, "%d partitions are still moving: %s\n", left, why)
+			}
 		}
 		if err := sleep(ctx, reassignPoll); err != nil {
 			return fmt.Errorf("%d partitions are still moving; the reassignment continues: %w", left, err)
 		}
 	}
 	return nil
+}
+
+// whyMovesWait names the brokers that reassignments are waiting for.
+func (a *app) whyMovesWait(ctx context.Context, adm *kadm.Client, moves kadm.ListPartitionReassignmentsResponses) string {
+	const details = `"leat cluster status" shows the transfers, and any node that is sick or short of disk space`
+	ctx, cancel := a.withTimeout(ctx)
+	defer cancel()
+	live, err := listBrokers(ctx, adm)
+	if err != nil {
+		return "the state of the brokers is unknown: " + errorText(err)
+	}
+	var down []int32
+	moves.Each(func(m kadm.ListPartitionReassignmentsResponse) {
+		for _, id := range m.Replicas {
+			if !slices.Contains(live, id) && !slices.Contains(m.RemovingReplicas, id) && !slices.Contains(down, id) {
+				down = append(down, id)
+			}
+		}
+	})
+	if len(down) == 0 {
+		return "their replicas are not copied yet; " + details
+	}
+	slices.Sort(down)
+	return fmt.Sprintf("brokers that must have their replicas are down (%s); start them", brokerIDs(down))
 }
 
 // partitionShardsProperty lists the shard of each partition of a topic, in partition order. Only a

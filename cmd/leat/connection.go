@@ -16,7 +16,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
@@ -147,7 +146,7 @@ func (a *app) connect(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error)
 	if err != nil {
 		return nil, err
 	}
-	base = append(base, kgo.WithHooks(&a.changes))
+	base = append(base, kgo.WithHooks(&a.changes, &a.dials))
 	c, err := kgo.NewClient(append(base, opts...)...)
 	if err != nil {
 		return nil, usagef("%w", err)
@@ -156,7 +155,7 @@ func (a *app) connect(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error)
 	defer cancel()
 	if err := c.Ping(within); err != nil {
 		c.Close()
-		return nil, a.unreachable(within, err)
+		return nil, a.unreachable(ctx, err)
 	}
 	return c, nil
 }
@@ -165,34 +164,6 @@ func (a *app) connect(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error)
 func (a *app) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, a.client.timeout,
 		fmt.Errorf("%s %w within %v", strings.Join(a.client.brokers, ", "), errTimedOut, a.client.timeout))
-}
-
-// unreachable wraps a connection error and adds a hint.
-func (a *app) unreachable(ctx context.Context, err error) error {
-	var eof *kgo.ErrFirstReadEOF
-	var record tls.RecordHeaderError
-	brokers := strings.Join(a.client.brokers, ", ")
-	wrapped := fmt.Errorf("cannot reach a broker at %s: %w", brokers, err)
-	switch {
-	case ctx.Err() != nil && !errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return ctx.Err()
-	case a.client.local != nil:
-		return wrapped
-	case errors.Is(err, kerr.SaslAuthenticationFailed):
-		return hintf(wrapped, "check --user and --password-file")
-	case errors.Is(err, kerr.UnsupportedSaslMechanism):
-		return hintf(wrapped, "the brokers use a different SASL mechanism; see --sasl-mechanism")
-	case errors.Is(err, kerr.IllegalSaslState):
-		return hintf(wrapped, "the brokers do not use SASL: omit --user")
-	case errors.As(err, &record):
-		return hintf(wrapped, "this listener does not use TLS: omit --tls, or use another address")
-	case errors.As(err, &eof):
-		return hintf(wrapped, "the broker closed the connection: it may require TLS (--tls, --tls-ca), SASL (--user) or a client "+
-			"certificate (--tls-cert), or it may not be a Kafka listener")
-	case strings.Contains(err.Error(), "x509:"), strings.Contains(err.Error(), "tls:"):
-		return hintf(wrapped, "set --tls-ca to the CA that signed the broker's certificate, and --tls-cert to the client certificate")
-	}
-	return hintf(wrapped, "\"leat serve --dir data\" starts a broker on %s; use --brokers or %s for another address, or --dir for an embedded Log", defaultBrokers, brokersEnv)
 }
 
 // withAdmin returns a RunE that connects and calls f with an admin client. All of f must finish

@@ -61,18 +61,18 @@ const clockSlackMillis = 60_000
 // check returns an error if the topic would reject r, or the client would change it.
 func (t *topicRules) check(r *kgo.Record, now time.Time) error {
 	if n := batchLength(r); t.batchBytesMax > 0 && n > int64(t.batchBytesMax) {
-		return fmt.Errorf("topic %q: %w: record needs %d bytes, max.message.bytes is %d", t.topic, kerr.MessageTooLarge, n, t.batchBytesMax)
+		return annotate(kerr.MessageTooLarge, fmt.Sprintf("record needs %d bytes, max.message.bytes is %d", n, t.batchBytesMax), "topic %q", t.topic)
 	}
 	if t.needsKeys && r.Key == nil {
-		return hintf(fmt.Errorf("topic %q: %w: record has no key, which a compacted topic requires", t.topic, kerr.InvalidRecord),
+		return hintf(annotate(kerr.InvalidRecord, "record has no key, which a compacted topic requires", "topic %q", t.topic),
 			"use --key-separator to split lines into key and value, or --key to set one key for all records")
 	}
 	if r.Timestamp.IsZero() || t.appendTime {
 		return nil // the client or the broker sets the current time
 	}
 	if age := now.UnixMilli() - r.Timestamp.UnixMilli(); age-clockSlackMillis > t.before || -age-clockSlackMillis > t.after {
-		return fmt.Errorf("topic %q: %w: %s is further from now than message.timestamp.before.max.ms and message.timestamp.after.max.ms allow",
-			t.topic, kerr.InvalidTimestamp, r.Timestamp.UTC().Format(timeFormat))
+		return annotate(kerr.InvalidTimestamp, r.Timestamp.UTC().Format(timeFormat)+" is further from now than message.timestamp.before.max.ms and "+
+			"message.timestamp.after.max.ms allow", "topic %q", t.topic)
 	}
 	if at := r.Timestamp; !time.Unix(0, at.UnixNano()).Equal(at) { // kgo encodes it by way of its nanoseconds
 		return hintf(fmt.Errorf("timestamp %s is outside the years 1678 to 2261", at.UTC().Format(timeFormat)),

@@ -168,7 +168,7 @@ func waysToEnoughNodes(img *raftmeta.Image, draining *raftmeta.Broker) []string 
 func (ma *Members) moveObstacles(img *raftmeta.Image, s *raftmeta.Shard) []string {
 	var ofAll, ofNew []string
 	for _, node := range s.Target {
-		fault := ma.faultOf(img, node, s.ID)
+		fault := ma.faultOf(img, node, s)
 		if fault == "" {
 			continue
 		}
@@ -185,9 +185,10 @@ func (ma *Members) moveObstacles(img *raftmeta.Image, s *raftmeta.Shard) []strin
 }
 
 // faultOf returns a clause that says why a node cannot take part in a shard, with the remedy, or "" if it can.
-func (ma *Members) faultOf(img *raftmeta.Image, node base.NodeID, shard base.ShardID) string {
+func (ma *Members) faultOf(img *raftmeta.Image, node base.NodeID, s *raftmeta.Shard) string {
 	const freeSpace = "enlarge its volume, or delete topics or records"
-	b, symptom, leader := img.Broker(node), ma.core.Vitals.All()[node], ma.health.CurrentLeader(shard).Node
+	b, symptom, leader := img.Broker(node), ma.core.Vitals.All()[node], ma.health.CurrentLeader(s.ID).Node
+	replica, _ := s.On(node)
 	switch {
 	case ma.disks.Full(node) != nil:
 		return "whose disk is full: " + freeSpace
@@ -195,8 +196,10 @@ func (ma *Members) faultOf(img *raftmeta.Image, node base.NodeID, shard base.Sha
 		return "whose disk hangs: repair the disk"
 	case b == nil || !b.Live():
 		return "which is down or unreachable: start it, or add a node to take its place"
-	case ma.disks.LacksSpace(node, shard):
+	case ma.disks.LacksSpace(node, s.ID):
 		return "which has too little free disk space for a replica: " + freeSpace
+	case replica.State == raftmeta.ReplicaDamaged:
+		return "whose replica is corrupt: its alert says when the replica is rebuilt"
 	case leader != 0 && ma.health.Links().CutAmong([]base.NodeID{leader, node}, false):
 		return fmt.Sprintf("whose link to node %d is cut: repair the network", leader)
 	case symptom != "" && !ma.core.Vitals.Recovering(node):

@@ -1,0 +1,167 @@
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/admin"
+)
+
+// otherAddress is the remedy for a wrong address.
+const otherAddress = "use --brokers or " + brokersEnv + " for another address"
+
+// diagnoses has the cause and the remedy for each finding at an address.
+var diagnoses = map[admin.Finding]struct{ cause, hint string }{
+	admin.NoSuchHost: {"the host name does not resolve", "check the spelling and DNS; " + otherAddress},
+	admin.Refuses: {"connection refused: nothing listens on this port",
+		"start the broker, as with \"leat serve --dir data\" on " + defaultBrokers + "; " + otherAddress + ", or --dir for an embedded Log"},
+	admin.NoConnection: {"no connection can be made", "check that the host is up, and that no firewall blocks the port; " + otherAddress},
+	admin.Silent: {"the port accepts connections, but does not respond",
+		"the node may still be starting: its log and /readyz say what it waits for. Otherwise its process is suspended or hung"},
+	admin.SpeaksHTTP: {"this is an HTTP port, such as that of --console, --metrics or --probes", "give the address of the broker's --listen"},
+	admin.SpeaksRaft: {"this is the Raft address of a node", "give the address of the node's --listen, not that of its --raft-listen"},
+	admin.LacksTLS:   {"this listener does not use TLS", "omit --tls and the other TLS flags, or give the address of a TLS listener"},
+	admin.SpeaksTLS:  {"this listener requires TLS", "add --tls, or --tls-ca with the CA that signed the broker's certificate"},
+}
+
+// probeStepMax bounds each wait of a probe.
+const probeStepMax = 2 * time.Second
+
+// unreachable explains why the first request of a command has failed with err.
+func (a *app) unreachable(ctx context.Context, err error) error {
+	brokers := strings.Join(a.client.brokers, ", ")
+	wrapped := fmt.Errorf("cannot reach a broker at %s: %w", brokers, err)
+	rejected := fmt.Errorf("cannot log in at %s: %w", brokers, err)
+	switch {
+	case ctx.Err() != nil && !errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return ctx.Err()
+	case a.client.local != nil:
+		return wrapped
+	case errors.Is(err, kerr.SaslAuthenticationFailed) && a.client.login.tokenFile != "":
+		return hintf(rejected, "check the token in --token-file")
+	case errors.Is(err, kerr.SaslAuthenticationFailed):
+		return hintf(rejected, "check --user and --password-file")
+	case errors.Is(err, kerr.UnsupportedSaslMechanism):
+		return hintf(rejected, "the brokers use a different SASL mechanism; see --sasl-mechanism")
+	case errors.Is(err, kerr.IllegalSaslState):
+		return hintf(rejected, "the brokers do not use SASL: omit --user")
+	case errors.As(err, new(x509.HostnameError)):
+		return hintf(wrapped, "connect to a name that the broker's certificate lists, or issue a certificate for this one")
+	case errors.As(err, new(*tls.CertificateVerificationError)), strings.Contains(err.Error(), "remote error: tls:"):
+		return hintf(wrapped, "set --tls-ca to the CA that signed the broker's certificate, and --tls-cert to the client certificate")
+	}
+	if causes, hints := a.client.diagnose(ctx); len(causes) > 0 {
+		// The text of err is kgo's guess at the cause, so the last verb wraps it without printing it.
+		return hintf(fmt.Errorf("cannot reach a broker at %s%.0w", strings.Join(causes, "; at "), err), "%s", strings.Join(hints, ". "))
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		return hintf(wrapped, "the broker closed the connection: it may require SASL (--user) or a client certificate (--tls-cert), "+
+			"be at its limit of connections, or not be a Kafka listener")
+	}
+	return hintf(wrapped, "check that the address is that of a Kafka listener; "+otherAddress)
+}
+
+// diagnose probes the seed brokers. It returns "address: cause" for each one whose fault is clear, and the distinct remedies.
+func (c *connection) diagnose(ctx context.Context) (causes, hints []string) {
+	dial := c.dial
+	if dial == nil {
+		dial = new(net.Dialer).DialContext
+	}
+	var config *tls.Config
+	if c.usesTLS() {
+		var err error
+		if config, err = c.tlsFiles.Client(); err != nil {
+			return nil, nil // the files have changed since the client read them, and its own error is reported
+		}
+	}
+	findings := make([]admin.Finding, len(c.brokers))
+	var probes sync.WaitGroup
+	for i, addr := range c.brokers {
+		probes.Go(func() { findings[i] = admin.Probe(ctx, dial, addr, config, min(c.timeout, probeStepMax)) })
+	}
+	probes.Wait()
+	for i, found := range findings {
+		d, isClear := diagnoses[found]
+		if !isClear {
+			continue
+		}
+		causes = append(causes, c.brokers[i]+": "+d.cause)
+		if !slices.Contains(hints, d.hint) {
+			hints = append(hints, d.hint)
+		}
+	}
+	return causes, hints
+}
+
+// dialTracker is a client hook that records the brokers whose advertised addresses cannot be reached. kgo retries them
+// without a word: a command would report only its timeout, and one without a timeout would wait in silence.
+type dialTracker struct {
+	stderr   io.Writer     // gets a warning for each outage; nil for none
+	patience time.Duration // how long an outage lasts before that
+
+	mu      sync.Mutex
+	outages map[int32]*outage // of the brokers whose last dial has failed
+}
+
+type outage struct {
+	broker string // the id and the address
+	since  time.Time
+	warned bool
+}
+
+const outageAdvice = "this machine cannot connect to %s: start the broker or wait until it has started, or else correct the address " +
+	"that it advertises (--advertise)"
+
+// OnBrokerConnect implements kgo.HookBrokerConnect.
+func (d *dialTracker) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration, conn net.Conn, err error) {
+	isSeed := broker.NodeID < 0
+	if isSeed || errors.Is(err, context.Canceled) {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	o := d.outages[broker.NodeID]
+	switch {
+	case conn != nil:
+		delete(d.outages, broker.NodeID)
+	case o == nil:
+		if d.outages == nil {
+			d.outages = make(map[int32]*outage)
+		}
+		addr := net.JoinHostPort(broker.Host, strconv.Itoa(int(broker.Port)))
+		d.outages[broker.NodeID] = &outage{broker: fmt.Sprintf("broker %d at %s", broker.NodeID, printable(addr)), since: time.Now()}
+	case d.stderr != nil && !o.warned && time.Since(o.since) > d.patience:
+		o.warned = true
+		fmt.Fprintf(d.stderr, "warning: "+outageAdvice+"\n", o.broker)
+	}
+}
+
+// explain names the unreachable brokers in the hint of an error that they may have caused.
+func (d *dialTracker) explain(err error) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	mayBeCause := isTimeout(err) || errors.Is(err, kgo.ErrRecordTimeout) || errors.As(err, new(*net.OpError))
+	if !mayBeCause || len(d.outages) == 0 {
+		return err
+	}
+	var brokers []string
+	for _, id := range slices.Sorted(maps.Keys(d.outages)) {
+		brokers = append(brokers, d.outages[id].broker)
+	}
+	return hintf(err, outageAdvice, strings.Join(brokers, ", "))
+}
