@@ -196,7 +196,7 @@ func (a *app) within(ctx context.Context, f func(ctx context.Context) error) err
 		if errors.As(err, new(*hintError)) { // it names the cause
 			return cause
 		}
-		err = hintf(cause, "increase --timeout to wait longer")
+		err = hintf(cause, waitLonger)
 	}
 	return err
 }

@@ -18,6 +18,9 @@ import (
 	"github.com/leatlog/leat/internal/backup/bucket"
 )
 
+// waitLonger is the advice for a timeout whose cause is unknown.
+const waitLonger = "increase --timeout to wait longer"
+
 const noLeaderHint = "the partition has no leader: \"leat cluster status\" shows which nodes it is waiting for"
 
 // hints maps errors to advice. The first match applies.

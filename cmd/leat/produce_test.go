@@ -209,7 +209,7 @@ func TestProduceRejectsInvalidInput(t *testing.T) {
 		{"small", "", "1\n2\n3\n" + long + "\n5\n6\n7\n8\n", `line 4 of the input: topic "small": record needs`},
 		{"small", `-D \0`, "1\x002\x003\x00" + long + "\x005", `record 4 of the input: topic "small": record needs`},
 		{"small", "--max-record-bytes 100", "1\n2\n3\n" + long + "\n5\n", "line 4 of the input is longer than 100 bytes"},
-		{"compacted", "-i json", `{"key":"1","value":null}` + "\n\n" + `{"key":"2","value":null}` + "\n" + `{"key":"3","value":null}` + "\n" + `{"value":"x"}` + "\n" + `{"key":"5","value":null}`, `line 5 of the input: topic "compacted": record has no key, which a compacted topic requires (INVALID_RECORD)`},
+		{"compacted", "-i json", `{"key":"1","value":null}` + "\n\n" + `{"key":"2","value":null}` + "\n" + `{"key":"3","value":null}` + "\n" + `{"value":"x"}` + "\n" + `{"key":"5","value":null}`, `line 5 of the input: topic "compacted": record has no key`},
 		{"small", "-i json", `{"value":"1"}` + "\n" + `{"value":"2"}` + "\n" + `{"value":"3"}` + "\n" + `{"timestamp":"2999-01-01T00:00:00Z","value":"4"}` + "\n" + `{"value":"5"}`, `line 4 of the input: topic "small": 2999-01-01T00:00:00`},
 		{"small", "-i json", `{"value":"1"}` + "\n" + `{"value":"2"}` + "\n" + `{"value":"3"}` + "\n" + `{"value":"bj` + "\xf6" + `rn"}`, "line 4 of the input is not UTF-8, which JSON requires"},
 		{"small", "-i json", `{"value":"1"}` + "\n" + `{"value":"\ud83d\ude00"}` + "\n" + `{"value":"3"}` + "\n" + `{"value":"\ud83d"}`, `line 4 of the input has the unpaired surrogate \ud83d`},

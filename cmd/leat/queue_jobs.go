@@ -154,7 +154,7 @@ func (a *app) queueDiscardCommand() *cobra.Command {
 		"Or select any number of dead letters with --key, or with --all.\n" + selectionTimeoutHelp
 	f := cmd.Flags()
 	f.Lookup("all").Usage, f.Lookup("key").Usage = "select all dead letters", "select the dead letters with this `key`"
-	f.Lookup("dead").Hidden, f.Lookup("state").Hidden = true, true
+	f.Lookup("dead").Usage, f.Lookup("state").Usage = "always in effect for this command", "the only `state` that this command accepts is dead"
 	return cmd
 }
 

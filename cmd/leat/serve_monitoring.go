@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"strings"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -78,7 +79,9 @@ func (p *probes) ready(ctx context.Context) error {
 	case p.serving.Err() != nil:
 		return errStopping
 	case !p.accepting.Load():
-		return cmp.Or(p.health.Ready(ctx), errStarting)
+		// Supervisors show the text as the state of the service, which starts with "starting".
+		why := cmp.Or(p.health.Ready(ctx), errStarting)
+		return errors.New(strings.TrimPrefix(why.Error(), leat.ErrNotReady.Error()+": "))
 	}
 	return p.health.Ready(ctx)
 }

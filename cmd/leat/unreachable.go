@@ -39,8 +39,8 @@ var diagnoses = map[admin.Finding]struct{ cause, hint string }{
 	admin.SpeaksTLS:  {"this listener requires TLS", "add --tls, or --tls-ca with the CA that signed the broker's certificate"},
 }
 
-// probeStepMax bounds each wait of a probe.
-const probeStepMax = 2 * time.Second
+// probeStep bounds each wait of a probe. It ignores --timeout, which may be the cause of the failure.
+const probeStep = 2 * time.Second
 
 // unreachable explains why the first request of a command has failed with err.
 func (a *app) unreachable(ctx context.Context, err error) error {
@@ -73,6 +73,9 @@ func (a *app) unreachable(ctx context.Context, err error) error {
 		return hintf(wrapped, "the broker closed the connection: it may require SASL (--user) or a client certificate (--tls-cert), "+
 			"be at its limit of connections, or not be a Kafka listener")
 	}
+	if isTimeout(err) {
+		return hintf(wrapped, waitLonger)
+	}
 	return hintf(wrapped, "check that the address is that of a Kafka listener; "+otherAddress)
 }
 
@@ -92,7 +95,7 @@ func (c *connection) diagnose(ctx context.Context) (causes, hints []string) {
 	findings := make([]admin.Finding, len(c.brokers))
 	var probes sync.WaitGroup
 	for i, addr := range c.brokers {
-		probes.Go(func() { findings[i] = admin.Probe(ctx, dial, addr, config, min(c.timeout, probeStepMax)) })
+		probes.Go(func() { findings[i] = admin.Probe(ctx, dial, addr, config, probeStep) })
 	}
 	probes.Wait()
 	for i, found := range findings {
@@ -163,5 +166,9 @@ func (d *dialTracker) explain(err error) error {
 	for _, id := range slices.Sorted(maps.Keys(d.outages)) {
 		brokers = append(brokers, d.outages[id].broker)
 	}
-	return hintf(err, outageAdvice, strings.Join(brokers, ", "))
+	advice := fmt.Sprintf(outageAdvice, strings.Join(brokers, ", "))
+	if own, ok := errors.AsType[*hintError](err); ok && own.hint != waitLonger {
+		advice = own.hint + "; " + advice
+	}
+	return hintf(err, "%s", advice)
 }

@@ -26,5 +26,9 @@ func Annotate(err error, message, format string, args ...any) error {
 		return nil
 	}
 	subject := fmt.Sprintf(format, args...)
-	return fmt.Errorf("%s: %w", subject, errortext.Wrap(err, strings.TrimPrefix(message, subject+": ")))
+	about, rest, found := strings.Cut(message, ": ")
+	if found && about != "" && strings.HasSuffix(subject, about) { // the message repeats the subject
+		message = rest
+	}
+	return fmt.Errorf("%s: %w", subject, errortext.Wrap(err, message))
 }
