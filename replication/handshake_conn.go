@@ -173,6 +173,8 @@ func (t *Transport) admit(h *hello) *RefusedError {
 	case h.peer.Node == self.Node && h.peer.Addr != self.Addr:
 		return &RefusedError{Reason: RefusedNode,
 			Detail: fmt.Sprintf("node id %d is in use by %s", self.Node, self.Addr)}
+	case h.purpose != purposeCalls && self.ClusterID == "":
+		return &RefusedError{Reason: RefusedNotReady, Detail: "this node has not joined a cluster yet"}
 	case !t.sameCluster(h.purpose, h.peer.ClusterID, self.ClusterID):
 		t.reportOtherCluster(h.peer.ClusterID)
 		return &RefusedError{Reason: RefusedCluster,
