@@ -213,9 +213,12 @@ func (l *Log) effectiveConfig() Config {
 
 // Validate returns the error that [Open] would return for an invalid field, usually a
 // [*ConfigError]. It calls Cluster.TLS to check the node's certificate, but neither opens the directory
-// nor binds an address.
+// nor binds an address. It therefore checks Cluster.Seeds as for an empty directory.
 func (c Config) Validate() error {
 	if err := c.validate(); err != nil || c.Cluster == nil {
+		return err
+	}
+	if err := c.Cluster.validateSeeds(); err != nil {
 		return err
 	}
 	return c.checkNodeCertificate()

@@ -99,13 +99,13 @@ func (c *serveConfig) withFlagNames(err error) error {
 }
 
 // attrWithFlagNames is the slog.HandlerOptions.ReplaceAttr of serve. It rewrites only the library's
-// own texts: the message, errors and the name of a limit. Other attributes hold names and values
-// that users chose.
+// own texts: the message, errors, the name of a limit and what a node waits for. Other attributes hold
+// names and values that users chose.
 func (c *serveConfig) attrWithFlagNames(_ []string, a slog.Attr) slog.Attr {
 	if err, ok := a.Value.Any().(error); ok {
 		return slog.String(a.Key, nameFlags(fmt.Sprint(err), c.dir))
 	}
-	if a.Value.Kind() == slog.KindString && (a.Key == slog.MessageKey || a.Key == "err" || a.Key == "limit") {
+	if a.Value.Kind() == slog.KindString && (a.Key == slog.MessageKey || a.Key == "err" || a.Key == "limit" || a.Key == "for") {
 		return slog.String(a.Key, nameFlags(a.Value.String(), c.dir))
 	}
 	return a

@@ -173,6 +173,7 @@ func (c *certificates) warnOfInvalid() {
 // the certificate and the nodes' CA consistent while they are replaced one after the other.
 func nodeReloadCheck(node leat.ClusterConfig) func(next, last *tls.Config) error {
 	node.Kafka, node.Listeners = nil, nil
+	node.Join, node.Seeds = false, map[uint64]string{node.NodeID: node.RaftAddr} // a member may run without valid seeds
 	return func(next, last *tls.Config) error {
 		node := node
 		node.TLS = func() (*tls.Config, error) { return next, nil }

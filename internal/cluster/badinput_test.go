@@ -65,16 +65,6 @@ func TestJoinRejectsMisconfiguredNodes(t *testing.T) {
 				{name: "another cluster id", has: []string{"Cluster.ClusterID", "other"}, cfg: func(*testing.T) leat.Config {
 					return intruder(func(cfg *leat.Config) { cfg.Cluster.ClusterID = "other" })
 				}},
-				{name: "a directory of another cluster", is: leat.ErrForeignDirectory, has: []string{"another cluster"}, cfg: func(t *testing.T) leat.Config {
-					first := own(9)
-					usable(t, first)
-					return intruder(func(cfg *leat.Config) { cfg.Dir, cfg.Cluster.RaftAddr = first.Dir, first.Cluster.RaftAddr })
-				}},
-				{name: "a directory of another cluster, at another address", is: leat.ErrForeignDirectory, has: []string{"another cluster"}, cfg: func(t *testing.T) leat.Config {
-					first := own(9)
-					usable(t, first)
-					return intruder(func(cfg *leat.Config) { cfg.Dir = first.Dir })
-				}},
 				{name: "a directory of another cluster, by its id", is: leat.ErrForeignDirectory, has: []string{`"mine"`, `"other"`}, cfg: func(t *testing.T) leat.Config {
 					first := own(9)
 					first.Cluster.ClusterID = "mine"

@@ -169,10 +169,10 @@ func TestOneNodeChangesAddress(t *testing.T) {
 		c.hosts[3] = "c" // the other nodes keep their seeds
 		c.stopped = map[int]string{3: "elsewhere"}
 		err := c.blocked(3, "c", c.disks[3], nil)
-		require.ErrorContains(t, err, "no response from node 2 at node2:7001;")
+		require.ErrorContains(t, err, "no response from node 2 at node2:7001 (")
 		require.ErrorContains(t, err, "make sure that node 3 is stopped at node3:7001")
 		err = c.blocked(3, "c", c.disks[3], func(cfg *leat.Config) { cfg.Cluster.Seeds[2] = "b:7001" })
-		require.ErrorContains(t, err, "no response from node 2 at b:7001; check that the seeds")
+		require.Regexp(t, `no response from node 2 at b:7001 \(.*\); check that the seeds`, err.Error())
 		c.stopped[3] = "node3"
 		require.NoError(t, c.start(3))
 		c.check(3)

@@ -41,16 +41,17 @@ func TestRestartWhileAnotherClusterHasAddressOfDeadNode(t *testing.T) {
 	}
 }
 
-// The other cluster may have been restored from a backup of this one.
-func TestStoppedClusterIsNotRevivedBesideAnother(t *testing.T) {
+func TestStoppedClusterStartsWhileAnotherHasAddressOfMember(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newMovingCluster(t)
 		c.stop(1, 2, 3)
 		c.reuseAddress(1, "node1")
 		c.net.SlowAll(faultnet.Conditions{Latency: 20 * time.Millisecond}) // so that the starts overlap
-		require.ErrorIs(t, c.start(2, 3), leat.ErrForeignDirectory)
-		require.Empty(t, c.logs)
+		logged := c.logStarts()
+		require.NoError(t, c.start(2, 3))
+		require.Contains(t, logged.take(), "the seed at node1:7001 belongs to cluster")
+		c.check(2)
 	})
 }
 
@@ -69,7 +70,7 @@ func TestRestartWhileAnotherClusterHasAddressOfRemovedFounder(t *testing.T) {
 }
 
 // The directory's own cluster has further nodes, which respond, but are not among the seeds.
-func TestDirectoryOfLargerClusterIsRejected(t *testing.T) {
+func TestDirectoryOfLargerClusterWaits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := &movingCluster{diskCluster: newDiskCluster(t, 5, nil), hosts: make(map[int]string)}
@@ -79,16 +80,14 @@ func TestDirectoryOfLargerClusterIsRejected(t *testing.T) {
 		c.stop(3)
 		c.move("a", "b", "c")
 		c.reuseAddress(1, "a")
-		_, err := c.open(3, "c", stale, nil)
-		require.ErrorIs(t, err, leat.ErrForeignDirectory)
+		require.ErrorContains(t, c.blocked(3, "c", stale, nil), "no response from node 1 at a:7001 (another cluster")
+		require.NoError(t, c.startAt(3, "node3"), "the copy has not replaced the node")
 
-		t.Log("at its own address, it is rejected without waiting for those nodes")
-		c.stop(1, 2, 4, 5)
+		t.Log("at its own address, it waits for its own peers")
+		c.stop(1, 2, 3, 4, 5)
 		c.move("node1", "node2", "node3")
 		c.reuseAddress(1, "node1")
-		c.reuseAddress(2, "node2")
-		_, err = c.open(3, "node3", stale, nil)
-		require.ErrorIs(t, err, leat.ErrForeignDirectory)
+		require.ErrorContains(t, c.blocked(3, "node3", stale, nil), "no response from node 1 at node1:7001 (another cluster")
 	})
 }
 
@@ -163,7 +162,7 @@ func TestReplacedNodeDoesNotWaitForItsID(t *testing.T) {
 			c.net.Cut(host, "node3")
 			c.net.Cut(host, "node4")
 		}
-		successor, err := c.open(4, "other", faultdisk.New(9), nil)
+		successor, err := c.open(4, "other", faultdisk.New(9), func(cfg *leat.Config) { cfg.Cluster.MovedFrom = "node4:7001" })
 		require.NoError(t, err)
 		defer func() { require.NoError(t, successor.Close()) }()
 		time.AfterFunc(5*time.Second, c.net.Heal)

@@ -34,6 +34,8 @@ type Config struct {
 	ReplaceAfter           time.Duration // negative: never
 	DisableBalancing       bool
 
+	// SeedsError is the reason that an empty directory cannot start with Seeds and Join, or nil.
+	SeedsError error
 	// GrowTo is the target replication factor of a cluster that is bootstrapped from Held.
 	GrowTo int
 	// Held is the state of a standalone Log in the directory, or nil.

@@ -29,6 +29,9 @@ type Identity struct {
 	// Incarnations identifies the process of each seed that responded during bootstrap. Only the
 	// recorded process may start a seed's initial replica without first contacting all other seeds.
 	Incarnations map[base.NodeID][]byte `json:"incarnations,omitempty"`
+	// JoinedThrough lists the members that the node asked to add it. They stand in for PeersSetting
+	// until the node has received the metadata.
+	JoinedThrough []Member `json:"joined_through,omitempty"`
 	// RaftAddr is the node's Raft name; see Location.
 	RaftAddr string `json:"raft_addr,omitempty"`
 	Lineage
@@ -62,6 +65,8 @@ type Config struct {
 	ClusterID  string // "" accepts any cluster
 	Standalone bool   // the directory has the state of a standalone Log
 	Renew      bool   // the directory may have one of the ids that follow NodeID
+	// SeedsError, if not nil, is Load's error for a directory that belongs to no cluster yet.
+	SeedsError error
 }
 
 // Parse decodes the value of Setting. It returns store.ErrCorrupt or store.ErrNewerFormat.
@@ -89,8 +94,8 @@ func Load(s *store.Store, dir string, cfg Config) (id Identity, err error) {
 				return err
 			}
 			member := id.ClusterID != "" || id.Rejoins
-			if cfg.Renew && !member && (Renews(id.NodeID, cfg.NodeID) || Renews(cfg.NodeID, id.NodeID)) {
-				id.NodeID = cfg.NodeID // the stored id was only tried
+			if !member {
+				id.NodeID = cfg.NodeID // the stored id was only tried, and the cluster may have rejected it
 			}
 			switch {
 			case len(id.Directory) != len(raftmeta.Directory{}) || id.ClusterID != "" && id.Replica == 0:
@@ -98,9 +103,11 @@ func Load(s *store.Store, dir string, cfg Config) (id Identity, err error) {
 			case cfg.Renew && Renews(id.NodeID, cfg.NodeID):
 				return &RenewedError{id.NodeID}
 			case id.NodeID != cfg.NodeID:
-				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("directory belongs to node %d, not to node %d", id.NodeID, cfg.NodeID)}
+				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("directory belongs to node %d, not to node %d; correct NodeID, or use another directory",
+					id.NodeID, cfg.NodeID)}
 			case cfg.ClusterID != "" && id.ClusterID != "" && id.ClusterID != cfg.ClusterID:
-				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("directory belongs to cluster %q, not to %q", id.ClusterID, cfg.ClusterID)}
+				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("directory belongs to cluster %q, not to %q; correct ClusterID, or use another directory",
+					id.ClusterID, cfg.ClusterID)}
 			}
 			if member {
 				return nil
@@ -108,11 +115,11 @@ func Load(s *store.Store, dir string, cfg Config) (id Identity, err error) {
 			// This may be a copy from before the node joined, which the cluster would mistake for
 			// the current directory.
 			id.Directory = NewDirectory()
-			return id.Save(tx)
+		} else {
+			id = Identity{Version: version, NodeID: cfg.NodeID, Directory: NewDirectory()}
 		}
-		id = Identity{Version: version, NodeID: cfg.NodeID, Directory: NewDirectory()}
-		if cfg.Standalone {
-			return nil
+		if cfg.SeedsError != nil || cfg.Standalone && !ok {
+			return cfg.SeedsError
 		}
 		return id.Save(tx)
 	})

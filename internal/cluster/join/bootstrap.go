@@ -83,8 +83,10 @@ func (b *bootstrapPlanner) decide(peers []helloResult) (bootstrapPlan, error) {
 	var misconfigured error
 	for _, g := range peers {
 		switch {
-		case rpc.IsPermanentRejection(g.err), rpc.IsWrongPeer(g.err):
-			misconfigured = cmp.Or[error](misconfigured, &base.SettingError{Err: g.err})
+		case rpc.IsWrongPeer(g.err):
+			misconfigured = cmp.Or[error](misconfigured, &base.SettingError{Err: fmt.Errorf("%w; give this node an unused NodeID, or correct Seeds", g.err)})
+		case rpc.IsPermanentRejection(g.err):
+			misconfigured = cmp.Or[error](misconfigured, &base.SettingError{Err: fmt.Errorf("%w; run the same version of leat on both nodes", g.err)})
 		case g.err != nil:
 			silent = append(silent, g)
 		case g.reply.Node != g.Node:
@@ -115,9 +117,15 @@ func (b *bootstrapPlanner) decide(peers []helloResult) (bootstrapPlan, error) {
 	case len(formed) > 0:
 		return b.enterCluster(formed, fresh)
 	case len(silent) > 0:
-		return waitFor("%v: %v", &silent[0], silent[0].err), nil
+		var list []string
+		for _, g := range silent {
+			list = append(list, fmt.Sprintf("%v (%s)", &g, causeOf(g.err)))
+		}
+		return waitFor("%s to respond, because the directory is empty and no seed has responded as a member of a cluster; "+
+			"start those nodes, or correct Seeds", strings.Join(list, ", ")), nil
 	case b.join:
-		return waitFor("the seeds have not formed a cluster yet"), nil
+		return waitFor("the seeds to form a cluster, because their directories are empty too; start the first nodes of a new " +
+			"cluster without Join, or correct Seeds"), nil
 	}
 	return b.formCluster(fresh)
 }
@@ -130,10 +138,12 @@ func (b *bootstrapPlanner) formCluster(fresh []helloResult) (bootstrapPlan, erro
 	lowest := b.self.Node
 	for _, g := range fresh {
 		if b.clusterID != "" && g.reply.Proposal != b.clusterID {
-			return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.ClusterID", Value: b.clusterID, Rule: fmt.Sprintf("node %d is configured with a different cluster id, or none", g.Node)}
+			return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.ClusterID", Value: b.clusterID,
+				Rule: fmt.Sprintf("must be the same on all nodes that form a cluster; node %d is configured with a different cluster id, or none", g.Node)}
 		}
 		if !maps.Equal(g.reply.Seeds, b.seeds) {
-			return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.Seeds", Value: fmt.Sprint(b.seeds), Rule: fmt.Sprintf("must be the same on all nodes that form a cluster; node %d has %v", g.Node, g.reply.Seeds)}
+			return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.Seeds", Value: formatSeeds(b.seeds),
+				Rule: fmt.Sprintf("must be the same on all nodes that form a cluster; node %d has %s", g.Node, formatSeeds(g.reply.Seeds))}
 		}
 		if g.Node < lowest {
 			lowest, plan.clusterID = g.Node, g.reply.Proposal
@@ -158,7 +168,8 @@ func (b *bootstrapPlanner) enterCluster(formed, fresh []helloResult) (bootstrapP
 	members := b.chooseCluster(formed)
 	switch {
 	case len(members) == 0 && b.clusterID != "":
-		return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.ClusterID", Value: b.clusterID, Rule: fmt.Sprintf("the seeds belong to cluster %q", formed[0].reply.ClusterID)}
+		return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.ClusterID", Value: b.clusterID,
+			Rule: fmt.Sprintf("the seeds belong to cluster %q; correct ClusterID or Seeds", formed[0].reply.ClusterID)}
 	case len(members) == 0:
 		var list []string
 		for _, g := range formed {
@@ -193,7 +204,7 @@ func (b *bootstrapPlanner) enterCluster(formed, fresh []helloResult) (bootstrapP
 	for _, f := range first.Founders {
 		is := func(g helloResult) bool { return g.Member == f }
 		if f != b.self && !slices.ContainsFunc(members, is) && !slices.ContainsFunc(fresh, is) {
-			return waitFor("node %d at %s, to learn whether cluster %q has been in use", f.Node, f.RaftAddr, first.ClusterID), nil
+			return waitFor("node %d at %s, to learn whether cluster %q has been in use; start that node", f.Node, f.RaftAddr, first.ClusterID), nil
 		}
 	}
 	return found, nil
@@ -212,29 +223,4 @@ func (b *bootstrapPlanner) chooseCluster(formed []helloResult) []helloResult {
 		}
 	}
 	return nil
-}
-
-// checkSeeds returns an error if a node started without Join appears to be meant for another
-// cluster. members holds this cluster's Raft addresses. A node with a member's id and address is
-// replacing that member's directory. For any other node, either all seeds with a member's id or a
-// majority of its seeds must match the members' addresses.
-func checkSeeds(members map[base.NodeID]string, node identity.Member, seeds map[uint64]string) error {
-	if members[node.Node] == node.RaftAddr {
-		return nil
-	}
-	agree := 0
-	var conflicts []string
-	for _, id := range slices.Sorted(maps.Keys(seeds)) {
-		switch addr, ok := members[base.NodeID(id)]; {
-		case addr == seeds[id]:
-			agree++
-		case ok:
-			conflicts = append(conflicts, fmt.Sprintf("node %d is at %s, not %s", id, addr, seeds[id]))
-		}
-	}
-	if len(conflicts) == 0 || 2*agree > len(seeds) {
-		return nil
-	}
-	return fmt.Errorf("the node's seeds belong to another cluster: in this cluster %s. Correct the seeds, or set Join "+
-		"(--join) if the node is meant for this cluster", strings.Join(conflicts, ", "))
 }

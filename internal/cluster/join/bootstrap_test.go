@@ -238,7 +238,7 @@ func TestBootstrapKeepsToConfiguredCluster(t *testing.T) {
 	require.Equal(t, founders[2:], plan.members)
 }
 
-// A node gets every mix of this cluster's and another cluster's addresses as its seeds.
+// A new node gets every mix of this cluster's and another cluster's addresses as its seeds.
 func TestCheckSeeds(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{2, 3, 5} {
@@ -249,7 +249,6 @@ func TestCheckSeeds(t *testing.T) {
 			members[m.Node] = m.RaftAddr
 		}
 		for mix := range 1 << n {
-			var list []identity.Member
 			seeds, right := make(map[uint64]string), 0
 			for i := range n {
 				m := theirs[i]
@@ -257,15 +256,13 @@ func TestCheckSeeds(t *testing.T) {
 					m = ours[i]
 					right++
 				}
-				list, seeds[uint64(m.Node)] = append(list, m), m.RaftAddr
+				seeds[uint64(m.Node)] = m.RaftAddr
 			}
-			for i, node := range list {
-				err := checkSeeds(members, node, seeds)
-				require.Equal(t, node == ours[i] || 2*right > n, err == nil, "node %v with seeds %v: %v", node, seeds, err)
-				require.NoError(t, checkSeeds(members, node, nil), "with Join")
-			}
+			err := checkSeeds(members, seeds)
+			require.Equal(t, 2*right > n, err == nil, "seeds %v: %v", seeds, err)
 		}
+		require.NoError(t, checkSeeds(members, nil), "with Join")
 	}
 	_, seeds := seedList(3, "node")
-	require.NoError(t, checkSeeds(map[base.NodeID]string{1: seeds[1]}, identity.Member{Node: 2, RaftAddr: seeds[2]}, seeds), "a seed of a cluster that began with one node's topics")
+	require.NoError(t, checkSeeds(map[base.NodeID]string{1: seeds[1]}, seeds), "a seed of a cluster that began with one node's topics")
 }

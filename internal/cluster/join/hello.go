@@ -32,6 +32,8 @@ type helloRequest struct {
 	Outdated bool `json:"outdated,omitempty"`
 	// Moving asks for helloReply.Peers and Gone.
 	Moving bool `json:"moving,omitempty"`
+	// CallBack is the sender's Raft name, if it asks for helloReply.CallBack and Controller.
+	CallBack string `json:"call_back,omitempty"`
 }
 
 // helloReply describes the responding node and what it knows about the sender.
@@ -78,6 +80,10 @@ type helloReply struct {
 	// removed. The sender may have missed either change.
 	Peers []knownPeer   `json:"peers,omitempty"`
 	Gone  []base.NodeID `json:"gone,omitempty"`
+	// CallBack is the result of a call to the sender. It is nil from builds that make no such call.
+	CallBack *callBack `json:"call_back,omitempty"`
+	// Controller is the controller that the responding node knows, or 0.
+	Controller base.NodeID `json:"controller,omitempty"`
 }
 
 // helloGrace is how long to wait for the remaining peers once a cluster member has responded.
@@ -122,7 +128,7 @@ func (j *Joiner) hello() helloRequest {
 		Moving: j.locations.needsAll() && !j.locations.claimed.Load()}
 }
 
-func (j *Joiner) serveHello(_ context.Context, req helloRequest) (helloReply, error) {
+func (j *Joiner) serveHello(ctx context.Context, req helloRequest) (helloReply, error) {
 	if req.Holds {
 		j.otherHolder.Store(uint64(req.Node))
 	}
@@ -159,6 +165,9 @@ func (j *Joiner) serveHello(_ context.Context, req helloRequest) (helloReply, er
 			r.Gone = append(r.Gone, broker.ID)
 		}
 	}
+	if req.CallBack != "" {
+		r.CallBack, r.Controller = j.callBack(ctx, req), j.core.Leaders.Get(raftmeta.MetadataShard).Node
+	}
 	if broker := img.Broker(req.Node); broker != nil {
 		r.Known, r.Removed, r.Epoch = true, broker.Removed, broker.Epoch
 		if on, ok := img.Shard(raftmeta.MetadataShard).On(req.Node); ok {
@@ -176,23 +185,21 @@ type startupCheck struct {
 	answered, needed int
 	outdated         bool          // this node's directory is stale
 	old              []base.NodeID // peers with stale directories
-	missing          []base.NodeID // nodes that did not respond as cluster members
+	responses        []helloResult // of all nodes that were asked
 	// members lists the other nodes, as known to this node or, if it is moving, to any peer. absent
 	// lists those that did not respond as cluster members.
 	members, absent []base.NodeID
 }
 
-// queryPeers asks the known peers whether this node's directory is stale, whether the node was
-// removed, and whether they belong to its cluster. In the last two cases the node would otherwise
-// wait forever. Peers that do not respond are ignored.
+// queryPeers asks the known peers whether this node's directory is stale, and whether the node was
+// removed, in which case it would otherwise wait forever. Peers that do not respond are ignored. Another
+// cluster at a peer's address refuses the connection, so it counts as a peer that does not respond.
 func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	own := j.ages.own()
 	there.needed = j.peersNeeded()
-	moving := j.locations.former != ""
-	var removed, known bool
-	var other *replication.RefusedError
+	var removed bool
 	var failed error
 	responded := map[base.NodeID]bool{j.core.Self: true} // a node may respond at another's former address too
 	peers := slices.Clone(j.knownPeers())
@@ -201,19 +208,12 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 	var wg sync.WaitGroup
 	for _, m := range j.OtherSeeds() {
 		wg.Go(func() {
-			// Only the seeds and the current members show which cluster the node is meant for.
-			// Another cluster may use former addresses.
-			seed, listed := j.seeds[uint64(m.Node)]
-			intended := seed == j.locations.resolve(m.RaftAddr) || !listed && !moving && j.isKnownPeer(m.Node)
 			r, err := rpc.Call[helloReply](ctx, j.core.Transport, m.RaftAddr, rpc.KindHello, j.hello())
 			unlearned := j.locations.learnFrom(&r)
 			mu.Lock()
 			defer mu.Unlock()
 			failed = cmp.Or(failed, unlearned)
-			if err != nil || r.ClusterID == "" || r.Node != m.Node {
-				there.missing = append(there.missing, m.Node)
-			}
-			var rejected *replication.RefusedError
+			there.responses = append(there.responses, helloResult{m, r, err})
 			switch {
 			case err == nil && r.Removed:
 				removed = true
@@ -223,7 +223,6 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 					j.core.Self, j.core.Name(), j.core.Config.RaftAddr, r.Node)}
 			case err == nil && !responded[r.Node]:
 				responded[r.Node] = true
-				known = known || r.Known && (listed || !moving)
 				j.ages.observeOwn(r.Last)
 				there.outdated = there.outdated || r.Last.outdates(own) || j.locations.lastAge().outdates(own)
 				if r.Outdated {
@@ -236,8 +235,6 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 				if r.Nodes > 0 { // nodes may have been removed since
 					there.needed = min(there.needed, othersNeeded(r.Nodes))
 				}
-			case errors.As(err, &rejected) && rejected.Reason == replication.RefusedCluster && intended:
-				other = rejected
 			}
 		})
 	}
@@ -259,12 +256,7 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 		return there, err
 	}
 	if removed {
-		return there, fmt.Errorf("node %d of cluster %q: %w", j.core.Self, j.identity.ClusterID, engine.ErrNodeRemoved)
-	}
-	// Only a running peer outweighs another cluster, which may be this one restored from a backup. Peers that
-	// are starting would otherwise revive the old cluster beside it.
-	if other != nil && !known {
-		return there, &engine.DirectoryError{Dir: j.core.Dir, Rule: fmt.Sprintf("directory belongs to cluster %q, but the seeds belong to another cluster: %v", j.identity.ClusterID, other)}
+		return there, fmt.Errorf("node %d of cluster %q: %w; it can rejoin only with a new id and an empty directory", j.core.Self, j.identity.ClusterID, engine.ErrNodeRemoved)
 	}
 	return there, failed
 }
@@ -274,6 +266,8 @@ func (j *Joiner) runs(ctx context.Context, broker *raftmeta.Broker) bool {
 	if broker == nil || broker.ID == j.core.Self {
 		return broker != nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout/2) // a joining node may be waiting for the result
+	defer cancel()
 	r, err := rpc.Call[helloReply](ctx, j.core.Transport, broker.RaftAddr, rpc.KindHello, j.hello())
 	return err == nil && bytes.Equal(r.Incarnation, broker.Incarnation[:])
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -47,6 +46,8 @@ type Joiner struct {
 	leftBehind   atomic.Bool   // a quorum-loss recovery excluded the node
 	removal      chan struct{} // capacity 1; see Removal
 
+	waitingFor atomic.Pointer[string] // what Open was last found to wait for after Raft had started
+
 	mu       sync.Mutex
 	identity identity.Identity
 	known    []knownPeer // last known peers
@@ -74,7 +75,8 @@ func New(c *core.Core) *Joiner {
 // Load reads what the directory knows about its cluster.
 func (j *Joiner) Load() (err error) {
 	c := j.core
-	configured := identity.Config{NodeID: c.Self, ClusterID: c.Config.ClusterID, Standalone: c.Config.Held != nil, Renew: c.Config.RenewNodeID}
+	configured := identity.Config{NodeID: c.Self, ClusterID: c.Config.ClusterID, Standalone: c.Config.Held != nil, Renew: c.Config.RenewNodeID,
+		SeedsError: c.Config.SeedsError}
 	if j.identity, err = identity.Load(c.Store, c.Dir, configured); err != nil {
 		return err
 	}
@@ -87,14 +89,15 @@ func (j *Joiner) Load() (err error) {
 		return err
 	}
 	j.renewSeeds()
-	if len(j.known) > 0 && len(j.seeds) == 1 && !c.Config.Join {
-		c.Logger.Warn("the seeds name no other node: with an empty directory this node would form a new cluster; add the other nodes to the seeds, or set Join")
-	}
 	if err := j.ages.load(); err != nil {
 		return err
 	}
 	if err := j.locations.load(); err != nil {
 		return err
+	}
+	own, seeded := j.seeds[uint64(c.Self)]
+	if j.locations.former != "" && seeded && own != c.Config.RaftAddr {
+		return c.Config.SeedsError // the new address may be mistyped
 	}
 	_, pending, err := c.Store.Get(recovery.ForgetSetting)
 	j.recovering.Store(pending)
@@ -162,29 +165,12 @@ func (j *Joiner) Generation() int { return j.identity.Generation }
 // Wait waits for the goroutines of j, which end once the core is canceled.
 func (j *Joiner) Wait() { j.tasks.Wait() }
 
-// joinRequest asks a member to add the sender to the cluster, or to give it a new metadata replica
-// after it has lost its directory.
-type joinRequest struct {
-	Broker raftmeta.RegisterBroker `json:"broker"`
-	// Old lists the nodes, including the sender, that must discard stale directories. It is empty
-	// if the sender's directory is new.
-	Old []base.NodeID `json:"old,omitempty"`
-	// Seeds is set if the sender was not configured to join; see checkSeeds.
-	Seeds map[uint64]string `json:"seeds,omitempty"`
-}
-
-type joinReply struct {
-	ClusterID string         `json:"cluster_id"`
-	Replica   base.ReplicaID `json:"replica"` // in the metadata shard
-	identity.Lineage
-}
-
 // bootstrapOrJoin makes a node with a new directory a cluster member, by bootstrapping a cluster
 // with the other seeds or joining an existing one. It waits for peers until ctx ends.
 func (j *Joiner) bootstrapOrJoin(ctx context.Context) error {
 	pause := base.NewBackoff(j.core.Clock, 50*time.Millisecond, time.Second)
-	var loggedAt time.Time
-	var last, before string // wait reasons: last logged, and of the previous attempt
+	log := waitLog{clock: j.core.Clock}
+	var before string // what the previous attempt waited for
 	planner := &bootstrapPlanner{self: identity.Member{Node: j.core.Self, RaftAddr: j.core.Config.RaftAddr}, dir: j.core.Dir, seeds: j.seeds, clusterID: j.core.Config.ClusterID, proposal: j.proposal,
 		incarnation: j.incarnation[:], lineage: j.identity.Lineage, join: j.core.Config.Join || j.identity.Rejoins, hasTopics: j.hasStandaloneTopics()}
 	for {
@@ -196,8 +182,7 @@ func (j *Joiner) bootstrapOrJoin(ctx context.Context) error {
 			return err
 		}
 		before = waiting
-		if now := j.core.Clock.Now(); waiting != last && now.Sub(loggedAt) > 10*time.Second {
-			loggedAt, last = now, waiting
+		if log.due(waiting) {
 			j.core.Logger.Info("waiting to join the cluster", "for", waiting)
 		}
 		if err := pause.Wait(ctx, nil); err != nil {
@@ -237,35 +222,23 @@ func (j *Joiner) bootstrapStep(ctx context.Context, planner *bootstrapPlanner) (
 		return true, "", j.foundWith(j.founding)
 	case bootstrapJoin:
 		planner.join = true // the cluster may drop the founder's replica even if the response is lost
-		req := joinRequest{}
+		req := joinRequest{MovedFrom: j.core.Config.MovedFrom}
 		if !j.core.Config.Join && !j.identity.Rejoins {
 			req.Seeds = j.seeds
 		}
 		j.core.Transport.SetName(cmp.Or(j.identity.RaftAddr, moved.NameFor(j.core.Self, j.core.Config.RaftAddr)))
-		if done, waiting, err = j.tryToJoin(ctx, plan.members, plan.lineage, req); done && err == nil {
-			err = j.locations.merge(moved, nil)
-		} else if errors.As(err, new(*joinRefusedError)) {
-			err = j.explainRefusal(ctx, plan.members, err)
-		} else if err == nil {
-			waiting = fmt.Sprintf("a quorum of cluster %q, which must add this node because its directory is empty%s; last response: %s", plan.clusterID, unreachable(peers), waiting)
+		failure, err := j.tryToJoin(ctx, plan.members, plan.lineage, req)
+		switch {
+		case errors.As(err, new(*joinRefusedError)):
+			return false, "", j.explainRefusal(ctx, plan.members, err)
+		case err != nil:
+			return false, "", err
+		case failure != nil:
+			return false, j.joinWait(plan.clusterID, "empty", j.failures(peers), failure), nil
 		}
-		return done, waiting, err
+		return true, "", j.locations.merge(moved, nil)
 	}
 	return false, plan.waitFor, nil
-}
-
-// unreachable lists the peers that did not respond, as a message suffix.
-func unreachable(peers []helloResult) string {
-	var names []string
-	for _, g := range peers {
-		if g.err != nil {
-			names = append(names, g.String())
-		}
-	}
-	if len(names) == 0 {
-		return ""
-	}
-	return "; unreachable: " + strings.Join(names, ", ")
 }
 
 // recordFounder persists that this node is a founder of the cluster.
@@ -329,9 +302,11 @@ func (e *joinRefusedError) Error() string {
 
 func (e *joinRefusedError) Unwrap() error { return e.err }
 
-// tryToJoin asks the nodes of a cluster to add this one. It fills in req.Broker.
-func (j *Joiner) tryToJoin(ctx context.Context, others []identity.Member, of identity.Lineage, req joinRequest) (done bool, waiting string, err error) {
-	req.Broker = j.registration("")
+// tryToJoin asks the nodes of a cluster to add this one. It fills in req.Broker and req.Addr. If no
+// node has added it but a retry may succeed, failure has the reason. If both results are nil, the node has joined.
+func (j *Joiner) tryToJoin(ctx context.Context, others []identity.Member, of identity.Lineage, req joinRequest) (failure, err error) {
+	req.Broker, req.Addr = j.registration(""), j.core.Config.RaftAddr
+	failure = errors.New("no member of the cluster is known")
 	kind := rpc.KindJoin
 	if len(req.Old) > 0 {
 		kind = rpc.KindRebuild
@@ -341,100 +316,28 @@ func (j *Joiner) tryToJoin(ctx context.Context, others []identity.Member, of ide
 		var remote *replication.RemoteError
 		switch {
 		case errors.As(err, &remote) && remote.Code == rpc.CodeRejected:
-			return false, "", &base.SettingError{Err: &joinRefusedError{j.core.Self, remote.Message, err}}
+			return nil, &base.SettingError{Err: &joinRefusedError{j.core.Self, remote.Message, err}}
+		case isNotFenced(err):
+			return err, nil
 		case ctx.Err() != nil:
-			return false, "", fmt.Errorf("leat: node %d could not join its cluster: node %d at %s: %w", j.core.Self, m.Node, m.RaftAddr, ctx.Err())
+			return nil, fmt.Errorf("leat: node %d could not join its cluster: node %d at %s: %w", j.core.Self, m.Node, m.RaftAddr, ctx.Err())
 		case err != nil:
-			waiting = fmt.Sprintf("node %d at %s: %v", m.Node, m.RaftAddr, err)
+			failure = fmt.Errorf("node %d: %s", m.Node, causeOf(err))
 			continue
 		case r.Lineage != of:
-			continue // that node was left behind by a recovery
+			failure = fmt.Errorf("node %d was left behind by a recovery", m.Node)
+			continue
 		}
 		j.core.Logger.Info("cluster joined", "cluster", r.ClusterID)
-		return true, "", j.updateIdentity(func(n *identity.Identity) {
+		return nil, j.updateIdentity(func(n *identity.Identity) {
 			n.ClusterID, n.Replica, n.Founders, n.Lineage, n.Rejoins = r.ClusterID, r.Replica, nil, r.Lineage, false
+			n.JoinedThrough = others
 			if n.Generation > 0 {
 				n.Version = identity.VersionForced
 			}
 		})
 	}
-	return false, waiting, nil
-}
-
-// members returns the Raft addresses of the cluster's nodes, including founders that have not
-// registered yet.
-func (j *Joiner) members(img *raftmeta.Image) map[base.NodeID]string {
-	all := make(map[base.NodeID]string)
-	for _, f := range j.Founders() {
-		if img.Broker(f.Node) == nil {
-			all[f.Node] = f.RaftAddr
-		}
-	}
-	for broker := range img.Brokers() {
-		all[broker.ID] = j.locations.resolve(broker.RaftAddr)
-	}
-	return all
-}
-
-// serveJoin registers a node and gives it a metadata replica.
-func (j *Joiner) serveJoin(ctx context.Context, req joinRequest) (joinReply, error) {
-	if j.core.MetaShard() == nil || j.core.Machine.Image().ClusterID() == "" || j.recovering.Load() {
-		return joinReply{}, fmt.Errorf("node %d is starting and has not loaded the metadata", j.core.Self)
-	}
-	j.core.RefreshMetadata(ctx) // the members and stale directories must be current
-	var img *raftmeta.Image
-	var err error
-	for done := false; !done && err == nil; {
-		_, img, err = j.core.ChangeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
-			r := req.Broker
-			broker := img.Broker(r.Node)
-			if done = broker != nil && broker.Incarnation == r.Incarnation && broker.Directory == r.Directory; done {
-				return nil, nil // a repeated request
-			}
-			if len(req.Old) > 0 {
-				return raftmeta.PlanRebuild(img, r, j.ages.noteStale(img, req.Old))
-			}
-			if err := checkSeeds(j.members(img), identity.Member{Node: r.Node, RaftAddr: r.RaftAddr}, req.Seeds); err != nil {
-				return nil, &replication.CallError{Code: rpc.CodeRejected, Message: err.Error()}
-			}
-			if _, founder := img.Shard(raftmeta.MetadataShard).On(r.Node); founder && broker == nil {
-				// An earlier directory may have voted as the founder's replica before it could
-				// register. Registering a placeholder directory makes the next registration replace
-				// that replica.
-				r.Directory = raftmeta.Directory{}
-				return &r, nil
-			}
-			done = true
-			return &r, nil
-		})
-	}
-	var rejected *raftmeta.Error
-	switch {
-	case errors.Is(err, raftmeta.NodeIDInUse) && j.runs(ctx, img.Broker(req.Broker.Node)):
-		return joinReply{}, &replication.CallError{Code: rpc.CodeRejected, Message: err.Error()}
-	case errors.As(err, &rejected) && rejected.Code != raftmeta.NodeIDInUse:
-		// NodeIDInUse is retriable: a node that has just died counts as live until its session
-		// expires.
-		return joinReply{}, &replication.CallError{Code: rpc.CodeRejected, Message: err.Error()}
-	case err != nil:
-		return joinReply{}, err
-	}
-	// The controller adds the replica.
-	w := j.core.Machine.Watch(img)
-	defer w.Close()
-	for {
-		if r, ok := img.Shard(raftmeta.MetadataShard).On(req.Broker.Node); ok {
-			j.mu.Lock()
-			own := j.identity.Lineage
-			j.mu.Unlock()
-			return joinReply{ClusterID: img.ClusterID(), Replica: r.ID, Lineage: own}, nil
-		}
-		d, err := w.Next(ctx)
-		if err != nil {
-			return joinReply{}, err
-		}
-		img = d.To
-	}
+	return failure, nil
 }
 
 // InitMetadata proposes the first metadata command of a new cluster.

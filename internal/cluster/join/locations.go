@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -42,8 +41,9 @@ type locator struct {
 	loaded  identity.Location
 	name    string // this node's Raft name, if it has moved
 	claimed atomic.Bool
-	// awaited lists the peers that must accept the move. It is owned by Open.
+	// awaited lists the peers that must accept the move. It and waits are owned by Open.
 	awaited []base.NodeID
+	waits   waitLog
 
 	table   atomic.Pointer[identity.Locations] // replaced, never modified
 	own     atomic.Pointer[identity.Location]  // nil until claim
@@ -75,6 +75,7 @@ func (l *locator) load() error {
 		return err
 	}
 	l.table.Store(&table)
+	l.waits.clock = l.core.Clock
 	l.loaded = table[l.core.Self]
 	last := table.Resolve(l.joiner.identity.RaftAddr)
 	if last == "" || last == l.core.Config.RaftAddr {
@@ -196,7 +197,8 @@ func (l *locator) checkVacated(ctx context.Context) error {
 	defer cancel()
 	r, err := rpc.Call[helloReply](ctx, l.core.Transport, l.core.Name(), rpc.KindHello, l.joiner.hello())
 	if err == nil && r.Node == l.core.Self && r.ClusterID == l.joiner.identity.ClusterID && !bytes.Equal(r.Incarnation, l.joiner.incarnation[:]) {
-		return &engine.DirectoryError{Dir: l.core.Dir, Rule: fmt.Sprintf("node %d cannot move to %s because it is still running at %s, with a copy of this directory",
+		return &engine.DirectoryError{Dir: l.core.Dir, Rule: fmt.Sprintf("node %d cannot move to %s because it is still running at %s, with a copy of this directory; "+
+			"stop it there, and move its directory",
 			l.core.Self, l.core.Config.RaftAddr, l.former)}
 	}
 	return nil
@@ -229,12 +231,13 @@ func (l *locator) awaitAccepted(ctx context.Context, own identity.Location) erro
 	for len(l.awaited) > 0 {
 		accepted := l.sendTo(ctx, func(node base.NodeID) bool { return slices.Contains(l.awaited, node) })
 		if l.all()[l.core.Self] != own || l.joiner.ages.highest() > own.Age {
-			return &engine.DirectoryError{Dir: l.core.Dir, Rule: fmt.Sprintf("node %d cannot move to %s because it has since run with another copy of this directory", l.core.Self, own.Addr)}
+			return &engine.DirectoryError{Dir: l.core.Dir, Rule: fmt.Sprintf("node %d cannot move to %s because it has since run with another copy of this directory; "+
+				"start the node with its most recent directory", l.core.Self, own.Addr)}
 		}
 		if l.awaited = slices.DeleteFunc(l.awaited, func(node base.NodeID) bool { return slices.Contains(accepted, node) }); len(l.awaited) == 0 {
 			break
 		}
-		if err := l.waitFor(ctx, l.awaited, pause, nil); err != nil {
+		if err := l.waitFor(ctx, l.awaited, nil, pause, nil); err != nil {
 			return err
 		}
 		if err := l.checkVacated(ctx); err != nil {
@@ -245,19 +248,13 @@ func (l *locator) awaitAccepted(ctx context.Context, own identity.Location) erro
 }
 
 // waitFor reports the peers that hold up this node's move, and pauses before the next attempt.
-func (l *locator) waitFor(ctx context.Context, missing []base.NodeID, pause *base.Backoff, early <-chan struct{}) error {
-	peers := l.joiner.OtherSeeds()
-	var tried []string
-	for _, node := range slices.Sorted(slices.Values(missing)) {
-		text := fmt.Sprintf("node %d", node)
-		if i := slices.IndexFunc(peers, func(m identity.Member) bool { return m.Node == node }); i >= 0 {
-			text += " at " + l.resolve(peers[i].RaftAddr)
-		}
-		tried = append(tried, text)
+func (l *locator) waitFor(ctx context.Context, missing []base.NodeID, responses []helloResult, pause *base.Backoff, early <-chan struct{}) error {
+	why := fmt.Errorf("no response from %s; check that the seeds list the addresses at which the peers in cluster %q run now; "+
+		"if a peer is permanently down or has lost its directory, make sure that node %d is stopped at %s and set MovedFrom to that address",
+		l.joiner.describe(missing, responses), l.joiner.identity.ClusterID, l.core.Self, l.former)
+	if l.waits.due(why.Error()) {
+		l.core.Logger.Info("waiting for all peers to accept the new address", "missing", missing, "err", why)
 	}
-	why := fmt.Errorf("no response from %s; check that the seeds list the addresses at which the peers run now; "+
-		"if a peer is permanently down, make sure that node %d is stopped at %s and set MovedFrom to that address", strings.Join(tried, ", "), l.core.Self, l.former)
-	l.core.Faults.Repeated(slog.LevelInfo, "move", why, "waiting for all peers to accept the new address", "missing", missing)
 	if err := pause.Wait(ctx, early); err != nil {
 		return fmt.Errorf("leat: node %d needs all peers to accept its new address: %w: %w", l.core.Self, why, err)
 	}

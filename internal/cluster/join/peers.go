@@ -1,7 +1,6 @@
 package join
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -56,8 +55,9 @@ func (j *Joiner) isKnownPeer(node base.NodeID) bool {
 }
 
 // RememberPeers persists the current peers. By the next start, all configured seeds and founders
-// may have been replaced.
+// may have been replaced. It also compares the seeds with those peers.
 func (j *Joiner) RememberPeers(img *raftmeta.Image) error {
+	j.warnOfSeeds(img)
 	meta := img.Shard(raftmeta.MetadataShard)
 	var peers []knownPeer
 	for b := range img.Brokers() {
@@ -82,9 +82,16 @@ func (j *Joiner) RememberPeers(img *raftmeta.Image) error {
 }
 
 // OtherSeeds returns the seeds, founders and last known peers, without this node, sorted by id.
-// Nodes that are known to have moved are listed by their Raft names.
+// A stored address overrides that of a seed. Nodes that are known to have moved are listed by their Raft names.
 func (j *Joiner) OtherSeeds() []identity.Member {
 	all := make(map[base.NodeID]string)
+	j.mu.Lock()
+	if len(j.known) == 0 {
+		for _, m := range j.identity.JoinedThrough {
+			all[m.Node] = m.RaftAddr
+		}
+	}
+	j.mu.Unlock()
 	for n, addr := range j.seeds {
 		all[base.NodeID(n)] = addr
 	}
@@ -144,9 +151,14 @@ func (j *Joiner) peersNeeded() int {
 	return min(voters/2, othersNeeded(len(j.known)+1))
 }
 
-// RaftName returns the Raft name of a node that has moved or is a seed, or "".
+// RaftName returns the Raft name of a node that has moved or is one of OtherSeeds, or "".
 func (j *Joiner) RaftName(node base.NodeID) string {
-	return cmp.Or(j.locations.all()[node].Name, j.seeds[uint64(node)])
+	for _, m := range j.OtherSeeds() {
+		if m.Node == node {
+			return m.RaftAddr
+		}
+	}
+	return j.locations.all()[node].Name
 }
 
 // NoteContact records a member that has contacted this node, and may have replaced the known peers.

@@ -14,27 +14,6 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// slowStartInterval is the time between log messages while a starting node waits for the metadata.
-const slowStartInterval = 10 * time.Second
-
-// logSlowStart periodically logs what Open is waiting for after Raft has started, until ctx ends.
-func (j *Joiner) logSlowStart(ctx context.Context) {
-	ticker := time.NewTicker(slowStartInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
-		reason := "a quorum of metadata voters to elect a controller"
-		if node := j.core.Leaders.Get(raftmeta.MetadataShard).Node; node != 0 {
-			reason = fmt.Sprintf("the controller, node %d, to register this node and send it the metadata", node)
-		}
-		j.core.Logger.Info("waiting to join the cluster", "for", reason)
-	}
-}
-
 // leadersMax bounds how long a starting node waits to learn the shard leaders.
 const leadersMax = 3 * time.Second
 
@@ -73,6 +52,7 @@ func (j *Joiner) AwaitActive(ctx context.Context) error {
 		}
 		if b := d.To.Broker(j.core.Self); b != nil && uint64(b.Epoch) >= j.core.Epoch() && !b.Fenced {
 			j.core.AdoptTopics(d.To)
+			j.warnOfSeeds(d.To)
 			break
 		}
 	}
@@ -130,10 +110,10 @@ func (j *Joiner) Register(ctx context.Context, startController func()) error {
 			err = errors.Join(err, failed)
 		}
 		if !retry {
-			return fmt.Errorf("leat: node %d cannot register with its cluster: %w", j.core.Self, err)
+			return fmt.Errorf("leat: node %d cannot register with its cluster: %w", j.core.Self, withRemedy(err))
 		}
 		if perr := pause.Wait(ctx, nil); perr != nil {
-			return fmt.Errorf("leat: node %d cannot register with its cluster: %w", j.core.Self, errors.Join(err, perr))
+			return fmt.Errorf("leat: node %d cannot register with its cluster: %w", j.core.Self, errors.Join(withRemedy(err), perr))
 		}
 	}
 	j.core.SetEpoch(res.Epoch)

@@ -2,13 +2,11 @@ package join
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -180,7 +178,8 @@ func (t *ageTable) advance(ctx context.Context, opened bool) error {
 		heard := t.highest()
 		switch {
 		case opened && used && heard > own.Age+newDirectoryAgeGap/2: // from a peer that responded too late for checkNotStale
-			return &engine.DirectoryError{Dir: t.core.Dir, Rule: fmt.Sprintf("data directory is stale: node %d has since run with another one", t.core.Self)}
+			return &engine.DirectoryError{Dir: t.core.Dir, Rule: fmt.Sprintf("data directory is stale: node %d has since run with another one; "+
+				"start the node with its most recent directory", t.core.Self)}
 		case !opened && heard > own.Age && !t.joiner.confirmDirectory(ctx):
 			return nil
 		}
@@ -317,39 +316,42 @@ func othersNeeded(nodes int) int {
 // needs anyway. The responses do not involve Raft, so all nodes can check at the same time.
 //
 // A node that has moved waits for all peers. Until then it announces nothing, so a copy that is
-// started in a partition does not disturb the original.
+// started in a partition, or with the config of another cluster, does not disturb the original.
 func (j *Joiner) checkNotStale(ctx context.Context) error {
 	moves, corruption := &j.locations, j.checkMetaFiles()
 	pause := base.NewBackoff(j.core.Clock, 50*time.Millisecond, time.Second)
+	log := waitLog{clock: j.core.Clock}
 	for {
 		met := j.ages.changed.Next()
 		there, err := j.queryPeers(ctx)
+		j.warnOfForeignSeeds(there.responses)
 		if err == nil {
 			err = moves.checkVacated(ctx)
 		}
 		switch {
 		case err != nil:
 			return err
+		case moves.needsAll() && len(there.absent) > 0:
+			if err := moves.waitFor(ctx, there.absent, there.responses, pause, met); err != nil {
+				return err
+			}
+			continue
 		case corruption != nil:
 			return j.rebuildCorrupt(ctx, there, corruption)
 		case there.outdated:
 			return j.rebuildStale(ctx, there) // with new replicas, which share no vote with another copy
-		case moves.needsAll() && len(there.absent) > 0:
-			if err := moves.waitFor(ctx, there.absent, pause, met); err != nil {
-				return err
-			}
-			continue
 		case there.answered >= there.needed:
 			if moves.needsAll() {
 				moves.awaited = there.members
 			}
 			return nil
 		}
-		if pause.First() {
-			j.core.Logger.Info("waiting for peers to confirm that the data directory is not stale", "answered", there.answered, "needed", there.needed, "missing", slices.Sorted(slices.Values(there.missing)))
+		why := j.peersWait(there)
+		if log.due(why.Error()) {
+			j.core.Logger.Info("waiting for peers to confirm that the data directory is not stale", "answered", there.answered, "needed", there.needed, "missing", there.absent, "err", why)
 		}
 		if err := pause.Wait(ctx, met); err != nil {
-			return fmt.Errorf("leat: node %d needs %d peers to confirm that its data directory is not stale, and %d responded: %w", j.core.Self, there.needed, there.answered, err)
+			return fmt.Errorf("leat: node %d needs %d peers to confirm that its data directory is not stale, and %d responded: %w: %w", j.core.Self, there.needed, there.answered, why, err)
 		}
 	}
 }
@@ -375,13 +377,18 @@ func (j *Joiner) rebuild(ctx context.Context, there startupCheck, condition stri
 	of := j.identity.Lineage
 	j.mu.Unlock()
 	pause := base.NewBackoff(j.core.Clock, 50*time.Millisecond, time.Second)
+	log := waitLog{clock: j.core.Clock}
 	for {
-		done, waiting, err := j.tryToJoin(ctx, j.OtherSeeds(), of, joinRequest{Old: append(there.old, j.core.Self)})
-		if done || err != nil {
+		failure, err := j.tryToJoin(ctx, j.OtherSeeds(), of, joinRequest{Old: append(there.old, j.core.Self)})
+		if failure == nil {
 			return err
 		}
+		waiting := j.joinWait(j.identity.ClusterID, condition, j.describe(there.absent, there.responses), failure)
+		if log.due(waiting) {
+			j.core.Logger.Info("waiting to join the cluster", "for", waiting)
+		}
 		if err := pause.Wait(ctx, nil); err != nil {
-			return fmt.Errorf("leat: node %d has a %s data directory and could not rejoin: %s: %w", j.core.Self, condition, cmp.Or(waiting, "no known peers"), err)
+			return fmt.Errorf("leat: node %d has a %s data directory and could not rejoin; was waiting for %s: %w", j.core.Self, condition, waiting, err)
 		}
 		if there, err = j.queryPeers(ctx); err != nil {
 			return err

@@ -56,6 +56,9 @@ const (
 	CodeChanged uint16 = 3
 	// CodeRemoved is the response to KindHeartbeat from a removed node.
 	CodeRemoved uint16 = 4
+	// CodeNotFenced is the response to KindJoin and KindRebuild while the previous process with the
+	// sender's id has stopped responding, but is not fenced yet. The sender retries.
+	CodeNotFenced uint16 = 5
 )
 
 // Audience is the set of peers to which a node serves a kind of call.

@@ -1,0 +1,193 @@
+package join
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/identity"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// This file has a member's side of a join: it decides whether to add the node, and adds it.
+
+// joinRequest asks a member to add the sender to the cluster, or to give it a new metadata replica
+// after it has lost its directory.
+type joinRequest struct {
+	Broker raftmeta.RegisterBroker `json:"broker"`
+	// Old lists the nodes, including the sender, that must discard stale directories. It is empty
+	// if the sender's directory is new.
+	Old []base.NodeID `json:"old,omitempty"`
+	// Seeds is set if the sender was not configured to join.
+	Seeds map[uint64]string `json:"seeds,omitempty"`
+	// Addr and MovedFrom are the sender's configured RaftAddr and MovedFrom. Versions up to 0.5.0 send
+	// neither.
+	Addr      string `json:"addr,omitempty"`
+	MovedFrom string `json:"moved_from,omitempty"`
+}
+
+type joinReply struct {
+	ClusterID string         `json:"cluster_id"`
+	Replica   base.ReplicaID `json:"replica"` // in the metadata shard
+	identity.Lineage
+}
+
+// serveJoin registers a node and gives it a metadata replica.
+func (j *Joiner) serveJoin(ctx context.Context, req joinRequest) (joinReply, error) {
+	if j.core.MetaShard() == nil || j.core.Machine.Image().ClusterID() == "" || j.recovering.Load() {
+		return joinReply{}, fmt.Errorf("node %d is starting and has not loaded the metadata", j.core.Self)
+	}
+	j.core.RefreshMetadata(ctx) // the members and stale directories must be current
+	var img *raftmeta.Image
+	var err error
+	var former string // the address of the member that the sender replaces, if it is another
+	for done := false; !done && err == nil; {
+		_, img, err = j.core.ChangeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+			r := req.Broker
+			broker := img.Broker(r.Node)
+			if done = broker != nil && broker.Incarnation == r.Incarnation && broker.Directory == r.Directory; done {
+				return nil, nil // a repeated request
+			}
+			if len(req.Old) > 0 {
+				return raftmeta.PlanRebuild(img, r, j.ages.noteStale(img, req.Old))
+			}
+			members := j.members(img)
+			var refusal error
+			switch at := members[r.Node]; {
+			case at == "":
+				refusal = checkSeeds(members, req.Seeds)
+			case !req.comesFrom(at) && (broker == nil || broker.Directory != r.Directory):
+				former, refusal = at, checkTakeover(img, req, at)
+			}
+			if refusal != nil {
+				return nil, &replication.CallError{Code: rpc.CodeRejected, Message: refusal.Error()}
+			}
+			if _, founder := img.Shard(raftmeta.MetadataShard).On(r.Node); founder && broker == nil {
+				// An earlier directory may have voted as the founder's replica before it could
+				// register. Registering a placeholder directory makes the next registration replace
+				// that replica.
+				r.Directory = raftmeta.Directory{}
+				return &r, nil
+			}
+			done = true
+			return &r, nil
+		})
+	}
+	switch {
+	case errors.Is(err, raftmeta.NodeIDInUse) && !j.runs(ctx, img.Broker(req.Broker.Node)):
+		// A node that has just died counts as live until its session expires.
+		return joinReply{}, &replication.CallError{Code: rpc.CodeNotFenced, Message: err.Error()}
+	case errors.As(err, new(*raftmeta.Error)):
+		return joinReply{}, &replication.CallError{Code: rpc.CodeRejected, Message: withRemedy(err).Error()}
+	case err != nil:
+		return joinReply{}, err
+	}
+	if former != "" {
+		j.core.Logger.Warn("node replaced by an empty directory at another address", "peer", req.Broker.Node, "from", former, "to", req.Addr)
+	}
+	// The controller adds the replica.
+	w := j.core.Machine.Watch(img)
+	defer w.Close()
+	for {
+		if r, ok := img.Shard(raftmeta.MetadataShard).On(req.Broker.Node); ok {
+			j.mu.Lock()
+			own := j.identity.Lineage
+			j.mu.Unlock()
+			return joinReply{ClusterID: img.ClusterID(), Replica: r.ID, Lineage: own}, nil
+		}
+		d, err := w.Next(ctx)
+		if err != nil {
+			return joinReply{}, err
+		}
+		img = d.To
+	}
+}
+
+// members returns the Raft addresses of the cluster's nodes, including founders that have not
+// registered yet.
+func (j *Joiner) members(img *raftmeta.Image) map[base.NodeID]string {
+	all := make(map[base.NodeID]string)
+	for _, f := range j.Founders() {
+		if img.Broker(f.Node) == nil {
+			all[f.Node] = f.RaftAddr
+		}
+	}
+	for broker := range img.Brokers() {
+		all[broker.ID] = j.locations.resolve(broker.RaftAddr)
+	}
+	return all
+}
+
+// comesFrom reports whether the sender runs at addr. Its Raft name is that address, unless another
+// node has the address as its name.
+func (r *joinRequest) comesFrom(addr string) bool {
+	return addr == r.Broker.RaftAddr || addr == r.Addr || addr == r.Seeds[uint64(r.Broker.Node)]
+}
+
+// checkTakeover returns an error unless the operator has asked for an empty directory to replace the
+// member at former, which is not the sender's address. Otherwise a copied config would take the id of
+// a member that is only restarting, and make that member's directory stale.
+func checkTakeover(img *raftmeta.Image, req joinRequest, former string) error {
+	node, joins := req.Broker.Node, req.Seeds == nil
+	request := "MovedFrom to " + former
+	var loss string
+	switch {
+	case req.MovedFrom == former:
+		return nil
+	case req.Addr == "": // the sender's version can make its request only with Join
+		if joins {
+			return nil
+		}
+		request = "Join"
+	default:
+		// Every added node has Join, so a mistyped id comes with it too. Join must not cost data.
+		_, err := raftmeta.PlanRebuild(img, req.Broker, nil)
+		if errors.Is(err, raftmeta.Unrecoverable) {
+			loss = "; " + strings.TrimPrefix(err.Error(), "raftmeta: ")
+		} else if joins {
+			return nil
+		}
+	}
+	return fmt.Errorf("the directory is empty, and in cluster %q node %d is at %s, not %s%s. To replace that node, stop it permanently "+
+		"and set %s. Otherwise give this node an unused NodeID, or correct its RaftAddr or Seeds", img.ClusterID(), node, former, req.Broker.RaftAddr, loss, request)
+}
+
+// checkSeeds returns an error if a new node that was started without Join appears to be meant for
+// another cluster. members holds this cluster's Raft addresses. Either all seeds with a member's id or
+// a majority of the seeds must match them.
+func checkSeeds(members map[base.NodeID]string, seeds map[uint64]string) error {
+	agree := 0
+	var conflicts []string
+	for _, id := range slices.Sorted(maps.Keys(seeds)) {
+		switch addr, ok := members[base.NodeID(id)]; {
+		case addr == seeds[id]:
+			agree++
+		case ok:
+			conflicts = append(conflicts, fmt.Sprintf("node %d is at %s, not %s", id, addr, seeds[id]))
+		}
+	}
+	if len(conflicts) == 0 || 2*agree > len(seeds) {
+		return nil
+	}
+	return fmt.Errorf("the node's seeds belong to another cluster: in this cluster %s. Correct the seeds, or set Join "+
+		"(--join) if the node is meant for this cluster", strings.Join(conflicts, ", "))
+}
+
+// withRemedy adds the operator's next step to the rejection of a registration.
+func withRemedy(err error) error {
+	switch {
+	case errors.Is(err, raftmeta.NodeIDInUse):
+		return fmt.Errorf("%w; stop one of the two processes, or start this one with an unused NodeID and an empty directory", err)
+	case errors.Is(err, raftmeta.AddressInUse):
+		return fmt.Errorf("%w; give each node its own addresses; if that node is permanently gone, drain and remove it first", err)
+	case errors.Is(err, raftmeta.UnsupportedVersion):
+		return fmt.Errorf("%w; run the same version of leat on all nodes", err)
+	}
+	return err
+}
