@@ -255,7 +255,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		endSupervision()
 	}()
 
-	log, err := leat.Open(serving, cfg)
+	log, err := c.cluster.openLog(serving, cfg)
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil { // a supervisor would count an error as a failed stop
 		logger.Info("shutting down", "listen", r.Listen, "err", err)
 		return nil

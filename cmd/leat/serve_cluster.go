@@ -38,6 +38,9 @@ type serveCluster struct {
 	snapshotRate      byteSize
 	replaceAfter      time.Duration
 	noBalancing       bool
+
+	// open, if not nil, replaces leat.Open.
+	open func(context.Context, leat.Config) (*leat.Log, error)
 }
 
 func (c *serveCluster) addFlags(f *pflag.FlagSet) {
@@ -47,7 +50,7 @@ func (c *serveCluster) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.clusterID, "cluster-id", "", "cluster `id` (default generated at bootstrap)")
 	f.StringVar(&c.raftListen, "raft-listen", "", "`host:port` to listen on for Raft traffic (default --raft-advertise)")
 	f.StringVar(&c.raftAdvertise, "raft-advertise", "", "Raft `host:port` that other nodes connect to (default --raft-listen)")
-	f.StringVar(&c.movedFrom, "moved-from", "", "former Raft `host:port` at which this node is permanently stopped; lets it move while other nodes are down")
+	f.StringVar(&c.movedFrom, "moved-from", "", "former Raft `host:port` at which this node is permanently stopped; lets it move while other nodes are down, or with an empty directory")
 	f.StringSliceVar(&c.seeds, "seeds", nil, "`node=host:port,...` of the nodes that bootstrap the cluster, including this one; with --join, of "+
 		"existing members")
 	f.BoolVar(&c.join, "join", false, "join an existing cluster")
@@ -80,6 +83,10 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 	if _, port, err := net.SplitHostPort(c.movedFrom); c.movedFrom != "" && (err != nil || port == "") {
 		return nil, usagef("--moved-from %q must have the form host:port", c.movedFrom)
 	}
+	seeds, err := parseSeeds(c.seeds)
+	if err != nil {
+		return nil, err
+	}
 	cfg := &leat.ClusterConfig{
 		NodeID:            c.nodeID,
 		RenewNodeID:       c.nodeIDFromHost && c.nodeID <= identity.RenewalStep, // larger ordinals, as in h-1001 and h-2001, could collide
@@ -89,7 +96,7 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 		MovedFrom:         c.movedFrom,
 		ClientAddr:        cmp.Or(s.advertise, s.listen),
 		ClientListen:      s.listen,
-		Seeds:             make(map[uint64]string),
+		Seeds:             seeds,
 		Join:              c.join,
 		Rack:              c.rack,
 		ReplicationFactor: c.replicationFactor,
@@ -104,21 +111,35 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 		ReplaceAfter:           c.replaceAfter,
 		DisableBalancing:       c.noBalancing,
 	}
-	for _, seed := range c.seeds {
+	if c.tlsCA != "" {
+		cfg.TLS = s.tls.source(c.tlsCA, nodeReloadCheck(*cfg))
+	}
+	return cfg, nil
+}
+
+// parseSeeds parses the values of --seeds.
+func parseSeeds(values []string) (map[uint64]string, error) {
+	seeds := make(map[uint64]string)
+	for _, seed := range values {
 		node, addr, ok := strings.Cut(seed, "=")
 		n, err := strconv.ParseUint(strings.TrimSpace(node), 10, 64)
 		if !ok || err != nil {
 			return nil, usagef("--seeds %q must have the form node=host:port", seed)
 		}
-		if _, twice := cfg.Seeds[n]; twice {
+		if _, twice := seeds[n]; twice {
 			return nil, usagef("--seeds has node %d twice", n)
 		}
-		cfg.Seeds[n] = strings.TrimSpace(addr)
+		seeds[n] = strings.TrimSpace(addr)
 	}
-	if c.tlsCA != "" {
-		cfg.TLS = s.tls.source(c.tlsCA, nodeReloadCheck(*cfg))
+	return seeds, nil
+}
+
+// openLog opens the Log of serve.
+func (c *serveCluster) openLog(ctx context.Context, cfg leat.Config) (*leat.Log, error) {
+	if c.open != nil {
+		return c.open(ctx, cfg)
 	}
-	return cfg, nil
+	return leat.Open(ctx, cfg)
 }
 
 // explainOpen adds advice to an error of leat.Open.
