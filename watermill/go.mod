@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.2
-	github.com/leatlog/leat v0.0.0-20261229221852-08a06dafa3db
+	github.com/leatlog/leat v0.0.0-20270103173640-dbcaf15c73de
 	github.com/sony/gobreaker v1.0.0
 	github.com/stretchr/testify v1.12.1
 	go.uber.org/goleak v1.3.0

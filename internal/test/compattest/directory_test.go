@@ -41,6 +41,7 @@ type dirInfo struct {
 	network       *faultnet.Network  // connects the nodes; nil creates a new network
 	remote        *leat.RemoteConfig // or nil
 	readOnly      bool
+	guarded       bool // the Log checks its clock, as it does the system's
 	defaults      leat.TopicConfig
 	valueLogBytes int // is seam.Machine.ApartBytes for a standalone Log
 }
@@ -57,6 +58,14 @@ func clientAddr(node uint64) string { return fmt.Sprintf("%s:%d", host, 9000+nod
 
 // host is the address of all nodes on the in-memory network.
 const host = "127.0.0.1"
+
+// guardedClock adds a monotonic time to a clock. In a synctest bubble it has none, and a Log would trust it blindly.
+type guardedClock struct {
+	leat.Clock
+	began time.Time
+}
+
+func (c guardedClock) Elapsed() time.Duration { return time.Since(c.began) }
 
 // openAll opens a directory as a standalone Log, or as all nodes of its cluster.
 func openAll(t testing.TB, dir string, a dirInfo) []*leat.Log {
@@ -76,6 +85,9 @@ func openAll(t testing.TB, dir string, a dirInfo) []*leat.Log {
 		// Background cleanup must not change the stored data.
 		RetentionCheckInterval: -1,
 		CompactionInterval:     -1,
+	}
+	if a.guarded {
+		cfg.Clock = guardedClock{clock, time.Now()}
 	}
 	network := cmp.Or(a.network, faultnet.New(1)).Node(host)
 	ids := slices.Sorted(maps.Keys(a.Nodes))

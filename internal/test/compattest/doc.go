@@ -25,7 +25,8 @@
 //	NAME.earlier.jsonl.zst   the contents at a time in the first epoch
 //
 // testdata/08a06da/killed has what kill -9 left of two Logs and a cluster during commits: directories, buckets and a
-// mirror's target, with a paused queue, schedules and mirror checkpoints; see killed_test.go.
+// mirror's target, with a paused queue, schedules and mirror checkpoints; see killed_test.go. Those in
+// testdata/dbcaf15/killed also have a stored policy, a correction of the clock and an interrupted erasure.
 //
 // To add a release, check out its commit, run
 //

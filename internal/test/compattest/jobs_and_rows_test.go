@@ -1,6 +1,7 @@
 package compattest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -158,14 +159,14 @@ func checkExpectedOffset(t *testing.T, l *leat.Log) {
 	require.ErrorAs(t, appendAfter(0), new(*leat.ConflictError))
 }
 
-// runJobs finishes the jobs that become ready within a few seconds, and counts them by value.
+// runJobs finishes the jobs that become ready within a few seconds, and counts them by value, or else by key.
 func runJobs(t *testing.T, l *leat.Log) map[string]int {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	counts := make(map[string]int)
 	err := l.Work(ctx, "mailer", []string{"jobs"}, func(_ context.Context, j *leat.Job) error {
-		counts[string(j.Value)]++
+		counts[cmp.Or(string(j.Value), string(j.Key))]++
 		return nil
 	}, leat.WithWorkers(1))
 	require.Equal(t, context.DeadlineExceeded, err)

@@ -25,7 +25,7 @@ import (
 // missedNights is the downtime of the killed programs. It exceeds every default retention.
 const missedNights = 45
 
-// killed is a fresh copy of an archive in testdata/08a06da/killed.
+// killed is a fresh copy of an archive in testdata/RELEASE/killed.
 type killed struct {
 	*testing.T
 	root string
@@ -34,16 +34,22 @@ type killed struct {
 	want map[string]string
 }
 
+func unpackKilled(t *testing.T, release, name string) *killed {
+	file := filepath.Join("testdata", release, "killed", name)
+	k := &killed{T: t, root: filepath.Join(unpack(t, file+".tar.zst"), name)}
+	data, err := os.ReadFile(file + ".json")
+	require.NoError(t, err)
+	require.NoError(t, json.Unmarshal(data, &k.want))
+	return k
+}
+
 func runKilled(t *testing.T, name, test string, fn func(k *killed)) {
 	t.Run(name+"/"+test, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			file := "testdata/08a06da/killed/" + name
-			k := &killed{T: t, root: filepath.Join(unpack(t, file+".tar.zst"), name)}
-			data, err := os.ReadFile(file + ".json")
-			require.NoError(t, err)
-			require.NoError(t, json.Unmarshal(data, &k.want))
+			k := unpackKilled(t, "08a06da", name)
 			b := leat.DirBucket(k.path("bucket"))
 			if name == "encrypted" {
+				var err error
 				b, err = leat.EncryptedBucket(b, []byte("test key, not a secret: 32 bytes"))
 				require.NoError(t, err)
 			}
@@ -130,16 +136,18 @@ func (k *killed) values(l *leat.Log, topic string) (all []string) {
 	return all
 }
 
-// checkStored compares a Log with the summary, in which commits names the least number of updates.
-func (k *killed) checkStored(l *leat.Log, commits string) {
-	ctx := k.Context()
+func (k *killed) checkRecords(l *leat.Log) {
 	for key, want := range k.want {
 		if name, ok := strings.CutPrefix(key, "records of "); ok {
 			require.Equal(k, want, recordsDigest(k.T, l, name), name)
 		}
 	}
+}
 
-	// Each update has raised a row, and appended its value.
+// checkCounters requires that each update has both raised a row and appended its value. The summary's entry commits
+// has numbers whose sum is the least number of updates.
+func (k *killed) checkCounters(l *leat.Log, commits string) {
+	ctx := k.Context()
 	counters, err := l.Table(ctx, "counters")
 	require.NoError(k, err)
 	var raised []string
@@ -152,9 +160,21 @@ func (k *killed) checkStored(l *leat.Log, commits string) {
 		}
 	}
 	require.ElementsMatch(k, raised, k.values(l, "ledger"))
-	least, err := strconv.Atoi(k.want[commits])
-	require.NoError(k, err)
+	least := 0
+	for field := range strings.FieldsSeq(k.want[commits]) {
+		n, err := strconv.Atoi(field)
+		require.NoError(k, err)
+		least += n
+	}
+	require.Positive(k, least)
 	require.GreaterOrEqual(k, len(raised), least)
+}
+
+// checkStored compares a Log of 08a06da with its summary.
+func (k *killed) checkStored(l *leat.Log, commits string) {
+	ctx := k.Context()
+	k.checkRecords(l)
+	k.checkCounters(l, commits)
 
 	q, err := l.DescribeQueue(ctx, "mailer")
 	require.NoError(k, err)
