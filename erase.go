@@ -3,11 +3,15 @@ package leat
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
+	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/topic/erasure"
+	"github.com/leatlog/leat/internal/tx/update"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
 
@@ -24,6 +28,16 @@ type EraseProgress struct {
 type EraseResult struct {
 	// Tombstones lists the partitions that still have the keys of deleted records, by topic and partition.
 	Tombstones []KeptTombstones
+	// Postponed lists the topics that may still have expired or overwritten values, by name. The values of deleted keys
+	// are never postponed.
+	Postponed []PostponedErasure
+}
+
+// PostponedErasure names a topic in which a later erasure has to remove expired or overwritten values.
+type PostponedErasure struct {
+	Topic string
+	// Reason says what the erasure waits for. It is for people, and may change.
+	Reason string
 }
 
 // KeptTombstones are the tombstones of a partition that TopicConfig.DeleteRetention keeps, so that consumers learn of
@@ -60,26 +74,64 @@ func (e *EraseError) Unwrap() error { return e.Err }
 // Each node continues if ctx ends, and repeats an erasure that a crash or an error has interrupted. Erase returns an
 // [*EraseError] for each node that has failed or was unreachable for 30 s, after the others have finished. Call it again
 // once that node is back. It also returns [ErrClosed], or ctx's error with the step of each unfinished node.
+//
+// Erase returns [ErrInCallback] where it would wait for its caller: in a hook, in the function of Update, View or Process,
+// and in a loop over Table.Scan or the initial rows of Table.Changes. It may be called from the function of Work, unless
+// the job's own record has been deleted. Erase then returns ErrInCallback, and the erasure continues once the job has ended.
 func (l *Log) Erase(ctx context.Context, progress func(EraseProgress)) (res EraseResult, _ error) {
 	if err := contextError(ctx); err != nil {
+		return res, err
+	}
+	if err := l.checkEraseCaller(); err != nil {
 		return res, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(l.calls.Stopping(), func() { cancel(calls.ErrClosing) })()
-	tombstones, failed, err := eraseapi.Run(ctx, l.operator.PollErasure, func(p eraseapi.Progress) {
+	left, err := eraseapi.Run(ctx, l.pollErasure, func(p eraseapi.Progress) {
 		if progress != nil {
 			progress(EraseProgress(p))
 		}
 	})
-	for _, t := range tombstones {
+	for _, t := range left.Tombstones {
 		res.Tombstones = append(res.Tombstones, KeptTombstones(t))
 	}
+	for _, p := range left.Postponed {
+		res.Postponed = append(res.Postponed, PostponedErasure(p))
+	}
 	errs := []error{public(calls.ClosedError(ctx, err))}
-	for _, e := range failed {
+	for _, e := range left.Failed {
 		errs = append(errs, &EraseError{e.Node, public(e.Err)})
 	}
 	return res, errors.Join(errs...)
+}
+
+// checkEraseCaller returns ErrInCallback if this goroutine holds something that every erasure may wait for.
+func (l *Log) checkEraseCaller() error {
+	if l.tables.InScan() {
+		return fmt.Errorf("leat: Erase would wait for the scan that calls it; call it after the loop%.0w", ErrInCallback)
+	}
+	for _, owner := range l.callouts.Owners() {
+		switch owner.(type) {
+		case nil: // a hook, which may hold up a compaction
+			return ErrInCallback
+		case update.Callout:
+			return fmt.Errorf("leat: Erase would wait for the Update, View or Process that calls it; call it after the commit, or from a job%.0w", ErrInCallback)
+		}
+	}
+	return nil
+}
+
+// pollErasure polls all nodes, and fails if one of them waits for the job that this goroutine runs.
+func (l *Log) pollErasure(ctx context.Context, id string) ([]eraseapi.Status, error) {
+	nodes, err := l.operator.PollErasure(ctx, id)
+	for _, owner := range l.callouts.Owners() {
+		handler, inWork := owner.(worker.Handler)
+		if inWork && slices.ContainsFunc(nodes, func(n eraseapi.Status) bool { return n.Awaits(handler.Job()) }) {
+			return nil, fmt.Errorf("leat: Erase would wait for the job that calls it, whose record is deleted; the erasure continues when the job has ended%.0w", ErrInCallback)
+		}
+	}
+	return nodes, err
 }
 
 func (l *Log) newErasure(e engine.Engine) *erasure.Service {

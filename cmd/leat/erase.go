@@ -21,6 +21,7 @@ import (
 type erasure struct {
 	Erased     bool                  `json:"erased"` // on every node
 	Tombstones []eraseapi.Tombstones `json:"tombstones"`
+	Postponed  []eraseapi.Postponed  `json:"postponed"`
 }
 
 func (a *app) eraseCommand() *cobra.Command {
@@ -28,15 +29,16 @@ func (a *app) eraseCommand() *cobra.Command {
 		Use:   "erase",
 		Short: "Remove deleted records and rows from the files of all nodes",
 		Long: "Erase waits until no file of any node holds the key or the value of anything that was deleted before.\n" +
-			"It compacts all compacted topics and rewrites files, while clients continue. It lists the tombstones that\n" +
-			"must still keep their keys, and fails if a node is unreachable. If it is interrupted, the nodes continue.\n" +
+			"It runs compaction and rewrites files, while clients continue. It lists the tombstones that must still keep\n" +
+			"their keys, and the topics that must still keep expired or overwritten values. It fails if a node is\n" +
+			"unreachable. If it is interrupted, the nodes continue.\n" +
 			"Backups, tiered storage and mirrors are not changed. It needs Alter on the cluster.",
 		Example: "  leat erase",
 		Args:    cobra.NoArgs,
 	}
 	cmd.RunE = a.withConnection(func(ctx context.Context, client *kgo.Client, _ []string) error {
 		steps, bars := make(map[uint64]string), a.stages()
-		tombstones, failed, err := eraseapi.Run(ctx, a.pollErasure(client), func(p eraseapi.Progress) {
+		left, err := eraseapi.Run(ctx, a.pollErasure(client), func(p eraseapi.Progress) {
 			name := printable(p.Step)
 			if p.Node != 0 {
 				name = fmt.Sprintf("node %d: %s", p.Node, name)
@@ -51,15 +53,18 @@ func (a *app) eraseCommand() *cobra.Command {
 		if bars.end(); err != nil {
 			return err
 		}
-		errs := []error{a.print(erasure{len(failed) == 0, nonNil(tombstones)}, func(w io.Writer) {
-			if len(failed) == 0 {
+		errs := []error{a.print(erasure{len(left.Failed) == 0, nonNil(left.Tombstones), nonNil(left.Postponed)}, func(w io.Writer) {
+			if len(left.Failed) == 0 {
 				fmt.Fprintln(w, "deleted data is erased on all nodes")
 			}
-			if len(tombstones) > 0 {
+			for _, p := range left.Postponed {
+				fmt.Fprintf(w, "topic %s needs another erasure: %s\n", printable(p.Topic), printable(p.Reason))
+			}
+			if len(left.Tombstones) > 0 {
 				fmt.Fprintln(w, "these tombstones still have their keys; erase again after their time:")
 				row(w, "TOPIC", "PARTITION", "TOMBSTONES", "UNTIL")
 			}
-			for _, t := range tombstones {
+			for _, t := range left.Tombstones {
 				until := "-"
 				if t.Until.Unix() > 0 { // otherwise compaction has not set the time yet
 					until = t.Until.Format(time.RFC3339)
@@ -67,7 +72,7 @@ func (a *app) eraseCommand() *cobra.Command {
 				row(w, t.Topic, t.Partition, t.Count, until)
 			}
 		})}
-		for _, e := range failed {
+		for _, e := range left.Failed {
 			errs = append(errs, e)
 		}
 		return errors.Join(errs...)

@@ -98,7 +98,7 @@ func (p *Partition) Tombstones(ctx context.Context, end base.Offset) (t Tombston
 }
 
 // GroupsWithDeletedCopies returns the share groups that still have a copy of a record that DeleteRecords has deleted.
-func (s *Store) GroupsWithDeletedCopies(id base.PartitionID) (names []string, err error) {
+func (s *Store) GroupsWithDeletedCopies(id base.PartitionID) (found []ShareGroup, err error) {
 	groups, err := s.ShareGroups(id)
 	for _, g := range groups {
 		if g.DeletedBefore == 0 {
@@ -108,10 +108,10 @@ func (s *Store) GroupsWithDeletedCopies(id base.PartitionID) (names []string, er
 		from, to := queue.CopyKeysBelow(g.DeletedBefore)
 		err = errors.Join(err, s.iterateShares(s.db, append(prefix, from...), append(prefix, to...), func(it *pebble.Iterator) error {
 			if it.First() {
-				names = append(names, g.Name)
+				found = append(found, g)
 			}
 			return nil
 		}))
 	}
-	return names, err
+	return found, err
 }

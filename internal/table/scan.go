@@ -78,6 +78,7 @@ func (s *scan) each(ctx context.Context, yield func(engine.Record, error) bool) 
 		return s.view.Close()
 	})
 	defer end()
+	defer s.t.set.scans.Enter(s)()
 	for {
 		r, ok, err := s.next(ctx)
 		if err == nil && !ok {

@@ -50,6 +50,8 @@ type Set struct {
 	opts      Options
 	watches   *watch.Hub
 	readAhead readAhead
+	// scans has the goroutines in the loop of a scan. They are not among the Log's callouts, because Close does not wait for them.
+	scans goroutine.Callouts
 }
 
 // NewSet returns the Set of a Log.
@@ -60,6 +62,10 @@ func NewSet(o Options) *Set {
 
 // Metrics describes the iterations of Table.Changes.
 func (s *Set) Metrics() watch.Metrics { return s.watches.Metrics() }
+
+// InScan reports whether this goroutine is in a loop that keeps a snapshot open: over Table.Scan, or over the initial
+// rows of Table.Changes.
+func (s *Set) InScan() bool { return len(s.scans.Owners()) > 0 }
 
 // Of returns the Table of a topic, which is always the same. Its reads fail while the topic is not a table.
 func (s *Set) Of(topic *catalog.Topic) *Table {

@@ -58,6 +58,15 @@ func (c *Callouts) Inside() int {
 	return len(c.inside)
 }
 
+// Owners returns the owners of the callbacks that this goroutine is running, innermost last. The
+// caller must not modify the slice.
+func (c *Callouts) Owners() []any {
+	at := Current()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.inside[at]
+}
+
 // CheckWait returns ErrInCallback if waiting for owner would deadlock because this goroutine is
 // running a hook or one of owner's callbacks. A nil owner matches every callback of the Log.
 func (c *Callouts) CheckWait(owner any) error {

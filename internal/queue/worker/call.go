@@ -69,9 +69,18 @@ func (w *Worker) startHandlersLocked() {
 	}
 }
 
+// Handler is the owner in Options.Callouts of a goroutine that calls the function of Work.
+type Handler struct{ job **Job }
+
+// Job identifies the job whose function is running. Only the Handler's goroutine may call it.
+func (h Handler) Job() (group string, _ base.TopicPartition, _ base.Offset) {
+	j := *h.job
+	return j.source.w.group, j.source.partition.Name(), j.offset
+}
+
 // handle finishes j, if it is not nil, and then runs jobs one after another.
 func (w *Worker) handle(j *Job, outcome queue.Ack) {
-	defer w.set.o.Callouts.Enter(w)()
+	defer w.set.o.Callouts.Enter(Handler{&j})()
 	defer func() {
 		if j != nil { // the function has called runtime.Goexit, as testing.T.Fatal does
 			w.handlers.Go(func() { w.handle(j, outcome) })

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -26,11 +27,13 @@ type run struct {
 	mark   string // store.ReplicaMark once the replicas had caught up
 
 	setMark    func(string)
+	setReason  func(string)
 	topics     []*catalog.Topic
 	partitions []base.PartitionID               // empty means all
 	asked      map[base.PartitionID]base.Offset // schedule.Ends
 	local      []localPartition
 	tombstones []eraseapi.Tombstones
+	postponed  map[string]bool // by eraseapi.Postponed.String
 }
 
 // localPartition is a replica on this node. The run covers the deletions below end.
@@ -45,7 +48,8 @@ func (p *localPartition) String() string {
 }
 
 func (s *Service) newRun() *run {
-	r := &run{o: &s.o, status: eraseapi.Status{State: eraseapi.Running, Progress: eraseapi.Progress{Step: "starting"}}}
+	r := &run{o: &s.o, postponed: make(map[string]bool)}
+	r.status = eraseapi.Status{State: eraseapi.Running, Progress: eraseapi.Progress{Step: "starting"}}
 	r.report = func(name string, done, total int) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -55,6 +59,11 @@ func (s *Service) newRun() *run {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		r.mark = mark
+	}
+	r.setReason = func(reason string) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		r.status.Reason = reason
 	}
 	return r
 }
@@ -155,7 +164,17 @@ func (r *run) awaitTransactions(ctx context.Context, patience time.Duration) err
 }
 
 func (r *run) expireRows(ctx context.Context, p *localPartition) error {
-	return r.o.Maintenance.ExpireRows(ctx, p.Partition)
+	unconfirmed, err := r.o.Maintenance.ExpireRows(ctx, p.Partition)
+	if unconfirmed {
+		r.postpone(p, "expired rows stay until the clock is confirmed, for up to an hour of running after downtime or a step of the clock")
+	}
+	return err
+}
+
+// postpone reports values that a later run has to erase.
+func (r *run) postpone(p *localPartition, reason string) {
+	line := eraseapi.Postponed{Topic: p.Topic.Name, Reason: reason}.String()
+	r.postponed[line] = true
 }
 
 // settleJobs has the queues drop their copies of the jobs that transactions have acknowledged. Any change does that first.
@@ -171,18 +190,20 @@ func (r *run) settleJobs(ctx context.Context, p *localPartition) error {
 
 // dropCopies has the queues drop their copies of deleted records. They keep that of a running job until it ends.
 func (r *run) dropCopies(ctx context.Context) error {
+	defer r.setReason("")
 	return r.report.Await(ctx, "waiting for the jobs of deleted records", patience, func() (left []string, first error) {
 		for i := range r.local {
 			p := &r.local[i]
 			groups, err := r.o.Store.GroupsWithDeletedCopies(p.At.ID())
-			for _, group := range groups {
-				left = append(left, fmt.Sprintf("queue %q in %v", group, p))
-				err = cmp.Or(err, r.o.Queues.DeleteRecords(ctx, p.Partition, group, 0))
+			for _, g := range groups {
+				left = append(left, eraseapi.AwaitedJobs{Group: g.Name, TopicPartition: p.Name(), Below: g.DeletedBefore}.String())
+				err = cmp.Or(err, r.o.Queues.DeleteRecords(ctx, p.Partition, g.Name, 0))
 			}
 			if err != nil && r.matters(p.Partition) {
 				first = cmp.Or(first, fmt.Errorf("%v: %w", p, engine.MapError(err)))
 			}
 		}
+		r.setReason(strings.Join(left, "\n")) // the caller may be one of those jobs
 		return left, first
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -173,7 +174,8 @@ func (s *Service) erase(ctx context.Context, r *run, requested bool) (ran bool, 
 func (s *Service) finish(r *run, ran bool, err error, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r.status = eraseapi.Status{State: eraseapi.Erased, Tombstones: slices.Clip(r.tombstones)}
+	postponed := strings.Join(slices.Sorted(maps.Keys(r.postponed)), "\n")
+	r.status = eraseapi.Status{State: eraseapi.Erased, Reason: postponed, Tombstones: slices.Clip(r.tombstones)}
 	switch {
 	case err != nil:
 		r.status.State, r.status.Reason, r.status.Err = eraseapi.Failed, err.Error(), err

@@ -165,24 +165,24 @@ func (m *Manager) sweepTable(t *tableSweep, d *recordbatch.Decompressor) (more b
 	return len(t.active) > 0
 }
 
-// ExpireRows deletes the rows of a local replica that have expired, whether or not this node leads it.
-func (m *Manager) ExpireRows(ctx context.Context, p *catalog.Partition) error {
+// ExpireRows deletes the rows of a local replica that have expired, whether or not this node leads it. unconfirmed
+// reports that some stay until the clock is confirmed.
+func (m *Manager) ExpireRows(ctx context.Context, p *catalog.Partition) (unconfirmed bool, _ error) {
 	c := p.Topic.Config()
 	if c.RowTTL == 0 || !c.Table {
-		return nil
+		return false, nil
 	}
 	d, now := recordbatch.NewDecompressor(recordbatch.DefaultMaxDecompressedBytes), m.o.Guard.Read()
 	for s := (&partitionSweep{Sweeper: expiry.Sweeper{TTL: expiry.TTL(c.RowTTL)}, p: p}); ctx.Err() == nil; {
 		res, err := m.sweepPartition(s, now, d)
+		unconfirmed = unconfirmed || res.Unconfirmed
 		if errors.Is(err, store.ErrRowChanged) { // the sweeper would wait for its clock
 			s.Sweeper = expiry.Sweeper{TTL: s.TTL}
-		} else if err == nil && res.Unconfirmed {
-			return errors.New("expired rows stay until the clock is confirmed, for up to an hour after downtime or a step of the clock")
 		} else if err != nil || !res.More {
-			return err
+			return unconfirmed, err
 		}
 	}
-	return context.Cause(ctx)
+	return unconfirmed, context.Cause(ctx)
 }
 
 func (m *Manager) sweepPartition(s *partitionSweep, now clockguard.Reading, d *recordbatch.Decompressor) (expiry.Result, error) {

@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -59,7 +60,8 @@ type Progress struct {
 type Status struct {
 	Progress
 	State State `json:"state"`
-	// Reason explains Failed and Unreachable. Err is the same, if it has not crossed a connection.
+	// Reason explains Failed and Unreachable. Err is the same, if it has not crossed a connection. In the other states,
+	// Reason has a line for each [AwaitedJobs] or [Postponed], because version 1 of the dial protocol allows no further field.
 	Reason     string       `json:"reason,omitempty"`
 	Err        error        `json:"-"`
 	Tombstones []Tombstones `json:"tombstones,omitempty"`
@@ -71,6 +73,48 @@ type Tombstones struct {
 	Partition int32     `json:"partition"`
 	Count     int64     `json:"count"`
 	Until     time.Time `json:"until"`
+}
+
+// Postponed is a topic in which a node has left expired or overwritten values for a later erasure.
+type Postponed struct {
+	Topic  string `json:"topic"`
+	Reason string `json:"reason"`
+}
+
+// String returns a line of the Reason of an Erased node.
+func (p Postponed) String() string { return p.Topic + ": " + p.Reason }
+
+// AwaitedJobs are the running jobs of a queue whose records have been deleted. An erasure waits until they have ended.
+type AwaitedJobs struct {
+	Group string
+	base.TopicPartition
+	Below base.Offset
+}
+
+const awaitedJobsFormat = "queue %q runs a job of topic %q partition %d below offset %d"
+
+// String returns a line of the Reason of a Running node.
+func (a AwaitedJobs) String() string {
+	return fmt.Sprintf(awaitedJobsFormat, a.Group, a.Topic, a.Partition, a.Below)
+}
+
+// Awaits reports whether the node waits for a job to end.
+func (s *Status) Awaits(group string, tp base.TopicPartition, offset base.Offset) bool {
+	for line := range strings.Lines(s.Reason) {
+		var a AwaitedJobs
+		_, err := fmt.Sscanf(line, awaitedJobsFormat, &a.Group, &a.Topic, &a.Partition, &a.Below)
+		if err == nil && a.Group == group && a.TopicPartition == tp && offset < a.Below {
+			return true
+		}
+	}
+	return false
+}
+
+// Result is what the nodes have left. Each list is in the order of its topics and partitions, or of its nodes.
+type Result struct {
+	Tombstones []Tombstones
+	Postponed  []Postponed
+	Failed     []*NodeError
 }
 
 // NodeError is the failure of one node.
@@ -92,14 +136,14 @@ func (e *NodeError) Unwrap() error { return e.Err }
 type Poll func(ctx context.Context, id string) ([]Status, error)
 
 // Run starts an erasure and waits until every node has ended it or stays unreachable. It calls progress when a node's has
-// changed. It returns the tombstones in the order of their topics and partitions, and an error for each node that has not erased.
-func Run(ctx context.Context, poll Poll, progress func(Progress)) (_ []Tombstones, failed []*NodeError, _ error) {
+// changed.
+func Run(ctx context.Context, poll Poll, progress func(Progress)) (Result, error) {
 	id, reported, silent := rand.Text(), make(map[uint64]Progress), make(map[uint64]time.Time)
 	var nodes []Status
 	for pause, ended := pauseMin, false; ; pause = base.NextDelay(pause, pauseMin, pauseMax) {
 		polled, err := poll(ctx, id)
 		if err != nil {
-			return nil, nil, interrupted(nodes, err)
+			return Result{}, interrupted(nodes, err)
 		}
 		nodes = polled
 		running := false
@@ -117,12 +161,11 @@ func Run(ctx context.Context, poll Poll, progress func(Progress)) (_ []Tombstone
 		}
 		// A node that had ended may since have received a replica from one that had not. The second poll shows that.
 		if !running && ended {
-			tombstones, failed := summarize(nodes)
-			return tombstones, failed, nil
+			return summarize(nodes), nil
 		}
 		if ended = !running; running {
 			if err := base.Sleep(ctx, base.SystemClock{}, pause); err != nil {
-				return nil, nil, interrupted(nodes, err)
+				return Result{}, interrupted(nodes, err)
 			}
 		}
 	}
@@ -140,8 +183,9 @@ func interrupted(nodes []Status, err error) error {
 	return err
 }
 
-func summarize(nodes []Status) (_ []Tombstones, failed []*NodeError) {
+func summarize(nodes []Status) (res Result) {
 	all := make(map[base.TopicPartition]Tombstones)
+	var postponed []string
 	for _, n := range nodes {
 		for _, t := range n.Tombstones {
 			tp := base.TopicPartition{Topic: t.Topic, Partition: t.Partition}
@@ -157,12 +201,20 @@ func summarize(nodes []Status) (_ []Tombstones, failed []*NodeError) {
 			n.Err = fmt.Errorf("node is unreachable; erase again when it has returned, or through a node that reaches it; if it will not return, destroy its disk: %w", n.Err)
 		}
 		if n.State != Erased {
-			failed = append(failed, &NodeError{n.Node, n.Err})
+			res.Failed = append(res.Failed, &NodeError{n.Node, n.Err})
+		} else if n.Reason != "" {
+			postponed = append(postponed, strings.Split(n.Reason, "\n")...)
 		}
 	}
-	return slices.SortedFunc(maps.Values(all), func(a, b Tombstones) int {
+	slices.Sort(postponed)
+	for _, line := range slices.Compact(postponed) {
+		topic, reason, _ := strings.Cut(line, ": ")
+		res.Postponed = append(res.Postponed, Postponed{topic, reason})
+	}
+	res.Tombstones = slices.SortedFunc(maps.Values(all), func(a, b Tombstones) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-	}), failed
+	})
+	return res
 }
 
 // Request returns the Kafka request that polls the erasure with an id.

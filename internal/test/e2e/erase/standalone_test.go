@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -236,7 +237,9 @@ func TestEraseWaitsForWhatStillUsesTheData(t *testing.T) {
 			use(t, l, m.new("value", 0), func() {
 				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 				defer cancel()
-				_, err = l.Erase(ctx, func(p leat.EraseProgress) { last = p.Step })
+				var other sync.WaitGroup // on this goroutine, Erase would fail at once
+				other.Go(func() { _, err = l.Erase(ctx, func(p leat.EraseProgress) { last = p.Step }) })
+				other.Wait()
 			})
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			require.Equal(t, step, last)
