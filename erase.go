@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/queue/worker"
@@ -64,12 +66,15 @@ func (e *EraseError) Error() string { return (*eraseapi.NodeError)(e).Error() }
 func (e *EraseError) Unwrap() error { return e.Err }
 
 // Erase returns once no file of any node holds the key or the value of anything that was deleted before the call: rows,
-// expired rows, superseded and trimmed records, topics, and the copies that queues had. It compacts all compacted topics,
+// expired rows, superseded and trimmed records, topics, and the copies that queues had. It runs compaction,
 // truncates the Raft logs, and rewrites the files that have deleted data, while the Log stays in use. That can take as long
 // as copying the data, so delete many things and then erase once. Backups, tiered storage and mirrors are not changed.
 //
-// A tombstone keeps its key for TopicConfig.DeleteRetention, and the result lists those. progress, which may be nil, is
-// called on the caller's goroutine.
+// The result lists what has to stay for now. A tombstone keeps its key for TopicConfig.DeleteRetention. An expired row
+// stays until the clock is confirmed. An overwritten value stays in the tail (see TopicConfig.SegmentAge) while a group, a
+// queue or one of the node's Consumers has yet to read the new value, unless a tombstone follows that in its partition.
+//
+// progress, which may be nil, is called on the caller's goroutine.
 //
 // Each node continues if ctx ends, and repeats an erasure that a crash or an error has interrupted. Erase returns an
 // [*EraseError] for each node that has failed or was unreachable for 30 s, after the others have finished. Call it again
@@ -134,7 +139,27 @@ func (l *Log) pollErasure(ctx context.Context, id string) ([]eraseapi.Status, er
 	return nodes, err
 }
 
+// readerPositions implements erasure.Positions.
+func (l *Log) readerPositions(ctx context.Context, found func(base.TopicPartition, Offset)) error {
+	l.mu.Lock()
+	children := slices.Collect(maps.Keys(l.children))
+	l.mu.Unlock()
+	for _, child := range children {
+		c, ok := child.(*Consumer)
+		if !ok {
+			continue
+		}
+		for _, tp := range c.do.Assignment() {
+			at, err := c.do.Position(tp)
+			if err == nil { // otherwise the consumer has just closed, or removed the partition
+				found(tp, at)
+			}
+		}
+	}
+	return l.groupAdmin().Positions(ctx, found)
+}
+
 func (l *Log) newErasure(e engine.Engine) *erasure.Service {
 	return erasure.New(erasure.Options{Catalog: l.catalog, Calls: l.calls, Store: l.store, Engine: e, Maintenance: l.maintenance,
-		Queues: l.queueMaintainer, Policy: l.policy, Clock: l.cfg.Clock, Logger: l.cfg.Logger, Labels: &l.labels})
+		Queues: l.queueMaintainer, Policy: l.policy, Positions: l.readerPositions, Clock: l.cfg.Clock, Logger: l.cfg.Logger, Labels: &l.labels})
 }

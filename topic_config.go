@@ -63,7 +63,7 @@ type TopicConfig struct {
 	// MaxCompactionLag is the time after which a record is compacted even if MinCleanableDirtyRatio
 	// has not been reached: at least 1 ms and at least MinCompactionLag, or Forever, the default.
 	// With any other value and any CleanupPolicy, the topic's deleted records are also erased from
-	// the files at this interval, or every 10 minutes if it is shorter; see [Log.Erase].
+	// the files at about this interval, or every 10 minutes if it is shorter; see [Log.Erase].
 	// Kafka's max.compaction.lag.ms, where 9223372036854775807 is Forever.
 	MaxCompactionLag time.Duration `json:"max_compaction_lag_ns,omitempty"`
 

@@ -25,6 +25,20 @@ func TestEraseListsTombstones(t *testing.T) {
 	require.Contains(t, failLeat(t, exitFailed, "erase", "--brokers", kafka), "it is not leat, or needs an upgrade")
 }
 
+func TestEraseListsPostponedTopics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, log := t.Context(), newLog(t)
+		orders, err := leat.OpenTable(ctx, log, "orders", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})
+		require.NoError(t, err)
+		require.NoError(t, log.SetGroupOffsets(ctx, "history", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "orders"}: {}}))
+		require.NoError(t, orders.Put(ctx, "o-1", "placed"))
+		require.NoError(t, orders.Put(ctx, "o-1", "paid"))
+		run := inMemory(t, log)
+		require.Contains(t, run("erase").stdout, "topic orders needs another erasure: overwritten values")
+		require.Regexp(t, `"postponed": ?\[\s*\{\s*"topic": ?"orders"`, run("erase", "--json").stdout)
+	})
+}
+
 func TestEraseNeedsAlterOnTheCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := newLog(t)

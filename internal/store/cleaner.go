@@ -141,7 +141,7 @@ func (c *cleaner) cleanableEnd() (end base.Offset, err error) {
 		}
 		// The outcome of an open transaction is not known yet.
 		c.stable = c.p.LastStable()
-		end = min(end, segment, c.stable)
+		end = min(end, max(segment, c.o.SegmentFrom), c.stable)
 		return err
 	})
 	return end, err

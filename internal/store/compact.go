@@ -35,6 +35,8 @@ type CompactOptions struct {
 	// Default none.
 	SegmentAge   time.Duration
 	SegmentBytes int64
+	// SegmentFrom is the lowest offset at which the active segment may begin.
+	SegmentFrom base.Offset
 	// Ahead is how far beyond Now a timestamp is plausible. A batch with a later timestamp takes
 	// the age of the batch that follows it. Default unlimited.
 	Ahead time.Duration

@@ -70,6 +70,40 @@ func (p *Partition) Tombstones(ctx context.Context, end base.Offset) (t Tombston
 	if p.Revisit() == 0 {
 		at = max(at, compacted)
 	}
+	err = p.eachRecord(ctx, at, end, func(h *recordbatch.Header, r *recordbatch.Record) {
+		switch {
+		case !isTombstone(r):
+		case r.Offset >= compacted:
+			t.Uncompacted++
+		case h.HasDeleteHorizon():
+			t.Horizon = max(t.Horizon, h.BaseTimestamp)
+			fallthrough
+		default:
+			t.Kept++
+		}
+	})
+	return t, err
+}
+
+// FirstUnread returns the start of the first uncompacted batch that has a record for a reader at position, and that follows
+// the last tombstone below end. It returns end if there is no such batch.
+func (p *Partition) FirstUnread(ctx context.Context, position, end base.Offset) (base.Offset, error) {
+	first := end
+	var tombstonesTo base.Offset
+	err := p.eachRecord(ctx, max(position, p.LogStart(), p.CompactedTo()), end, func(h *recordbatch.Header, r *recordbatch.Record) {
+		if isTombstone(r) {
+			first, tombstonesTo = end, h.NextOffset()
+		} else if r.Offset >= max(position, tombstonesTo) {
+			first = min(first, h.BaseOffset)
+		}
+	})
+	return first, err
+}
+
+func isTombstone(r *recordbatch.Record) bool { return r.Key != nil && r.Value == nil }
+
+// eachRecord calls fn for the records of the batches that have offsets in [at, end), except for transaction markers.
+func (p *Partition) eachRecord(ctx context.Context, at, end base.Offset, fn func(*recordbatch.Header, *recordbatch.Record)) (err error) {
 	unpack := recordbatch.NewDecompressor(0)
 	for read := chunkReadBytes; read >= chunkReadBytes && at < end && err == nil; err = errors.Join(err, ctx.Err()) {
 		read = 0
@@ -80,21 +114,12 @@ func (p *Partition) Tombstones(ctx context.Context, end base.Offset) (t Tombston
 				return false, p.readError(b.at, err)
 			}
 			for !b.header.IsControl() && it.Next() {
-				switch r := it.Record(); {
-				case r.Key == nil || r.Value != nil:
-				case r.Offset >= compacted:
-					t.Uncompacted++
-				case b.header.HasDeleteHorizon():
-					t.Horizon = max(t.Horizon, b.header.BaseTimestamp)
-					fallthrough
-				default:
-					t.Kept++
-				}
+				fn(it.Header(), it.Record())
 			}
 			return read < chunkReadBytes, it.Err()
 		})
 	}
-	return t, err
+	return err
 }
 
 // GroupsWithDeletedCopies returns the share groups that still have a copy of a record that DeleteRecords has deleted.

@@ -6,4 +6,7 @@
 //
 // Runs do not overlap. A requested run covers all topics, and is repeated after a crash or a failure. A scheduled run
 // covers the topics that set max.compaction.lag.ms. The service has a goroutine only during a run.
+//
+// A scheduled run leaves the tail that background compaction leaves. A requested run compacts a tail up to its last
+// tombstone, and beyond that as far as all known readers have read.
 package erasure

@@ -41,6 +41,9 @@ type localPartition struct {
 	*catalog.Partition
 	replica *store.Partition
 	end     base.Offset
+	// The run compacts the tail only below unread. Once examined is set, that offset is the one for readers at position.
+	unread, position base.Offset
+	examined         bool
 }
 
 func (p *localPartition) String() string {
@@ -95,6 +98,7 @@ func (r *run) run(ctx context.Context) (err error) {
 			return catchUp() // with those deletions
 		},
 		awaitTransactions,
+		func() error { return r.awaitReaders(ctx) },
 		func() error { return releaseLogs(ctx, r.partitions) },
 		func() error { return r.each(ctx, "compacting", r.compact) },
 		func() error {
@@ -110,11 +114,14 @@ func (r *run) run(ctx context.Context) (err error) {
 	return err
 }
 
+// scheduled reports whether no caller has requested the run.
+func (r *run) scheduled() bool { return len(r.partitions) > 0 }
+
 // begin finds the local replicas.
 func (r *run) begin() error {
 	mark, err := r.o.Store.ReplicaMark()
 	r.setMark(mark)
-	if len(r.partitions) == 0 {
+	if !r.scheduled() {
 		r.topics = r.o.Catalog.All() // the node may only now have learned of some
 	}
 	for _, t := range r.topics {
@@ -213,10 +220,10 @@ func (r *run) compact(ctx context.Context, p *localPartition) error {
 	if err := cmp.Or(p.replica.DropTrimmed(), p.replica.DropTrimmedRows(ctx)); err != nil || !p.Topic.Config().CleanupPolicy.Compacts() {
 		return err
 	}
-	if err := r.o.Maintenance.CompactTo(ctx, p.Partition, p.end); err != nil {
+	if err := r.o.Maintenance.CompactTo(ctx, p.Partition, p.end, p.unread); err != nil {
 		return err
 	}
-	if len(r.partitions) > 0 {
+	if r.scheduled() {
 		return nil // the next scheduled run removes the rest
 	}
 	lag := p.Topic.Config().MinCompactionLag
@@ -231,6 +238,8 @@ func (r *run) compact(ctx context.Context, p *localPartition) error {
 	switch {
 	case err != nil || p.replica.CompactedTo() >= p.end:
 		return err
+	case p.replica.CompactedTo() >= p.unread && t.Uncompacted == 0:
+		r.postpone(p, "overwritten values in the tail stay until its groups, queues and consumers have read it, or for SegmentAge")
 	case lag <= 0:
 		return fmt.Errorf("compaction stopped at offset %d of %d", p.replica.CompactedTo(), p.end)
 	case t.Uncompacted > 0:

@@ -69,9 +69,9 @@ func (s *schedule) plan(o *Options, requested bool) (*plan, error) {
 	}
 	lagging := make(map[string]*catalog.Topic)
 	for _, t := range all {
-		if lag := t.Config().MaxCompactionLag; lag != topicconfig.Forever {
+		if c := t.Config(); c.MaxCompactionLag != topicconfig.Forever {
 			id := hex.EncodeToString(t.ID[:])
-			lagging[id], changed = t, s.track(id, t, max(lag, intervalMin), p.began) || changed
+			lagging[id], changed = t, s.track(id, t, intervalOf(c), p.began) || changed
 		}
 	}
 	if changed {
@@ -105,6 +105,19 @@ func (s *schedule) plan(o *Options, requested bool) (*plan, error) {
 	return p, nil
 }
 
+// intervalOf returns the time between two runs for a topic. A deletion that one run finds in the tail waits for the next,
+// so the runs of a compacted topic are closer together by the age of the tail, up to half of the lag.
+func intervalOf(c *topicconfig.Config) time.Duration {
+	var tail time.Duration
+	if c.CleanupPolicy.Compacts() {
+		tail = c.MaxCompactionLag / 2
+		if c.SegmentAge != topicconfig.Forever {
+			tail = min(tail, c.SegmentAge)
+		}
+	}
+	return max(c.MaxCompactionLag-tail, intervalMin)
+}
+
 // track adds or updates a topic, and reports whether it has changed.
 func (s *schedule) track(id string, t *catalog.Topic, interval time.Duration, now time.Time) bool {
 	st := s.Topics[id]
@@ -133,6 +146,9 @@ func describe(o *Options, t *catalog.Topic, now time.Time) string {
 		queues, failed := o.Store.ShareGroups(p.At.ID())
 		if err != nil || failed != nil || len(queues) > 0 || local.Revisit() != 0 || t.Config().RowTTL != 0 {
 			return now.String() // time alone may have deleted something, and the run reports an error
+		}
+		if t.Config().CleanupPolicy.Compacts() && local.CompactedTo() < local.HighWatermark() {
+			return now.String() // the run may leave a tail
 		}
 		sums = [4]int64{sums[0] + 1, sums[1] + int64(local.LogStart()), sums[2] + int64(local.HighWatermark()), sums[3] + local.Records()}
 	}

@@ -42,6 +42,7 @@ type Options struct {
 	Maintenance *maintenance.Manager
 	Queues      maintenance.Queues
 	Policy      maintenance.Policy
+	Positions   Positions
 	Clock       base.Clock
 	Logger      *slog.Logger
 	Labels      *goroutine.Labels

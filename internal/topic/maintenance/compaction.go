@@ -63,7 +63,7 @@ func (m *Manager) CompactLocal(ctx context.Context, id engine.TopicID, numbers [
 		return res, err
 	}
 	for _, p := range m.stored(partitions) {
-		one, err := m.compactNow(ctx, p)
+		one, err := m.compactNow(ctx, p, compactionScope{})
 		res.Add(one)
 		if err != nil && !t.Deleted() && !m.o.Engine.Stores(p.At) {
 			continue // the replica has moved off this node
@@ -76,20 +76,21 @@ func (m *Manager) CompactLocal(ctx context.Context, id engine.TopicID, numbers [
 	return res, workError(ctx, m.o.Store.Reclaim(ctx))
 }
 
-// CompactTo compacts a local replica, unless it is compacted up to an offset and has no expired tombstones.
-func (m *Manager) CompactTo(ctx context.Context, p *catalog.Partition, end base.Offset) error {
+// CompactTo compacts a local replica, unless it is compacted up to an offset and has no expired tombstones. It skips
+// the active segment from segmentFrom on.
+func (m *Manager) CompactTo(ctx context.Context, p *catalog.Partition, end, segmentFrom base.Offset) error {
 	r, err := p.Local()
 	// The first compaction that sees a tombstone never removes it.
 	for run := 0; run < 2 && err == nil; run++ {
 		if run == 0 && max(r.CompactedTo(), r.LogStart()) < end || isPast(r.Revisit(), m.o.Guard.Read().Reached) { // the store checks the confirmed time
-			_, err = m.compactNow(ctx, p)
+			_, err = m.compactNow(ctx, p, compactionScope{skipsSegment: true, segmentFrom: segmentFrom})
 		}
 	}
 	return err
 }
 
 // compactNow compacts the partition when it has its turn.
-func (m *Manager) compactNow(ctx context.Context, p *catalog.Partition) (res engine.Compacted, err error) {
+func (m *Manager) compactNow(ctx context.Context, p *catalog.Partition, scope compactionScope) (res engine.Compacted, err error) {
 	for ran := false; !ran && err == nil; {
 		var r *store.Partition
 		if r, err = p.Local(); err != nil {
@@ -97,7 +98,7 @@ func (m *Manager) compactNow(ctx context.Context, p *catalog.Partition) (res eng
 		}
 		lane := m.lanes.laneFor(p, r.SizeBytes())
 		ran, err = m.inLane(ctx, p, lane, func(ctx context.Context) (err error) {
-			res, err = m.compact(ctx, p, lane, false)
+			res, err = m.compact(ctx, p, lane, scope)
 			return err
 		})
 	}
@@ -118,18 +119,27 @@ func (m *Manager) inLane(ctx context.Context, p *catalog.Partition, lane *compac
 	return true, fn(work)
 }
 
-// compactOptions returns the store's compaction options. Background compaction skips the active
-// segment.
-func (m *Manager) compactOptions(c *topicconfig.Config, background bool) store.CompactOptions {
+// compactionScope limits a compaction. The zero value covers the whole partition.
+type compactionScope struct {
+	skipsSegment bool        // the active segment,
+	segmentFrom  base.Offset // except for its records below this offset
+	onlyResumes  bool        // see store.CompactOptions.OnlyResume
+}
+
+// inBackground is the scope of background compaction. After an interrupted pass, a further one may not be due.
+func inBackground() compactionScope { return compactionScope{skipsSegment: true, onlyResumes: true} }
+
+// compactOptions returns the store's compaction options.
+func (m *Manager) compactOptions(c *topicconfig.Config, scope compactionScope) store.CompactOptions {
 	o := store.CompactOptions{
 		Guard:           m.o.Guard,
 		MinLag:          max(0, c.MinCompactionLag),
 		DeleteRetention: max(0, c.DeleteRetention),
 		Ahead:           c.TimestampAhead(),
+		OnlyResume:      scope.onlyResumes,
 	}
-	if background {
-		o.OnlyResume = true // a further pass may not be due
-		o.SegmentAge, o.SegmentBytes = c.SegmentAge, c.SegmentBytes
+	if scope.skipsSegment {
+		o.SegmentAge, o.SegmentBytes, o.SegmentFrom = c.SegmentAge, c.SegmentBytes, scope.segmentFrom
 		if c.SegmentAge == topicconfig.Forever {
 			o.SegmentAge = math.MaxInt64
 		}
@@ -141,7 +151,7 @@ func (m *Manager) compactOptions(c *topicconfig.Config, background bool) store.C
 }
 
 // compact compacts one partition. It must be called through inLane.
-func (m *Manager) compact(ctx context.Context, p *catalog.Partition, lane *compactionLane, background bool) (res engine.Compacted, err error) {
+func (m *Manager) compact(ctx context.Context, p *catalog.Partition, lane *compactionLane, scope compactionScope) (res engine.Compacted, err error) {
 	s, err := toCompact(p.Topic) // the config may have changed while other partitions were compacted
 	if err != nil {
 		return res, err
@@ -160,7 +170,7 @@ func (m *Manager) compact(ctx context.Context, p *catalog.Partition, lane *compa
 		return read + written
 	}
 	began := m.o.Clock.Now()
-	o := m.compactOptions(s, background)
+	o := m.compactOptions(s, scope)
 	var stopped error // the topic was deleted or is no longer compacted
 	o.Pace = func(ctx context.Context, s store.CompactStats) error {
 		if err := m.lanes.spend(ctx, lane, account(s)); err != nil {

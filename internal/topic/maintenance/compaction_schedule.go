@@ -155,7 +155,7 @@ func (m *Manager) compactEach(ctx context.Context, due []compactionCandidate) {
 			if _, ok := m.compactable(c.p, c.delay); !ok {
 				return nil
 			}
-			if _, err := m.compact(ctx, c.p, c.lane, true); err == nil {
+			if _, err := m.compact(ctx, c.p, c.lane, inBackground()); err == nil {
 				compactionOf(c.p).failed.Store(nil)
 			} else if ctx.Err() == nil {
 				m.compactionFailed(c.p, err)
@@ -279,7 +279,7 @@ func (m *Manager) checkCompactable(p *catalog.Partition, delay time.Duration) (o
 	if !hasNewRecords(r) {
 		return out, expired, nil
 	}
-	found, err := r.Cleanable(m.compactOptions(c, true))
+	found, err := r.Cleanable(m.compactOptions(c, inBackground()))
 	if err != nil || found.Bytes == 0 {
 		return out, expired, p.MapError(err)
 	}
