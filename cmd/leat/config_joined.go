@@ -74,8 +74,9 @@ var (
 
 // withoutInnerAssignments removes the parts of text that contain name=value by design.
 func withoutInnerAssignments(text string) string {
-	if strings.Contains(text, "://") {
-		text = urlParameter.ReplaceAllString(text, " ")
+	before, url, isURL := strings.Cut(text, "://")
+	if isURL {
+		text = before + "://" + urlParameter.ReplaceAllString(url, " ")
 	}
 	return innerAssignment.ReplaceAllString(jaasValue.ReplaceAllString(text, "=0"), "$1 ")
 }

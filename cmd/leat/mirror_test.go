@@ -223,7 +223,11 @@ func TestMirrorUsageErrors(t *testing.T) {
 			run + "--target-config " + tempFile(t, "e", "\n"): "or set --target-brokers",
 		} {
 			r := m.run(mirrorSource, "", "mirror "+line)
-			assert.Equal(t, exitUsage, r.status, "%s: %s", line, r.stderr)
+			status := exitUsage
+			if strings.Contains(line, odd) { // the file is missing
+				status = exitFailed
+			}
+			assert.Equal(t, status, r.status, "%s: %s", line, r.stderr)
 			assert.Contains(t, r.stderr, want, line)
 		}
 		require.Equal(t, "[]\n", m.must(mirrorTarget, "", "topic list --json"))
