@@ -24,7 +24,8 @@ const readAheadSegments = 3
 type Segments interface {
 	// Get returns the contents of a segment, which must not be modified. If they are not in memory, it returns
 	// ErrDownloading and calls ready later, on any goroutine. Other errors match ErrRemote.
-	Get(id base.PartitionID, s layout.Segment, ready func()) ([]byte, error)
+	// position is where in the segment the reader starts, from which the cache learns whether readers make progress.
+	Get(id base.PartitionID, s layout.Segment, position uint32, ready func()) ([]byte, error)
 	// Prefetch downloads a segment if there is memory to spare.
 	Prefetch(id base.PartitionID, s layout.Segment)
 	// Done tells that the last reader of a segment does not need it again.
@@ -54,7 +55,7 @@ func (d *dataIter) remoteBatch(ref layout.RemoteRef) ([]byte, error) {
 	}
 	if d.remote.segment == nil || d.remote.ref.Segment != ref.Segment {
 		s := d.s
-		segment, err := cache.Get(id, ref.Segment, func() { s.wake(id) })
+		segment, err := cache.Get(id, ref.Segment, ref.Position, func() { s.wake(id) })
 		if err != nil {
 			return nil, err
 		}

@@ -3,7 +3,6 @@ package segments
 import (
 	"context"
 	"log/slog"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -24,10 +23,12 @@ const (
 	cacheBytesMin = 3 * store.SegmentBytes
 	// entryBytesMin is the least that a segment counts for, which bounds the concurrent downloads.
 	entryBytesMin = 1 << 20
-	// holdTime is how long an unfinished segment stays after its download or last use, although a reader is blocked.
-	// abandonTime is how long it stays although it prevents a prefetch.
-	holdTime, abandonTime = 2 * time.Second, time.Minute
-	// blockedMisses is the number of requests for a segment, with no hit in between, that show a blocked reader.
+	// holdTime is how long an unfinished segment stays without progress, although a reader is blocked. turnTime is
+	// how long it stays after its download even with progress.
+	holdTime, turnTime = 2 * time.Second, 10 * time.Second
+	// abandonTime is how long an unfinished segment stays without progress, although it prevents a prefetch.
+	abandonTime = time.Minute
+	// blockedMisses is the number of requests for a segment, with no progress in between, that show a blocked reader.
 	blockedMisses = 3
 	// refetchInterval is the least time between two evictions of unfinished segments for ones that were evicted unfinished.
 	// evictedMax bounds how many of those are remembered.
@@ -45,6 +46,9 @@ const (
 // these for the others would download each many times. So a segment that is not read to its end makes room only for a
 // reader that is blocked. The Cache finds those by waking the readers: a blocked one asks again at once, and gets nothing.
 // The partitions of a slow queue look like separate blocked readers, so refetchInterval limits how often they take turns.
+//
+// A read is progress if it starts further into the segment than all reads before it. A consumer that fetches a failed
+// record again and again makes none, so its segment is the first to make room, and the last to get a turn.
 type Cache struct {
 	b      bucket.Bucket
 	limit  int // CacheBytes, scaled
@@ -58,8 +62,9 @@ type Cache struct {
 	admitted []*entry // being downloaded, downloaded or failed
 	waiting  []*entry // at most one for each segment that a reader waits for
 	bytes    int      // of admitted
-	hits     uint64
-	// evicted has the segments that were evicted unfinished, and refetched is when one last displaced another.
+	progress uint64   // counts the reads that were progress
+	// evicted has the segments that were evicted unfinished, with their entry.stalled. refetched is when one last
+	// displaced another.
 	evicted   map[key]bool
 	refetched time.Time
 	timer     *time.Timer // of the next probe, or nil
@@ -89,23 +94,34 @@ type entry struct {
 	data    []byte
 	partial []byte // what a failed download has left for the next
 	err     error
-	used    time.Time // the end of the download, or the last hit
 
-	// While it waits: the requests since the last probe, and since Cache.hits became hits.
+	loaded  time.Time // the end of the download
+	used    time.Time // the end of the download, or the last progress
+	next    uint32    // the least position at which a read is progress
+	stalled bool      // the last read was no progress
+
+	// While it waits: the requests since the last probe, and since Cache.progress became progress.
 	requests, misses int
-	hits             uint64
+	progress         uint64
 }
 
-// spent reports whether e can be evicted: it is of no further use, or has not been used for the time idle.
-func (e *entry) spent(now time.Time, idle time.Duration) bool {
-	if e.err != nil {
-		idle = failureTime
-	}
-	return e.ended && (e.done || now.Sub(e.used) >= idle)
+// An evictionRule reports whether a segment must make room: spent, abandoned or overdue.
+type evictionRule func(e *entry, now time.Time) bool
+
+// spent reports whether e is of no further use. It then makes room for any segment.
+func spent(e *entry, now time.Time) bool {
+	return e.done || e.err != nil && now.Sub(e.loaded) >= failureTime
 }
 
-// never is the idle time at which only finished segments are spent.
-const never = time.Duration(math.MaxInt64)
+// abandoned reports whether e makes room for a prefetch.
+func abandoned(e *entry, now time.Time) bool {
+	return spent(e, now) || e.ended && now.Sub(e.used) >= abandonTime
+}
+
+// overdue reports whether e makes room for a blocked reader.
+func overdue(e *entry, now time.Time) bool {
+	return spent(e, now) || e.ended && (now.Sub(e.used) >= holdTime || now.Sub(e.loaded) >= turnTime)
+}
 
 func (e *entry) size() int { return max(int(e.segment.Size), entryBytesMin) }
 
@@ -117,7 +133,7 @@ func NewCache(b bucket.Bucket, budget memory.Budget, faults *statelog.Log) *Cach
 }
 
 // Get implements store.Segments.
-func (c *Cache) Get(id base.PartitionID, s layout.Segment, ready func()) ([]byte, error) {
+func (c *Cache) Get(id base.PartitionID, s layout.Segment, position uint32, ready func()) ([]byte, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ctx.Err() != nil {
@@ -126,7 +142,7 @@ func (c *Cache) Get(id base.PartitionID, s layout.Segment, ready func()) ([]byte
 	k, now := key{id, s}, time.Now()
 	e := c.entries[k]
 	var partial []byte
-	if e != nil && e.err != nil && e.spent(now, never) {
+	if e != nil && e.err != nil && spent(e, now) {
 		c.evictLocked(e)
 		e, partial = nil, e.partial
 	}
@@ -137,12 +153,18 @@ func (c *Cache) Get(id base.PartitionID, s layout.Segment, ready func()) ([]byte
 	case e.err != nil:
 		return nil, e.err
 	case e.ended:
-		c.hits++
-		e.used, e.done = now, false
+		if e.done { // another reader starts
+			e.done, e.next = false, 0
+		}
+		e.stalled = position < e.next
+		if !e.stalled {
+			c.progress++
+			e.used, e.next = now, position+1
+		}
 		return e.data, nil
 	}
 	e.ready = ready
-	if c.admitLocked(never); !e.started {
+	if c.admitLocked(spent); !e.started {
 		e.partial = nil // it has no memory
 		c.missLocked(e)
 	}
@@ -151,19 +173,21 @@ func (c *Cache) Get(id base.PartitionID, s layout.Segment, ready func()) ([]byte
 
 // missLocked handles a request for a segment that has no memory.
 func (c *Cache) missLocked(e *entry) {
-	if e.hits != c.hits {
-		e.hits, e.misses = c.hits, 0
+	if e.progress != c.progress {
+		e.progress, e.misses = c.progress, 0
 	}
 	e.misses++
 	e.requests++
+	_, wasEvicted := c.evicted[e.key]
 	switch {
-	case c.victimLocked(holdTime) == nil, c.evicted[e.key] && time.Since(c.refetched) < refetchInterval:
-	case e.misses >= blockedMisses && c.evicted[e.key]: // it waits for its turn
+	case c.victimLocked(overdue) == nil, wasEvicted && time.Since(c.refetched) < refetchInterval:
+	case e.misses >= blockedMisses && wasEvicted:
+		// The turn goes to the first segment whose reader was making progress, or else to the first.
 		c.refetched = time.Now()
-		c.admitFirstLocked(holdTime)
+		first := slices.IndexFunc(c.waiting, func(o *entry) bool { return !c.evicted[o.key] })
+		c.displaceLocked(c.waiting[max(first, 0)])
 	case e.misses >= blockedMisses:
-		c.waiting = slices.Insert(slices.DeleteFunc(c.waiting, func(o *entry) bool { return o == e }), 0, e)
-		c.admitFirstLocked(holdTime)
+		c.displaceLocked(e)
 	case e.requests < blockedMisses:
 		c.work.Go(e.ready)
 	}
@@ -171,6 +195,12 @@ func (c *Cache) missLocked(e *entry) {
 		c.work.Add(1)
 		c.timer = time.AfterFunc(probeInterval, c.probe)
 	}
+}
+
+// displaceLocked moves a waiting segment to the front, and evicts overdue segments for it.
+func (c *Cache) displaceLocked(e *entry) {
+	c.waiting = slices.Insert(slices.DeleteFunc(c.waiting, func(o *entry) bool { return o == e }), 0, e)
+	c.admitFirstLocked(overdue)
 }
 
 // probe wakes the readers that have asked for a waiting segment since the last probe.
@@ -198,13 +228,13 @@ func (c *Cache) Prefetch(id base.PartitionID, s layout.Segment) {
 	}
 	held, others, now := e.size(), 0, time.Now()
 	for _, o := range c.admitted {
-		if !o.spent(now, abandonTime) {
+		if !abandoned(o, now) {
 			held, others = held+o.size(), others+1
 		}
 	}
 	if held <= c.limit/2 || others <= 1 && held <= c.limit {
 		c.entries[e.key], c.waiting = e, append(c.waiting, e)
-		c.admitLocked(abandonTime)
+		c.admitLocked(abandoned)
 	}
 }
 
@@ -214,7 +244,7 @@ func (c *Cache) Done(id base.PartitionID, s layout.Segment) {
 	defer c.mu.Unlock()
 	if e := c.entries[key{id, s}]; e != nil && e.data != nil {
 		e.done = true
-		c.admitLocked(never)
+		c.admitLocked(spent)
 	}
 }
 
@@ -229,20 +259,20 @@ func (c *Cache) ReleaseIdle() (bytes int64) {
 			c.evictLocked(e)
 		}
 	}
-	c.admitLocked(never)
+	c.admitLocked(spent)
 	return bytes
 }
 
-// admitLocked starts the waiting downloads for which there is memory, apart from segments that are spent after idle.
-func (c *Cache) admitLocked(idle time.Duration) {
-	for len(c.waiting) > 0 && c.admitFirstLocked(idle) {
+// admitLocked starts the waiting downloads for which there is memory, after evicting the segments that the rule allows.
+func (c *Cache) admitLocked(rule evictionRule) {
+	for len(c.waiting) > 0 && c.admitFirstLocked(rule) {
 	}
 }
 
-func (c *Cache) admitFirstLocked(idle time.Duration) bool {
+func (c *Cache) admitFirstLocked(rule evictionRule) bool {
 	e := c.waiting[0]
 	for c.bytes > 0 && c.bytes+e.size() > c.limit {
-		victim := c.victimLocked(idle)
+		victim := c.victimLocked(rule)
 		if victim == nil {
 			return false
 		}
@@ -254,11 +284,11 @@ func (c *Cache) admitFirstLocked(idle time.Duration) bool {
 	return true
 }
 
-// victimLocked returns the segment to evict among those that are spent after idle, or nil.
-func (c *Cache) victimLocked(idle time.Duration) (victim *entry) {
+// victimLocked returns the segment to evict among those that the rule allows, or nil.
+func (c *Cache) victimLocked(rule evictionRule) (victim *entry) {
 	now := time.Now()
 	for _, e := range c.admitted {
-		if e.spent(now, idle) && (victim == nil || e.done && !victim.done || e.done == victim.done && e.used.Before(victim.used)) {
+		if rule(e, now) && (victim == nil || e.done && !victim.done || e.done == victim.done && e.used.Before(victim.used)) {
 			victim = e
 		}
 	}
@@ -271,7 +301,7 @@ func (c *Cache) evictLocked(e *entry) {
 		if len(c.evicted) >= evictedMax {
 			clear(c.evicted)
 		}
-		c.evicted[e.key] = true
+		c.evicted[e.key] = e.stalled
 	}
 	c.admitted, c.bytes = slices.DeleteFunc(c.admitted, func(o *entry) bool { return o == e }), c.bytes-e.size()
 }
@@ -288,13 +318,14 @@ func (c *Cache) download(e *entry) {
 		}
 		data = nil
 	}
-	e.ended, e.data, e.err, e.used = true, data, err, time.Now()
+	now := time.Now()
+	e.ended, e.data, e.err, e.loaded, e.used = true, data, err, now, now
 	c.metrics.Bytes, c.metrics.Err = c.metrics.Bytes+int64(len(data)), err
 	if err != nil {
 		c.metrics.Errors++
 	}
 	ready := e.ready
-	c.admitLocked(never)
+	c.admitLocked(spent)
 	c.mu.Unlock()
 	if ready != nil {
 		ready()

@@ -2,7 +2,9 @@ package segments
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -39,10 +41,12 @@ func withCache(t *testing.T, fn func(t *testing.T, f *cacheFixture)) {
 	})
 }
 
-// get asks for a segment, and lets the downloads finish.
-func (f *cacheFixture) get(i int) ([]byte, error) {
+// get asks for the start of a segment, and lets the downloads finish.
+func (f *cacheFixture) get(i int) ([]byte, error) { return f.getAt(i, 0) }
+
+func (f *cacheFixture) getAt(i int, position uint32) ([]byte, error) {
 	defer synctest.Wait()
-	return f.Get(1, f.segments[i], func() { f.woken.Add(1) })
+	return f.Get(1, f.segments[i], position, func() { f.woken.Add(1) })
 }
 
 // fill downloads all segments but the last, for which it returns the index after asking once.
@@ -76,8 +80,8 @@ func TestCacheEvictsUnfinishedSegmentOnlyForBlockedReader(t *testing.T) {
 	withCache(t, func(t *testing.T, f *cacheFixture) {
 		last := f.fill(t)
 		time.Sleep(holdTime)
-		for range 3 * blockedMisses { // the reader makes progress elsewhere
-			_, err := f.get(0)
+		for position := range uint32(3 * blockedMisses) { // the reader makes progress elsewhere
+			_, err := f.getAt(0, position)
 			require.NoError(t, err)
 			_, err = f.get(last)
 			require.ErrorIs(t, err, store.ErrDownloading)
@@ -92,6 +96,77 @@ func TestCacheEvictsUnfinishedSegmentOnlyForBlockedReader(t *testing.T) {
 			require.NoError(t, err)
 		}
 	})
+}
+
+// Each case has readers that never finish their segments, and a reader that needs one more segment.
+func TestCacheServesReaderBesideOccupants(t *testing.T) {
+	const slots = cacheBytesMin / entryBytesMin
+	retries := func(uint32) uint32 { return 0 }
+	for name, tt := range map[string]struct {
+		occupants int
+		pause     time.Duration
+		position  func(read uint32) uint32
+		evicted   bool // the reader has lost its segment to the occupants before
+		within    time.Duration
+	}{
+		"retry each second":          {slots, time.Second, retries, false, holdTime},
+		"retry at once":              {slots, 20 * time.Millisecond, retries, false, holdTime},
+		"retry several batches":      {slots, 100 * time.Millisecond, func(read uint32) uint32 { return read % 3 }, false, holdTime},
+		"skip a batch each second":   {slots, time.Second, func(read uint32) uint32 { return read }, false, turnTime},
+		"more retries than slots":    {4 * slots, time.Second, retries, false, holdTime},
+		"reader returns after pause": {4 * slots, time.Second, retries, true, refetchInterval},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := bucket.Dir(t.TempDir())
+				c := NewCache(b, memory.Min, statelog.New(slog.New(slog.DiscardHandler), base.SystemClock{}))
+				defer c.Close()
+				var segments []layout.Segment
+				for i := range tt.occupants + 1 {
+					s, err := Putter(b, false)(t.Context(), 1, base.Offset(i+1), []byte{byte(i)})
+					require.NoError(t, err)
+					segments = append(segments, s)
+				}
+				read := func(ctx context.Context, i int, position uint32) error {
+					wake := make(chan struct{}, 1)
+					for ctx.Err() == nil {
+						if _, err := c.Get(1, segments[i], position, func() { base.Signal(wake) }); !errors.Is(err, store.ErrDownloading) {
+							return err
+						}
+						select {
+						case <-wake:
+						case <-ctx.Done():
+						}
+					}
+					return ctx.Err()
+				}
+				ctx, stop := context.WithCancel(t.Context())
+				var occupants sync.WaitGroup
+				defer occupants.Wait()
+				defer stop()
+				settle := time.Second
+				if tt.evicted {
+					require.NoError(t, read(ctx, 0, 0))
+					settle = 15 * time.Second
+				}
+				for i := range tt.occupants {
+					occupants.Go(func() {
+						for n := uint32(0); read(ctx, i+1, tt.position(n)) == nil; n++ {
+							time.Sleep(tt.pause)
+						}
+					})
+				}
+				time.Sleep(settle + time.Duration(tt.occupants/slots-1)*2*holdTime) // all of them have had a turn
+				wait, cancel := context.WithTimeout(ctx, tt.within+2*probeInterval)
+				defer cancel()
+				require.NoError(t, read(wait, 0, 1))
+
+				before := c.Metrics().Bytes
+				time.Sleep(3 * refetchInterval)
+				require.LessOrEqual(t, c.Metrics().Bytes-before, int64(4), "the occupants repeat one download in each refetchInterval")
+			})
+		})
+	}
 }
 
 func TestCacheRepeatsFailedDownload(t *testing.T) {
@@ -135,7 +210,7 @@ func TestSmallestCachePrefetchesOneSegment(t *testing.T) {
 			s, err := Putter(b, false)(t.Context(), 1, base.Offset(i+1), data)
 			require.NoError(t, err)
 			if i == 0 {
-				_, err = c.Get(1, s, func() {})
+				_, err = c.Get(1, s, 0, func() {})
 				require.ErrorIs(t, err, store.ErrDownloading)
 			} else {
 				c.Prefetch(1, s)
