@@ -50,6 +50,10 @@ func (e *ConfigEntry) describe(known *properties.Property, req *kmsg.DescribeCon
 			doc := known.Documentation()
 			p.Documentation = &doc
 		}
+		if known.Sensitive {
+			p.Value, p.IsSensitive = nil, true
+			return p
+		}
 	}
 	if req.IncludeSynonyms {
 		for i := range e.Values {

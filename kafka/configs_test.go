@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -227,13 +228,15 @@ func testNodeConfigs(c *configClient) {
 	require.Equal(c.t, "1000000", *got.Value)
 	require.Equal(c.t, kmsg.ConfigSourceDynamicBrokerConfig, got.Source)
 	require.False(c.t, got.ReadOnly)
-	require.Len(c.t, got.ConfigSynonyms, 2)
+	require.GreaterOrEqual(c.t, len(got.ConfigSynonyms), 2) // a cluster node also has a static rate
 	require.Equal(c.t, kmsg.ConfigSourceDynamicDefaultBrokerConfig, got.ConfigSynonyms[1].Source)
 	require.Equal(c.t, "2000000", *c.described(nodeKind, "")[rate].Value)
 	require.NoError(c.t, c.alter(nodeKind, "1", deleteConfig, rate, ""))
 	require.Equal(c.t, "2000000", *c.described(nodeKind, "1", rate)[rate].Value)
 	require.NoError(c.t, c.alter(nodeKind, "", deleteConfig, rate, ""))
-	require.Empty(c.t, c.described(nodeKind, "1", rate))
+	for _, static := range c.described(nodeKind, "1", rate) {
+		require.Equal(c.t, kmsg.ConfigSourceDefaultConfig, static.Source)
+	}
 }
 
 // TestConfigsSurviveRestart sets configs like Spring's KafkaAdmin, Terraform and Kafka's own tools,
@@ -416,7 +419,7 @@ func TestNodeConfigOfCluster(t *testing.T) {
 			require.NoError(t, err)
 			configs := make(map[string]string)
 			for _, p := range resp.(*kmsg.DescribeConfigsResponse).Resources[0].Configs {
-				configs[p.Name] = *p.Value
+				configs[p.Name] = wire.String(p.Value)
 			}
 			return configs
 		}

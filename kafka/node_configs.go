@@ -1,13 +1,17 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"maps"
+	"net"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/access/sasl"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -46,10 +50,20 @@ func StaticConfig(name, value, def string) ConfigEntry {
 // ownConfigs returns this node's static configuration, and the broker properties that Kafka
 // consoles require before they show anything.
 func (c *conn) ownConfigs() []ConfigEntry {
+	cluster, protocol := c.server.backend.Cluster(), c.server.securityProtocol()+"://"
+	host, port := c.advertised()
+	for _, n := range slices.Concat(cluster.Nodes, cluster.Down) {
+		if n.ID == c.server.self {
+			host, port = c.endpoint(&n)
+		}
+	}
 	own := []ConfigValue{
 		{Name: "inter.broker.protocol.version", Value: "4.0"},
 		{Name: "node.id", Value: strconv.Itoa(int(c.server.self))},
 		{Name: "group.coordinator.rebalance.protocols", Value: "classic,consumer"},
+		{Name: "cluster.id", Value: cluster.ID},
+		{Name: "listeners", Value: protocol + c.server.ln.Addr().String()},
+		{Name: "advertised.listeners", Value: protocol + net.JoinHostPort(host, strconv.Itoa(int(port)))},
 	}
 	var all []ConfigEntry
 	for _, v := range own {
@@ -57,11 +71,69 @@ func (c *conn) ownConfigs() []ConfigEntry {
 		e.ReadOnly = true
 		all = append(all, e)
 	}
-	defaults := maps.Collect(properties.Describe("KafkaLimits.", (&Limits{}).withDefaults()))
-	for name, value := range properties.Describe("KafkaLimits.", c.server.limits) {
-		all = append(all, StaticConfig(name, value, defaults[name]))
+	return slices.Concat(all,
+		describeSettings("KafkaLimits.", c.server.limits, Limits{}.withDefaults()),
+		describeSettings("KafkaAccess.", describeAccess(c.server.auth), describeAccess(nil)),
+		c.server.backend.NodeConfig())
+}
+
+// describeSettings returns the entries for the fields of config; see properties.Describe.
+func describeSettings(prefix string, config, defaults any) (all []ConfigEntry) {
+	unset := maps.Collect(properties.Describe(prefix, defaults))
+	for name, value := range properties.Describe(prefix, config) {
+		all = append(all, StaticConfig(name, value, unset[name]))
 	}
-	return append(all, c.server.backend.NodeConfig()...)
+	return all
+}
+
+// securityProtocol returns Kafka's name for the listener's combination of authentication and TLS.
+func (s *Server) securityProtocol() string {
+	protocol := "PLAINTEXT"
+	if s.opts.TLS != nil {
+		protocol = "SSL"
+	}
+	if s.auth != nil {
+		return "SASL_" + protocol
+	}
+	return protocol
+}
+
+// accessSettings has the fields of leat.KafkaAccess that have a broker property, with the values in force.
+type accessSettings struct {
+	SuperUsers       []string
+	AllowWithoutRule bool
+	Session          time.Duration
+	CertificateNames string
+	Mechanisms       []string
+	Tokens           sasl.TokenOptions
+}
+
+// describeAccess returns the settings of a listener's authenticator, which is nil without access control.
+func describeAccess(d *authenticator) accessSettings {
+	if d == nil {
+		return accessSettings{AllowWithoutRule: true, CertificateNames: "DEFAULT"}
+	}
+	p := d.policy
+	s := accessSettings{SuperUsers: p.SuperUsers, AllowWithoutRule: p.AllowWithoutRule, Session: p.Session,
+		CertificateNames: cmp.Or(p.CertificateNames, "DEFAULT"), Mechanisms: d.mechanisms()}
+	if tokens, ok := p.Tokens.(*sasl.Tokens); ok {
+		s.Tokens = tokens.Options()
+	}
+	return s
+}
+
+// addStatic adds static entries to the dynamic ones. A property that can be both keeps its static value as a synonym.
+func addStatic(dynamic, static []ConfigEntry) []ConfigEntry {
+	for _, e := range static {
+		i := slices.IndexFunc(dynamic, func(d ConfigEntry) bool { return d.Name == e.Name })
+		if i >= 0 {
+			dynamic[i].Values = append(dynamic[i].Values, e.Values...)
+			continue
+		}
+		e.ReadOnly = e.ReadOnly && properties.Node(e.Name) == nil
+		dynamic = append(dynamic, e)
+	}
+	return dynamic
 }
 
 // nodeConfigs returns the properties of a node; an empty wanted requests all of them. For another
@@ -87,7 +159,7 @@ func (c *conn) nodeConfigs(name string, wanted []string) ([]ConfigEntry, error) 
 		return nil, errorf(InvalidRequest, "node %d cannot describe the config of node %q: send the request to that node", c.server.self, name)
 	}
 	if self {
-		set = append(set, c.ownConfigs()...)
+		set = addStatic(set, c.ownConfigs())
 		if slices.Contains(wanted, properties.HoldCommits) {
 			set = append(set, NewConfigEntry(properties.HoldCommits, "", kmsg.ConfigSourceDefaultConfig))
 		}

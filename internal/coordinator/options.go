@@ -146,6 +146,12 @@ type ShareOptions struct {
 	GroupMaxSize int
 }
 
+// The defaults of Options.GroupMaxSize and Options.Classic.InitialRebalanceDelay.
+const (
+	DefaultGroupMaxSize          = 1000
+	DefaultInitialRebalanceDelay = 3 * time.Second
+)
+
 func (o Options) withDefaults() Options {
 	if o.Clock == nil {
 		o.Clock = base.SystemClock{}
@@ -169,7 +175,7 @@ func (o Options) withDefaults() Options {
 	o.MaxSessionTimeout = cmp.Or(o.MaxSessionTimeout, 30*time.Minute)
 	o.HeartbeatInterval = cmp.Or(o.HeartbeatInterval, 5*time.Second)
 	o.Assignor = cmp.Or(o.Assignor, assignor.NameUniform)
-	o.GroupMaxSize = cmp.Or(o.GroupMaxSize, 1000)
+	o.GroupMaxSize = cmp.Or(o.GroupMaxSize, DefaultGroupMaxSize)
 	o.MaxGroups = cmp.Or(o.MaxGroups, 100_000)
 	o.OffsetMetadataMaxBytes = cmp.Or(o.OffsetMetadataMaxBytes, 4096)
 	o.OffsetsRetention = cmp.Or(o.OffsetsRetention, 7*24*time.Hour)
@@ -180,7 +186,7 @@ func (o Options) withDefaults() Options {
 	}
 	o.Classic.MinSessionTimeout = cmp.Or(o.Classic.MinSessionTimeout, 6*time.Second)
 	o.Classic.MaxSessionTimeout = cmp.Or(o.Classic.MaxSessionTimeout, 30*time.Minute)
-	o.Classic.InitialRebalanceDelay = cmp.Or(o.Classic.InitialRebalanceDelay, 3*time.Second)
+	o.Classic.InitialRebalanceDelay = cmp.Or(o.Classic.InitialRebalanceDelay, DefaultInitialRebalanceDelay)
 	o.Classic.MemberMaxBytes = cmp.Or(o.Classic.MemberMaxBytes, 1_000_000)
 	o.Classic.GroupMaxBytes = cmp.Or(o.Classic.GroupMaxBytes, 1_000_000)
 	o.Share.GroupMaxSize = cmp.Or(o.Share.GroupMaxSize, 200)

@@ -83,6 +83,9 @@ type Options struct {
 	fragmentedReferences int64
 }
 
+// DefaultProducerIDExpiration is the default of Options.ProducerIDExpiration.
+const DefaultProducerIDExpiration = 24 * time.Hour
+
 // SetProducerIDExpiration replaces Options.ProducerIDExpiration, for a value that is kept in the store itself. It must not be
 // called concurrently with a write.
 func (s *Store) SetProducerIDExpiration(d time.Duration) { s.opts.ProducerIDExpiration = d }
@@ -107,7 +110,7 @@ func (o Options) withDefaults() Options {
 		o.TailCacheBytes = int64(o.Memory.Scale(32 << 20))
 	}
 	if o.ProducerIDExpiration == 0 {
-		o.ProducerIDExpiration = 24 * time.Hour
+		o.ProducerIDExpiration = DefaultProducerIDExpiration
 	}
 	if o.blobMinAge == 0 {
 		o.blobMinAge = time.Second

@@ -61,6 +61,9 @@ func NewTokens(o TokenOptions) (*Tokens, error) {
 	return &Tokens{o: o, keys: keys, now: time.Now}, nil
 }
 
+// Options returns the verifier's options, with their defaults.
+func (t *Tokens) Options() TokenOptions { return t.o }
+
 // Verify verifies a token and returns its user and expiry. It may block for a few seconds while the
 // JWKS loads. Errors never include the token.
 func (t *Tokens) Verify(ctx context.Context, token string) (access.Identity, error) {

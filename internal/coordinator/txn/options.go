@@ -111,6 +111,9 @@ type Options struct {
 	MaxBatchBytes int
 }
 
+// DefaultMaxTimeout is the default of Options.MaxTimeout.
+const DefaultMaxTimeout = time.Hour
+
 func (o Options) withDefaults() Options {
 	if o.Clock == nil {
 		o.Clock = base.SystemClock{}
@@ -122,7 +125,7 @@ func (o Options) withDefaults() Options {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	o.Partitions = cmp.Or(o.Partitions, 50)
-	o.MaxTimeout = cmp.Or(o.MaxTimeout, time.Hour)
+	o.MaxTimeout = cmp.Or(o.MaxTimeout, DefaultMaxTimeout)
 	o.IDExpiration = cmp.Or(o.IDExpiration, 7*24*time.Hour)
 	o.MaxIDs = cmp.Or(o.MaxIDs, 100_000)
 	o.MaxPartitions = cmp.Or(o.MaxPartitions, 10_000)

@@ -40,6 +40,8 @@ type Property struct {
 	// Old is true if Kafka 4.3 lacks the property, usually because it was removed. It is described only where
 	// it is set.
 	Old bool
+	// Sensitive is true if the property is described without its value.
+	Sensitive bool
 
 	lo, hi  int64    // range of a number; both 0 if unbounded
 	clamped bool     // see Clamp

@@ -11,9 +11,9 @@ import (
 func TestDescribe(t *testing.T) {
 	type cluster struct{ SessionTimeout time.Duration }
 	config := struct {
-		AutoCreateTopics     bool
-		ProducerIDExpiration time.Duration // not Described
-		Cluster              *cluster
+		AutoCreateTopics bool
+		MemoryBudget     int64 // has no property
+		Cluster          *cluster
 	}{AutoCreateTopics: true}
 	want := map[string]string{"auto.create.topics.enable": "true"}
 	require.Equal(t, want, maps.Collect(Describe("", config)))
