@@ -337,7 +337,7 @@ func (c *conn) denied(a access.Action, by *access.Rule) error {
 		api = c.serving.Key.Name()
 	}
 	text := clip(a.String())
-	if report, others := s.denials.add(s.backend.Clock().Now(), clip(identity.User)+"@"+c.client.Host+" "+api+" "+text); report {
+	if report, others := s.denials.add(s.backend.Clock().Now(), clip(identity.User)+"@"+c.client.Host+" "+api+" "+text, denialsMax); report {
 		s.opts.Logger.Info("kafka: authorization denied", "principal", access.Principal(clip(identity.User)), "host", c.client.Host,
 			"needs", text, "api", api, "rule", clip(d.Reason), "others_since_last_line", others)
 	}
@@ -372,14 +372,15 @@ type denialLog struct {
 	suppressed int                 // since the last log message
 }
 
-// add reports whether to log a denial and, if so, how many were suppressed before it.
-func (l *denialLog) add(now time.Time, denial string) (report bool, others int) {
+// add reports whether to log a denial and, if so, how many were suppressed before it. most is the number of
+// distinct denials to log per window.
+func (l *denialLog) add(now time.Time, denial string, most int) (report bool, others int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.logged == nil || now.Sub(l.begun) >= denialLogInterval {
 		l.begun, l.logged = now, make(map[string]struct{})
 	}
-	if _, again := l.logged[denial]; again || len(l.logged) >= denialsMax {
+	if _, again := l.logged[denial]; again || len(l.logged) >= most {
 		l.suppressed++
 		return false, 0
 	}

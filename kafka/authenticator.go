@@ -228,7 +228,7 @@ func (d *authenticator) checkCertificate(c *conn, l access.Login) (identity acce
 // reportFailure reports a failed authentication to the logger and Policy.Denied.
 func (d *authenticator) reportFailure(c *conn, user, mechanism string, err error) {
 	s := d.server
-	if report, others := d.failureLog.add(s.backend.Clock().Now(), user+"@"+c.client.Host); report {
+	if report, others := d.failureLog.add(s.backend.Clock().Now(), user+"@"+c.client.Host, denialsMax); report {
 		s.opts.Logger.Warn("kafka: authentication failed", "host", c.client.Host, "client_id", clip(c.client.ID),
 			"user", clip(user), "mechanism", mechanism, "err", err, "others_since_last_line", others)
 	}

@@ -124,6 +124,7 @@ type Server struct {
 	rejected rejectionLog
 
 	denials       denialLog
+	unsupported   denialLog
 	shareSessions shareSessions
 }
 
