@@ -17,6 +17,9 @@ import (
 const (
 	// fetchWaitMax caps the client's maximum wait for a Fetch.
 	fetchWaitMax = 5 * time.Minute
+	// downloadWait is how long a Fetch or ShareFetch that has no records to return waits for a download from tiered
+	// storage, even if the client's maximum wait is shorter (Kafka's remote.fetch.max.wait.ms).
+	downloadWait = 2 * time.Second
 	// relocateInterval is how often a waiting Fetch checks that this node still serves its partitions. A replica
 	// that has lost its leader receives nothing that would wake the Fetch.
 	relocateInterval = 5 * time.Second
@@ -69,6 +72,8 @@ type fetcher struct {
 	near map[int32]struct{}
 	// authz is the state that all parts were authorized against; nil without Options.Access.
 	authz *authzState
+	// downloading is true if the last read left out a partition whose records are being downloaded.
+	downloading bool
 }
 
 // fetch serves a Fetch request, waiting until enough data is available.
@@ -127,12 +132,13 @@ func (c *conn) fetch(r *request, req *kmsg.FetchRequest) error {
 }
 
 // await reads until there are minBytes, a result must be returned immediately, or wait has elapsed.
+// Rather than return nothing where a local partition would return records, it waits up to downloadWait for a download.
 // It returns the bytes that it holds of the response budget.
 func (f *fetcher) await(minBytes int, wait time.Duration) (held int64, err error) {
 	c := f.conn
-	var timer base.Timer
 	var wake chan struct{}
-	var relocate <-chan time.Time
+	var expired, downloadExpired, relocate <-chan time.Time
+	mayAwaitDownload := true
 	defer func() { f.unwatch(wake) }()
 	need := int64(f.limit) / 3 * 4 // a pooled buffer is up to a third larger than its content
 	for {
@@ -159,18 +165,26 @@ func (f *fetcher) await(minBytes int, wait time.Duration) (held int64, err error
 		}
 		c.responses.release(max(0, held-takes))
 		held = min(held, takes)
-		if urgent || total >= minBytes || total > 0 && f.hasBacklog() {
+		awaitsDownload := total == 0 && f.downloading && mayAwaitDownload
+		hasEnough := total >= minBytes || total > 0 && f.hasBacklog()
+		if urgent || hasEnough && !awaitsDownload {
 			return held, nil
 		}
-		if wait == 0 {
+		if wait == 0 && !awaitsDownload {
 			f.rejectAhead()
 			return held, nil
 		}
 		f.discard() // reread when data arrives or the wait ends
 		c.responses.release(held)
-		if timer == nil {
-			timer = c.server.backend.Clock().NewTimer(wait)
+		if awaitsDownload && downloadExpired == nil {
+			timer := c.server.backend.Clock().NewTimer(downloadWait)
 			defer timer.Stop()
+			downloadExpired = timer.C()
+		}
+		if wake == nil {
+			timer := c.server.backend.Clock().NewTimer(wait)
+			defer timer.Stop()
+			expired = timer.C()
 			if wait > relocateInterval {
 				relocate = time.Tick(relocateInterval)
 			}
@@ -185,9 +199,12 @@ func (f *fetcher) await(minBytes int, wait time.Duration) (held int64, err error
 		case <-relocate:
 			f.authorize()
 			f.watch(wake)
-		case <-timer.C():
+		case <-expired:
 			f.authorize()
 			wait = 0
+		case <-downloadExpired:
+			f.authorize()
+			mayAwaitDownload = false
 		case <-c.ctx.Done():
 			return 0, c.ctx.Err()
 		}
@@ -249,12 +266,15 @@ func (f *fetcher) confirm() bool {
 // confirmMax bounds how long a Fetch waits for a quorum to confirm leadership.
 const confirmMax = 5 * time.Second
 
-// rejectAhead returns OFFSET_OUT_OF_RANGE for offsets that a follower does not have yet. The client
-// then asks the leader, which knows whether the offset exists.
+// rejectAhead sends the client to the leader for offsets that a follower does not have. Only the leader knows whether such
+// an offset exists, and sarama stops consuming after OFFSET_OUT_OF_RANGE from any replica.
+//
+// The Java client and sarama leave a follower after NOT_LEADER_OR_FOLLOWER. franz-go and librdkafka stay, unless
+// the response also names another replica to read from.
 func (f *fetcher) rejectAhead() {
 	for i := range f.parts {
-		if f.parts[i].ahead {
-			f.parts[i].code = OffsetOutOfRange
+		if one := &f.parts[i]; one.ahead {
+			one.code, one.preferred = NotLeaderOrFollower, one.moved.Leader
 		}
 	}
 }
@@ -362,7 +382,7 @@ func (f *fetcher) locate(one *fetched) {
 			one.replica = at.Replica
 		}
 	case err == nil && !leads && at.Replica != nil && f.version >= fetchVersionFollower:
-		one.replica, one.follows = at.Replica, true
+		one.replica, one.follows, one.moved = at.Replica, true, at
 	case err == nil:
 		err = notLeader(&at)
 	}

@@ -14,6 +14,7 @@ import (
 // whether to respond immediately, because of a new error or a redirect.
 func (f *fetcher) readAll() (total int, urgent bool) {
 	f.release() // buffers of the previous pass
+	f.downloading = false
 	sure := f.readParallel()
 	for i := range f.parts {
 		one := &f.parts[i]
@@ -33,8 +34,11 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 			one.read(&f.leases[0], capacity)
 		}
 		if errors.Is(one.failed, store.ErrDownloading) { // the replica wakes its watchers later
-			if one.failed = nil; f.conn.isNode() { // a node takes an empty result below the end for a gap that compaction has left
+			one.failed = nil
+			if f.conn.isNode() { // a node takes an empty result below the end for a gap that compaction has left
 				one.fetch.HighWatermark, one.fetch.LastStable = one.from, one.from
+			} else {
+				f.downloading = true
 			}
 		}
 		if one.remoteFailed { // in the previous pass

@@ -276,7 +276,7 @@ func TestFetchFromFollower(t *testing.T) {
 	require.Empty(t, p.RecordBatches)
 	require.Zero(t, p.HighWatermark)
 	p = ask[*kmsg.FetchResponse](follower, at(2, 50)).Topics[0].Partitions[0]
-	require.EqualValues(t, OffsetOutOfRange, p.ErrorCode)
+	require.EqualValues(t, NotLeaderOrFollower, p.ErrorCode)
 	wait := at(1, 300_000) // beyond the deadline of the connection
 	follower.Send(wait)
 	fc.replicate(t, topic, 0, 2)
@@ -284,6 +284,32 @@ func TestFetchFromFollower(t *testing.T) {
 	require.Zero(t, p.ErrorCode)
 	require.NotEmpty(t, p.RecordBatches)
 	require.EqualValues(t, 2, p.HighWatermark)
+}
+
+// A follower cannot tell a valid offset that it lacks from an invalid one, so it sends the client to the leader for both.
+func TestLaggingFollowerRedirectsToLeader(t *testing.T) {
+	fc := newFakeCluster(t, Limits{})
+	topic := fc.addTopic(t, "t", 1, 3)
+	leader, follower := fc.nodes[0].dial(t), fc.nodes[1].dial(t)
+	leader.produce(topic, 0, 2)
+	for offset, atLeader := range map[int64]Code{1: None, 2: None, 3: OffsetOutOfRange} {
+		for version := int16(fetchVersionFollower); version <= findAPI(int16(kmsg.Fetch)).Max; version++ {
+			for _, tt := range []struct {
+				isolation int8
+				wait      int32
+			}{{0, 0}, {0, 1}, {isolationCommitted, 0}} {
+				req := fetchRequest(version, topic, 0)
+				req.IsolationLevel, req.MaxWaitMillis, req.Topics[0].Partitions[0].FetchOffset = tt.isolation, tt.wait, offset
+				p := ask[*kmsg.FetchResponse](follower, req).Topics[0].Partitions[0]
+				require.EqualValues(t, NotLeaderOrFollower, p.ErrorCode, "offset %d, version %d, %+v", offset, version, tt)
+				require.EqualValues(t, 1, p.PreferredReadReplica)
+				if req.IsFlexible() {
+					require.EqualValues(t, 1, p.CurrentLeader.LeaderID)
+				}
+				require.EqualValues(t, atLeader, ask[*kmsg.FetchResponse](leader, req).Topics[0].Partitions[0].ErrorCode)
+			}
+		}
+	}
 }
 
 // A newly elected leader may not have applied records that its predecessor served, so it runs a

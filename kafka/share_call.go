@@ -49,6 +49,7 @@ type sharePart struct {
 
 	err, ackErr error
 	deliveries  []queue.Delivery
+	downloading bool // the next record is being downloaded from tiered storage
 }
 
 // newShareCall authorizes and validates the group and member of a request.
@@ -202,6 +203,9 @@ func (s *shareCall) exchange(ctx context.Context) {
 			return
 		}
 		p.lockedUntil = s.conn.server.backend.Clock().Now().Add(res.Locked)
+		if req.MaxRecords > 0 {
+			p.downloading = res.Downloading
+		}
 		if p.acks = nil; res.AckErrs != nil {
 			p.ackErr = res.AckErrs[0]
 		}

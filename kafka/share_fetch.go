@@ -148,6 +148,8 @@ func (f *shareFetcher) await(ctx context.Context, poll *longPoll) error {
 		}
 		if slices.ContainsFunc(f.parts, f.isLeaderless) {
 			poll.shorten(leaderlessWaitMax)
+		} else if slices.ContainsFunc(f.parts, func(p *sharePart) bool { return p.downloading }) {
+			poll.extend(downloadWait)
 		}
 		if !poll.wait(f.session.wake, f.turn.superseded) {
 			return nil
@@ -288,6 +290,17 @@ func (l *longPoll) shorten(d time.Duration) {
 		return
 	}
 	if l.duration = d; l.timer != nil {
+		l.timer.Reset(d)
+	}
+}
+
+// extend makes the poll end after d, unless its duration is at least that.
+func (l *longPoll) extend(d time.Duration) {
+	if l.duration >= d {
+		return
+	}
+	l.duration = d
+	if l.timer != nil {
 		l.timer.Reset(d)
 	}
 }
