@@ -172,7 +172,8 @@ func WithJobTimeout(d time.Duration) WorkOption { return func(c *workConfig) { c
 
 // WithShutdownTimeout sets how long running jobs may continue after Work was told to stop, in real time.
 // Their contexts are then canceled with the cause [ErrClosed]. Default 10 s; 0 cancels them at once, and
-// [Forever] never. A Worker ignores it.
+// [Forever] never. Except with Forever, a dialed Log also cancels them once its server has been unreachable for 3 s.
+// A Worker ignores it.
 //
 // A shutdown costs no attempt. After the cancellation, any failure returns the job to the queue, including
 // [Reject] and a panic. Before it, so does an error that matches [context.Canceled], ErrClosed, or the error or

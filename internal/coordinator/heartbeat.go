@@ -113,6 +113,7 @@ func (c *Coordinator) checkHeartbeat(r *HeartbeatRequest) (err error) {
 		}
 	}
 	switch {
+	case r.Epoch == DisconnectedEpoch && IsDialedMember(r.Member):
 	case r.Epoch < StaticLeaveEpoch:
 		return bad("Epoch", "at least -2")
 	case r.Epoch == StaticLeaveEpoch && r.InstanceID == "":
@@ -184,9 +185,12 @@ func (t *tx) heartbeat(req *HeartbeatRequest) (HeartbeatResponse, error) {
 	}
 	if req.Epoch < 0 {
 		g := t.groups[req.Group]
-		if req.Epoch == StaticLeaveEpoch {
+		switch req.Epoch {
+		case DisconnectedEpoch:
+			t.requireReclaim(m)
+		case StaticLeaveEpoch:
 			t.leaveStatic(m)
-		} else {
+		default:
 			t.remove(g, m)
 			t.membersRemoved(g)
 		}
@@ -227,7 +231,7 @@ func (t *tx) heartbeat(req *HeartbeatRequest) (HeartbeatResponse, error) {
 		m.sessionTimeout = m.ownSessionTimeout(own.SessionTimeout)
 	}
 	m.sessionEnds = t.now.Add(m.sessionTimeout)
-	m.notified = false
+	m.notified, m.unclaimed, m.serverStart = false, false, t.opts.MemberNode(m.id).ServerStart
 	t.timers.set(m)
 	t.limitDeadlines(m)
 
@@ -272,7 +276,7 @@ func (t *tx) admit(req *HeartbeatRequest) (m, replaces *member, err error) {
 			return reject(-1, ErrUnknownMember)
 		case holder != nil && holder.id != req.Member && !join:
 			return reject(holder.current.epoch, ErrFencedInstance)
-		case holder != nil && holder.id != req.Member && holder.current.epoch != StaticLeaveEpoch && !holder.usesClassic():
+		case holder != nil && holder.id != req.Member && !holder.isReplaceable():
 			return reject(holder.current.epoch, ErrUnreleasedInstance)
 		case holder != nil && holder.id != req.Member && m == nil:
 			return nil, holder, nil

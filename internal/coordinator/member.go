@@ -57,6 +57,10 @@ type member struct {
 	choseTimeout   bool      // sessionTimeout came from HeartbeatRequest.SessionTimeout
 	sessionEnds    time.Time // deadline for the next heartbeat
 	limited        time.Time // the last sessionEnds that limitDeadlines has set
+	// unclaimed is set from requireReclaim until the next heartbeat. serverStart is the last NodeState.ServerStart that the
+	// member has been asked about, or has outlived.
+	unclaimed   bool
+	serverStart uint64
 	// revokeEnds is the deadline to revoke partitions or, for a classic member, to rejoin or sync.
 	// It is zero if nothing is outstanding.
 	revokeEnds time.Time
@@ -79,7 +83,7 @@ func (s *state) member(groupID, id string) *member {
 	if m == nil {
 		m = &member{group: groupID, id: id, meta: &memberValue{}, current: &currentValue{state: MemberStable}}
 		g.members[id] = m
-		if node, _ := NodeOfMember(id); node != 0 {
+		if node, _ := NodeOfMember(id); node != 0 || IsDialedMember(id) {
 			s.index.add(groupID, nodeKey(node))
 		}
 	}
@@ -141,3 +145,8 @@ func (m *member) before(o *member) bool {
 }
 
 func (m *member) position() *int { return &m.pos }
+
+// isReplaceable reports whether a new member with the same instance id may take the place of a static member.
+func (m *member) isReplaceable() bool {
+	return m.current.epoch == StaticLeaveEpoch || m.usesClassic() || m.unclaimed
+}

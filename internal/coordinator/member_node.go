@@ -37,7 +37,8 @@ func NodeOfMember(id string) (node base.NodeID, epoch base.RaftIndex) {
 // nodeKey stands for a node in a topicIndex. It is not a valid topic name.
 func nodeKey(node base.NodeID) string { return fmt.Sprint("node ", node) }
 
-// NodeState is the state of the cluster node in whose process a member runs. It is zero for other members.
+// NodeState is the state of the cluster node in whose process a member runs. A dialed member has only Grace and
+// ServerStart. It is zero for other members.
 type NodeState struct {
 	// Sick means that the member gets only the topics that no other member can take.
 	Sick bool
@@ -47,6 +48,8 @@ type NodeState struct {
 	// Grace replaces NodeGrace for the session if it is longer. A member sends no heartbeat while the response to its
 	// last one waits for slow disks.
 	Grace time.Duration
+	// ServerStart, unless 0, identifies the latest start of a server. A dialed member may have ended with its predecessor.
+	ServerStart uint64
 }
 
 const (
@@ -70,6 +73,7 @@ func (c *Coordinator) NodesChanged(nodes ...base.NodeID) {
 // limitDeadlines shortens a member's deadlines according to the state of its node.
 func (t *tx) limitDeadlines(m *member) {
 	node := t.opts.MemberNode(m.id)
+	t.followServerStarts(m, node.ServerStart)
 	if !node.Sick && !node.Gone || m.current.epoch == StaticLeaveEpoch {
 		return
 	}

@@ -137,7 +137,7 @@ func (r *memberRecord) apply(s *state) {
 	}
 	s.timers.remove(m)
 	s.index.unsubscribe(r.group, m.meta)
-	if node, _ := NodeOfMember(r.member); node != 0 {
+	if node, _ := NodeOfMember(r.member); node != 0 || IsDialedMember(r.member) {
 		s.index.remove(r.group, nodeKey(node))
 	}
 	delete(g.members, r.member)

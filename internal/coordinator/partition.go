@@ -105,6 +105,9 @@ func (p *partition) newTx() *tx {
 func (p *partition) maintain(t *tx) {
 	t.expireMembers(func(g *group, m *member) {
 		why := "session expired"
+		if m.unclaimed {
+			why = "its dialed Log did not return after a restart or a disconnection"
+		}
 		if m.sessionEnds.After(t.now) {
 			why = "did not revoke partitions within the rebalance timeout"
 			if m.usesClassic() {

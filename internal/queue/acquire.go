@@ -23,6 +23,11 @@ type Request struct {
 	Alone bool
 	// NextLock, unless 0, is above the id of every lock that the member has received; see Queue.Unreceived.
 	NextLock int64 `json:",omitempty"`
+	// Presence is set by the server of a dialed Log.
+	Presence Presence `json:",omitzero"`
+	// ReclaimMillis, unless 0, means that the server asks for no records, but reports that the member's connection was
+	// closed. It is the argument of Queue.RequireReclaim.
+	ReclaimMillis int64 `json:",omitempty"`
 }
 
 // Delivery is an acquired record. Its bytes must not be modified.
@@ -232,7 +237,7 @@ func (a *acquisition) deliver(it item, r *Record, suspect bool) {
 	q := a.q
 	if a.lock == nil || len(a.lock.items) == lockRecordsMax {
 		q.lastID++
-		a.lock = q.newLock(q.lastID, a.Member)
+		a.lock = q.newLock(q.lastID, a.Member, a.Presence)
 		a.lock.items = make([]item, 0, min(lockRecordsMax, a.MaxRecords-a.records))
 	}
 	q.addToLock(a.lock, it)

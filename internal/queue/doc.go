@@ -65,7 +65,7 @@
 //
 //	0                       head: sequence, epoch, exists, cursor, floor, deleted before, last ID,
 //	                        the lengths of the four lists, items in lines, lines, locks
-//	1 | lock ID             member ID, whether it is embedded, items
+//	1 | lock ID             member ID, flags (embedded, and those of Presence), items
 //	2 | offset              copy: timestamp, leader epoch, key, value, header count, headers
 //	3 | sequence | offset   available item
 //	4 | sequence | offset   suspect item

@@ -19,20 +19,22 @@ type Member struct {
 
 // lock is the acquisition lock of records that a member acquired together.
 type lock struct {
-	id     int64
-	member Member
-	items  []item
+	id       int64
+	member   Member
+	presence Presence
+	items    []item
 
 	since     int64   // the Time.Wall at which it was created or loaded
 	deadline  int64   // by Time.Steady
+	reclaimBy int64   // by Time.Steady, or Never; see RequireReclaim
 	endsAs    AckType // applied to the remaining items at the deadline
 	low, high base.Offset
 	floor     base.Offset // the lowest offset without a copy, as of the last End
 	changed   bool
 }
 
-func (q *Queue) newLock(id int64, m Member) *lock {
-	l := &lock{id: id, member: m, since: q.now.Wall, deadline: q.now.Steady + q.config.LockMillis, endsAs: Lose, low: Never}
+func (q *Queue) newLock(id int64, m Member, p Presence) *lock {
+	l := &lock{id: id, member: m, presence: p, since: q.now.Wall, deadline: q.now.Steady + q.config.LockMillis, reclaimBy: Never, endsAs: Lose, low: Never}
 	q.locks = append(q.locks, l)
 	return l
 }
@@ -102,7 +104,7 @@ func (q *Queue) removeFromLock(l *lock, i int) item {
 
 func (l *lock) encode() []byte {
 	b := append(make([]byte, 0, 32+len(l.member.ID)+4*len(l.items)), version)
-	b = appendNumbers(appendBytes(b, []byte(l.member.ID)), boolNumber(l.member.Embedded))
+	b = appendNumbers(appendBytes(b, []byte(l.member.ID)), encodeHolder(l.member, l.presence))
 	previous := base.Offset(0)
 	for i := range l.items {
 		b, previous = l.items[i].appendTo(b, previous), l.items[i].offset
@@ -110,14 +112,15 @@ func (l *lock) encode() []byte {
 	return b
 }
 
-func decodeLock(value []byte) (m Member, items []item, err error) {
+func decodeLock(value []byte) (m Member, p Presence, items []item, err error) {
 	d := newDecoder(value)
-	m = Member{ID: string(d.bytes()), Embedded: d.number() != 0}
+	id, flags := string(d.bytes()), d.number()
+	m, p = Member{ID: id, Embedded: flags != 0}, decodePresence(flags)
 	for previous := base.Offset(0); d.Len() > 0 && len(items) < lockRecordsMax; {
 		it := d.item(previous)
 		items, previous = append(items, it), it.offset
 	}
-	return m, items, d.end("acquisition lock")
+	return m, p, items, d.end("acquisition lock")
 }
 
 func (l *lock) updateFloor() {
@@ -158,7 +161,7 @@ func (q *Queue) expire() {
 				continue
 			}
 			q.work++
-			q.apply(l, i, &Ack{Type: l.endsAs})
+			q.apply(l, i, &Ack{Type: l.outcome()})
 		}
 	}
 }
@@ -213,8 +216,8 @@ func (q *Queue) Unreceived(r Request) (acks []Ack) {
 func (q *Queue) NextExpiry() int64 {
 	next := int64(Never)
 	for _, l := range q.locks {
-		if l.deadline < next && slices.ContainsFunc(l.items, func(it item) bool { return !it.held }) {
-			next = l.deadline
+		if end := min(l.deadline, l.reclaimBy); end < next && slices.ContainsFunc(l.items, func(it item) bool { return !it.held }) {
+			next = end
 		}
 	}
 	return next

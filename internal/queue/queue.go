@@ -72,9 +72,9 @@ func Load(s Storage, log Log, c Config, now Time) (*Queue, error) {
 	q.fail(err)
 	q.head, q.stored = h, h
 	q.scan(makeKey(kindLock), func(key, value []byte) bool {
-		m, items, err := decodeLock(value)
+		m, presence, items, err := decodeLock(value)
 		q.fail(err)
-		l := q.newLock(q.keyNumber(key), m)
+		l := q.newLock(q.keyNumber(key), m, presence)
 		for _, it := range items {
 			q.addToLock(l, it)
 		}

@@ -275,7 +275,7 @@ func FuzzDecode(f *testing.F) {
 		roundTrip(t, value, decodeLine, func(l *line) []byte { return newValue(l.first, l.end) })
 		roundTrip(t, value, func(v []byte) (Record, error) { return decodeRecord(0, v) }, (*Record).encode)
 		roundTrip(t, value, func(v []byte) (l lock, err error) {
-			l.member, l.items, err = decodeLock(v)
+			l.member, l.presence, l.items, err = decodeLock(v)
 			return l, err
 		}, (*lock).encode)
 		s := memoryStorage{string(makeKey(kindLock, 1)): lockValue, string(ReceiptKey(2)): value}

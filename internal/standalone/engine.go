@@ -358,4 +358,9 @@ func (e *Engine) GroupMembersLocal() bool { return true }
 func (e *Engine) NewMemberID(bool) (string, time.Duration) { return coordinator.NewMemberID(), 0 }
 
 // MemberNode implements engine.GroupBackend.
-func (e *Engine) MemberNode(string) coordinator.NodeState { return coordinator.NodeState{} }
+func (e *Engine) MemberNode(member string) coordinator.NodeState {
+	if coordinator.IsDialedMember(member) {
+		return coordinator.NodeState{ServerStart: 1} // the only server has started with the coordinator
+	}
+	return coordinator.NodeState{}
+}

@@ -25,7 +25,8 @@ type Groups struct {
 	core  *core.Core
 	tasks core.Tasks
 
-	logs loadedLogs
+	logs   loadedLogs
+	starts nodeStarts
 }
 
 // NewGroups returns the node's Groups, and registers the calls that it serves.

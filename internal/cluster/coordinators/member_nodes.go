@@ -24,6 +24,9 @@ func (g *Groups) Stretch(timeout time.Duration) time.Duration { return g.core.Vi
 
 // MemberNode implements engine.GroupBackend.
 func (g *Groups) MemberNode(member string) coordinator.NodeState {
+	if coordinator.IsDialedMember(member) {
+		return coordinator.NodeState{ServerStart: g.starts.latest(), Grace: g.Stretch(base.ReclaimTimeout)}
+	}
 	node, epoch := coordinator.NodeOfMember(member)
 	if node == 0 {
 		return coordinator.NodeState{}
@@ -40,7 +43,7 @@ func (g *Groups) MemberNode(member string) coordinator.NodeState {
 func (g *Groups) followNodes() {
 	w := g.core.Machine.Watch(nil)
 	defer w.Close()
-	judged := g.core.Vitals.Next()
+	judged, moved := g.core.Vitals.Next(), g.core.Leaders.Next()
 	for sick := slices.Collect(maps.Keys(g.core.Vitals.All())); ; {
 		var changed []base.NodeID
 		select {
@@ -49,10 +52,16 @@ func (g *Groups) followNodes() {
 			before := sick
 			sick = slices.Collect(maps.Keys(g.core.Vitals.All()))
 			changed = slices.Concat(before, sick)
+		case <-moved:
+			moved = g.core.Leaders.Next()
+			g.starts.moved.Store(new(time.Now()))
 		case <-w.News():
 			d, _ := w.Take()
 			for b := range d.Brokers() {
 				changed = append(changed, cmp.Or(b.New, b.Old).ID)
+				if g.starts.observe(b.New) {
+					changed = append(changed, coordinator.DialedNode)
+				}
 			}
 		case <-g.core.Ctx.Done():
 			return

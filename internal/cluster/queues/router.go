@@ -34,6 +34,7 @@ func NewRouter(c *core.Core, groups *coordinators.Groups, manager *share.Manager
 	q := &Router{core: c, groups: groups}
 	q.shares = shareHost{core: c, manager: manager, loaded: make(map[ledPartition]struct{}), asked: make(map[subscription]requests)}
 	q.forwarder = newShareForwarder(c, &q.shares, &q.tasks)
+	groups.OnNodeStart(func() { manager.ServerStarted(c.Vitals.Stretch(base.ReclaimTimeout)) })
 	c.Handle(rpc.KindShare, rpc.ToMembersOnceServing, q.forwarder.serve)
 	c.Handle(rpc.KindReplyPart, rpc.ToMembers, q.forwarder.serveReplyPart)
 	c.Handle(rpc.KindNotify, rpc.ToMembers, rpc.JSONHandler(q.forwarder.serveNotify))
@@ -178,7 +179,7 @@ func (l shareLeader) exchangeAfterFailure(ctx context.Context, r share.Request, 
 
 func (l shareLeader) exchangeInHalves(ctx context.Context, r share.Request) (share.Result, error) {
 	half, errs := len(r.Acks)/2, make([]error, len(r.Acks))
-	first, err := l.Exchange(ctx, share.Request{Request: queue.Request{Member: r.Member}, Acks: r.Acks[:half], Independent: true})
+	first, err := l.Exchange(ctx, share.Request{Request: queue.Request{Member: r.Member, Presence: r.Presence}, Acks: r.Acks[:half], Independent: true})
 	if err != nil {
 		return first, err
 	}

@@ -22,6 +22,9 @@ func (c *Client) RetainsBatches() bool { return false }
 // prevent duplicates.
 func (c *Client) Append(list []*engine.Append, hooks store.AppendHooks) error {
 	err := c.awaitConnection(c.ctx, time.Second) // the producer decides how long to retry
+	// A request is limited to this session, so that it does not wait for the next one either.
+	epoch := c.link.Epoch()
+	err = cmp.Or(err, c.link.Unavailable())
 	var sent []func()
 	for limit := c.link.RequestBytes(); len(list) > 0 && err == nil; {
 		const overhead = 32 // of a batch in the request
@@ -31,7 +34,7 @@ func (c *Client) Append(list []*engine.Append, hooks store.AppendHooks) error {
 				break
 			}
 		}
-		sent, list = append(sent, c.startAppend(list[:n])), list[n:]
+		sent, list = append(sent, c.startAppend(epoch, list[:n])), list[n:]
 	}
 	if hooks.Enqueued != nil {
 		hooks.Enqueued()
@@ -43,8 +46,8 @@ func (c *Client) Append(list []*engine.Append, hooks store.AppendHooks) error {
 }
 
 // startAppend sends one request, and returns the function that sets its results.
-func (c *Client) startAppend(list []*engine.Append) (wait func()) {
-	p, err := start(c.o.Host.Draining(), c, protocol.Append, 0, protocol.AppendRequest{Batches: batchesOf(list), AcksAll: list[0].AcksAll})
+func (c *Client) startAppend(epoch uint64, list []*engine.Append) (wait func()) {
+	p, err := start(c.o.Host.Draining(), c, protocol.Append, epoch, protocol.AppendRequest{Batches: batchesOf(list), AcksAll: list[0].AcksAll})
 	return func() {
 		var results []protocol.Stored
 		if err == nil {

@@ -76,6 +76,9 @@ var (
 
 // Connect opens a session, and loads the metadata.
 func Connect(ctx context.Context, o Options) (*Client, error) {
+	if o.Wait {
+		ctx = engine.Persistent(ctx)
+	}
 	link, err := session.Connect(ctx, o.Options)
 	if err != nil {
 		return nil, err
@@ -112,6 +115,14 @@ func (c *Client) Close() error {
 	c.link.Close()
 	c.tasks.Wait()
 	return nil
+}
+
+// OnOutage implements calls.Gate.Outages.
+func (c *Client) OnOutage(giveUp func(cause error)) (stop func()) { return c.link.OnOutage(giveUp) }
+
+// Disconnect fails all current and later calls of a Log that is closing without a server. Close must still be called.
+func (c *Client) Disconnect(cause error) {
+	c.link.CloseWith(fmt.Errorf("%w: %w", engine.ErrClosed, cause))
 }
 
 // Server returns the server's settings.

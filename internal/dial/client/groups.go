@@ -20,9 +20,9 @@ func (c *Client) Groups(*coordinator.Coordinator) engine.Groups { return groups{
 // GroupMembersLocal implements engine.GroupBackend.
 func (c *Client) GroupMembersLocal() bool { return false }
 
-// NewMemberID implements engine.GroupBackend. A member outlives its server.
+// NewMemberID implements engine.GroupBackend. A member outlives its server, if it reclaims its partitions.
 func (c *Client) NewMemberID(bool) (id string, session time.Duration) {
-	return coordinator.NewMemberID(), 0
+	return coordinator.DialedMemberID(), 0
 }
 
 // groups implements engine.Groups.

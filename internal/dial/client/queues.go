@@ -19,7 +19,7 @@ import (
 func (c *Client) CheckQueues() error { return nil }
 
 // NewWorkerID implements engine.WorkerQueues.
-func (c *Client) NewWorkerID() string { return rand.Text() }
+func (c *Client) NewWorkerID() string { return share.ReclaimingPrefix + rand.Text() }
 
 // Sickness implements engine.WorkerQueues. A dialed Log leaves a sick node instead.
 func (c *Client) Sickness() (sick, hung bool, changed <-chan struct{}) { return false, false, nil }
@@ -38,7 +38,7 @@ type leader struct {
 	fetchBytes *atomic.Int64
 }
 
-// Exchange fails early in an outage, so that a worker can close. A running one retries.
+// Exchange implements share.Leader.
 func (l leader) Exchange(ctx context.Context, r share.Request) (res share.Result, err error) {
 	c := l.in.c
 	if c.signals.set(l.signal, r.Notify); r.Leave != 0 {
@@ -47,9 +47,6 @@ func (l leader) Exchange(ctx context.Context, r share.Request) (res share.Result
 	size := max(int(l.fetchBytes.Load()), fetchBytesMin)
 	r.MaxBytes = min(r.MaxBytes, size)
 	for err = session.ErrNotSent; session.Ended(err); {
-		if err = c.awaitConnection(ctx, session.Timeout); err != nil {
-			return res, err
-		}
 		var p pending[share.Result]
 		if p, err = start(ctx, c, protocol.Exchange, 0, at(l.in, protocol.ExchangeRequest{Group: l.group, Request: r, Signal: l.signal})); err == nil {
 			if res, err = p.wait(ctx); err == nil {
@@ -95,6 +92,9 @@ func (c *Client) Announce(ctx context.Context, group string) (withdraw func(), _
 		cancel()
 		held.Load().Cancel()
 		// After any round trip, the server has removed the worker. Otherwise the end of the session does.
+		if c.State().Down != nil {
+			return
+		}
 		ctx, cancel := context.WithTimeout(c.ctx, time.Second)
 		defer cancel()
 		_ = c.readTime(ctx)

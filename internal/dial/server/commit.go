@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -65,7 +66,7 @@ func (c *call) keepTurn(q *protocol.TurnRequest) (bool, error) {
 	return ok, nil
 }
 
-// takeTurn waits for a turn, which ends with its lease at the latest. If the client knows of the turn, it orders its own
+// takeTurn waits for a turn, which ends with its lease or its connection at the latest. If the client knows of the turn, it orders its own
 // transactions; otherwise they must wait like those of other sessions.
 func (c *call) takeTurn(r turn.Request, known bool) (release func(), ok bool) {
 	r.Claim = r.Claim.Merge(nil)
@@ -77,22 +78,35 @@ func (c *call) takeTurn(r turn.Request, known bool) (release func(), ok bool) {
 		}
 		return len(c.turns)
 	}
+	c.mu.Lock()
+	connection := c.connection
+	c.mu.Unlock()
 	var end func()
 	if record(nil, true) <= turnsMax {
 		// However many turns clients have queued, they thus delay a later one by two leases at most. On slow disks,
 		// that limit would cost a client its place before each turn.
 		ctx, cancel := context.WithTimeout(c.Ctx, c.Engine.Stretch(turn.LeaseMax))
+		stop := context.AfterFunc(connection, cancel)
 		end, ok = c.Updates.TakeTurn(ctx, r)
+		stop()
 		cancel()
 	}
 	if !known {
 		r.Claim = nil
 	}
 	record(r.Claim, ok)
-	return func() {
+	if !ok {
+		return nil, false
+	}
+	endTurn := sync.OnceFunc(func() {
 		record(nil, false)
 		end()
-	}, ok
+	})
+	stop := context.AfterFunc(connection, endTurn)
+	return func() {
+		stop()
+		endTurn()
+	}, true
 }
 
 // transaction is a validated commit.

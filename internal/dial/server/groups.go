@@ -112,6 +112,7 @@ func (c *call) watchMember(q *protocol.MemberWatch) (none, error) {
 	}
 	changes, stop := g.Watch(q.Group, q.Member)
 	defer stop()
+	defer c.holders.addMember(q)()
 	for {
 		c.events.signal(q.Signal) // the first one covers the time before the call
 		select {

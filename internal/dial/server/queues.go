@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -106,6 +107,7 @@ func (c *call) exchange(p *catalog.Partition, q protocol.ExchangeRequest) (none 
 	if r.Leave != 0 && r.Leave != queue.Return || r.MaxRecords < 0 || r.MaxBytes < 1 || r.NextLock < 0 {
 		return none, malformed("invalid request for jobs")
 	}
+	r.Presence.Reclaims = strings.HasPrefix(r.Member.ID, share.ReclaimingPrefix)
 	r.Member, r.Independent, r.Notify = c.worker(r.Member.ID), true, func() { events.signal(signal) }
 	r.MaxRecords, r.MaxBytes = min(r.MaxRecords, jobsMax), min(r.MaxBytes, jobsBytesMax)
 	// The worker's renewals wait for this call, so it gets no jobs rather than wait long for its quota.
@@ -120,6 +122,9 @@ func (c *call) exchange(p *catalog.Partition, q protocol.ExchangeRequest) (none 
 		}
 	}
 	res, err := leader.Exchange(c.Ctx, r)
+	if err == nil {
+		c.holders.noteExchange(p, q.Group, &r, &res)
+	}
 	size := 0
 	for i := range res.Deliveries {
 		size += res.Deliveries[i].Size()

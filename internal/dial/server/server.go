@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/admin/operate"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/dial/handover"
@@ -27,6 +28,8 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/group/groupconfig"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -43,6 +46,7 @@ type Options struct {
 	Groups   *coordhost.Groups
 	Updates  *update.Runner
 	Workers  *worker.Set
+	Shares   *share.Manager
 	Calls    *calls.Gate
 	Guard    *clockguard.Guard
 	Logger   *slog.Logger
@@ -71,6 +75,8 @@ type Listener interface {
 	Init(Options)
 	// Sessions returns the current number of sessions.
 	Sessions() int
+	// Shutdown ends the sessions, and rejects new ones.
+	Shutdown()
 }
 
 var (
@@ -88,7 +94,11 @@ func (s *Server) Init(o Options) {
 	s.handleTransactions()
 	s.handleGroups()
 	s.handleQueues()
+	s.Shares.ServerStarted(s.Engine.Stretch(base.ReclaimTimeout))
 }
+
+// Shutdown implements Listener.
+func (s *Server) Shutdown() { s.sessions.Shutdown() }
 
 // Sessions implements Listener.
 func (s *Server) Sessions() int { return s.sessions.Sessions() }
@@ -120,7 +130,7 @@ func (s *Server) Unfit() error {
 }
 
 // Open implements session.Service.
-func (s *Server) Open(ctx context.Context) (session.Handler, error) {
+func (s *Server) Open(ctx context.Context) (session.Peer, error) {
 	if err := s.Calls.Begin(ctx); err != nil {
 		return nil, err
 	}
@@ -129,14 +139,9 @@ func (s *Server) Open(ctx context.Context) (session.Handler, error) {
 		return nil, err
 	}
 	p := &peer{Server: s, events: newEvents(), mutating: make(chan struct{}, 4), turns: make(map[*call]turn.Claim)}
-	return func(r *session.Request, body []byte) {
-		if len(body) > 0 && s.handlers[body[0]] != nil {
-			s.handlers[body[0]](&call{p, r}, body[1:])
-			return
-		}
-		err := fmt.Errorf("%w: unknown operation %v", errors.ErrUnsupported, body[:min(len(body), 1)])
-		r.Run = func() net.Buffers { return protocol.Encode(&err) }
-	}, nil
+	p.holders.members, p.holders.workers = make(map[*protocol.MemberWatch]struct{}), make(map[lockHolder]queue.Presence)
+	p.connection, p.disconnect = context.WithCancel(context.Background())
+	return p, nil
 }
 
 // peer is the state of one session.
@@ -145,7 +150,31 @@ type peer struct {
 	events   *events
 	mutating chan struct{} // a semaphore; see mutate
 	known    known         // owned by the Events call that is first in its lane
+	holders  holders
 
 	mu    sync.Mutex
 	turns map[*call]turn.Claim // nil while the call is waiting
+	// connection ends, and is replaced, at each call of Disconnected. Turns end with it.
+	connection context.Context
+	disconnect context.CancelFunc
+}
+
+var _ session.Peer = (*peer)(nil)
+
+// Handle implements session.Peer.
+func (p *peer) Handle(r *session.Request, body []byte) {
+	if len(body) > 0 && p.handlers[body[0]] != nil {
+		p.handlers[body[0]](&call{p, r}, body[1:])
+		return
+	}
+	err := fmt.Errorf("%w: unknown operation %v", errors.ErrUnsupported, body[:min(len(body), 1)])
+	r.Run = func() net.Buffers { return protocol.Encode(&err) }
+}
+
+// Disconnected implements session.Peer. Turns are advisory, so a client that returns need not learn that they have ended.
+func (p *peer) Disconnected() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.disconnect()
+	p.connection, p.disconnect = context.WithCancel(context.Background())
 }

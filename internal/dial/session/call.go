@@ -21,8 +21,8 @@ const (
 	// callBytes limits them further on a listener with little memory, which has at least its RequestBytes, so that one
 	// client causes no shortage (shortage.go).
 	callBytes = 4 * requestBytes
-	// OutageMax is how long calls wait for a server. Later ones wait only for the next attempt to connect.
-	OutageMax = 30 * time.Second
+	// OutageMax is how long calls wait for a server. Later ones wait for lateWaitMax, and so for the next attempt to connect.
+	OutageMax, lateWaitMax = 30 * time.Second, 2 * time.Second
 )
 
 // The errors of a call whose session has ended. After ErrLost, it may have run.
@@ -111,7 +111,7 @@ func (l *Link) awaitChange(ctx context.Context, began time.Time) error {
 	}
 	var expired <-chan time.Time
 	if !engine.IsPersistent(ctx) {
-		expired = time.After(max(OutageMax-time.Since(s.Since), 2*retryMax-time.Since(began)))
+		expired = time.After(max(OutageMax-time.Since(s.Since), lateWaitMax-time.Since(began)))
 	}
 	select {
 	case <-changed:
@@ -127,9 +127,13 @@ func (l *Link) awaitChange(ctx context.Context, began time.Time) error {
 // Unavailable returns an error that matches engine.ErrUnavailable, or nil if there is a connection.
 func (l *Link) Unavailable() error {
 	if down := l.State().Down; down != nil {
-		return fmt.Errorf("%w: %v", engine.ErrUnavailable, down) // the cause is not the call's own
+		return unavailable(down)
 	}
 	return nil
+}
+
+func unavailable(down error) error {
+	return fmt.Errorf("%w: %v", engine.ErrUnavailable, down) // the cause is not the call's own
 }
 
 // RequestBytes returns the size limit of a request.

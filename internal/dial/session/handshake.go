@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -30,13 +31,26 @@ type connection struct {
 	in *bufio.Reader
 	// silenceMax limits each read, so that a long frame may take any time while it makes progress.
 	silenceMax time.Duration
+
+	opened  time.Time
+	heard   atomic.Int64 // the time.Duration from opened to the last byte
+	dropped atomic.Bool  // see Link.awaitOutage
+}
+
+// silence returns the time since the last byte has arrived.
+func (c *connection) silence() time.Duration {
+	return time.Since(c.opened) - time.Duration(c.heard.Load())
 }
 
 func (c *connection) Read(p []byte) (int, error) {
 	if err := c.SetReadDeadline(time.Now().Add(c.silenceMax)); err != nil {
 		return 0, err
 	}
-	return c.Conn.Read(p)
+	n, err := c.Conn.Read(p)
+	if n > 0 {
+		c.heard.Store(int64(time.Since(c.opened)))
+	}
+	return n, err
 }
 
 // readFrame returns the next frame without its length, and how long the rest took to follow that.

@@ -28,9 +28,9 @@ const (
 	// resumeWait is how long a Link tries only the server that has its session.
 	resumeWait = 2 * time.Second
 	// The timeout of a connection attempt doubles from connectMin to connectMax, and the pause after a round of them up to
-	// retryMax.
+	// retryMax, which must stay well below base.ReclaimTimeout.
 	connectMin, connectMax = 3 * time.Second, 12 * time.Second
-	retryMax               = time.Second
+	retryMin, retryMax     = 5 * time.Millisecond, 500 * time.Millisecond
 	// goodbyeMax is how long Close tries to end the session at the server.
 	goodbyeMax = time.Second
 )
@@ -42,6 +42,8 @@ type Options struct {
 	SASL     sasl.Mechanism // may be nil
 	ClientID string
 	Logger   *slog.Logger
+	// Wait makes Connect repeat its attempts until its context ends.
+	Wait bool
 }
 
 // Link is a client's sequence of sessions. It is safe for concurrent use.
@@ -52,6 +54,8 @@ type Link struct {
 	done    chan struct{}    // closed when run has returned
 	changed engine.Broadcast // at each new connection, and at the end of a session
 	faults  *statelog.Log
+	// retryNow ends the pause before the next attempt to connect. It has capacity 1, and is never closed.
+	retryNow chan struct{}
 
 	// Workers have their own credit, so that calls which wait for a quota delay no lock renewals.
 	credit, workerCredit *semaphore.Weighted
@@ -64,11 +68,13 @@ type Link struct {
 	dataset  string // hello.Identity
 
 	stream
+	conn         *connection // the current or last one
 	state        State
 	epoch        uint64 // the number of the current or next session
 	requestBytes int
 	lastCall     uint64
 	calls        map[uint64]*Call // unanswered
+	stopResuming func()           // ends the attempts to resume the session; nil unless they are being made
 }
 
 // State describes a Link.
@@ -80,21 +86,17 @@ type State struct {
 	Reconnects, SessionsLost int64
 }
 
-// Connect tries each address once. The caller must close the Link.
+// Connect tries each address once, unless o.Wait is set. The caller must close the Link.
 func Connect(ctx context.Context, o Options) (*Link, error) {
 	l := &Link{o: o, done: make(chan struct{}), credit: semaphore.NewWeighted(creditBytes), faults: statelog.New(o.Logger, base.SystemClock{}),
 		workerCredit: semaphore.NewWeighted(creditBytes), epoch: 1, calls: make(map[uint64]*Call)}
-	l.wake = make(chan struct{}, 1)
+	l.wake, l.retryNow = make(chan struct{}, 1), make(chan struct{}, 1)
 	timeout := connectMax
 	if deadline, ok := ctx.Deadline(); ok && len(l.o.Addrs) > 1 { // a silent address must leave time for the others
 		timeout = min(max(time.Until(deadline)/time.Duration(len(l.o.Addrs)), connectMin), connectMax)
 	}
-	c, errs := l.tryAll(ctx, timeout, false)
-	if c == nil {
-		err := errors.Join(errs...)
-		if !errors.Is(err, engine.ErrDenied) && !errors.Is(err, errors.ErrUnsupported) {
-			err = fmt.Errorf("%w: %w", engine.ErrUnavailable, err)
-		}
+	c, err := l.connect(ctx, timeout)
+	if err != nil {
 		return nil, engine.Interrupted(ctx.Err(), err)
 	}
 	l.ctx, l.stop = context.WithCancelCause(context.Background())
@@ -102,9 +104,40 @@ func Connect(ctx context.Context, o Options) (*Link, error) {
 	return l, nil
 }
 
+// connect returns the first connection. It does not wait for a server that has rejected the client.
+func (l *Link) connect(ctx context.Context, timeout time.Duration) (*connection, error) {
+	var last error
+	for pause := base.NewBackoff(base.SystemClock{}, retryMin, retryMax); ; {
+		c, errs := l.tryAll(ctx, timeout, false)
+		err := errors.Join(errs...)
+		switch {
+		case c != nil:
+			l.faults.End(l)
+			return c, nil
+		case errors.Is(err, engine.ErrDenied), errors.Is(err, errors.ErrUnsupported):
+			return nil, err
+		case last == nil || ctx.Err() == nil: // an interrupted attempt does not know the cause
+			last = err
+		}
+		if l.o.Wait && ctx.Err() == nil {
+			l.reportFailure(err)
+		}
+		if !l.o.Wait || pause.Wait(ctx, nil) != nil {
+			return nil, fmt.Errorf("%w: %w", engine.ErrUnavailable, last)
+		}
+	}
+}
+
+func (l *Link) reportFailure(err error) {
+	l.faults.Begin(slog.LevelWarn, l, strconv.FormatBool(errors.Is(err, engine.ErrDenied)), err, "connecting to the server failed; retrying")
+}
+
 // Close ends the session. Unanswered calls fail, and no request is read afterwards.
-func (l *Link) Close() {
-	l.stop(engine.ErrClosed)
+func (l *Link) Close() { l.CloseWith(engine.ErrClosed) }
+
+// CloseWith is Close with the error for later calls, which must match engine.ErrClosed.
+func (l *Link) CloseWith(cause error) {
+	l.stop(cause)
 	<-l.done
 }
 
@@ -140,12 +173,15 @@ var errGoodbye = errors.New("the server is shutting down")
 func (l *Link) run(c *connection) {
 	defer close(l.done)
 	defer l.endSession()
-	pause := base.NewBackoff(base.SystemClock{}, 5*time.Millisecond, retryMax)
+	pause := base.NewBackoff(base.SystemClock{}, retryMin, retryMax)
 	for ; c != nil; c = l.reconnect(pause) {
 		began, before := time.Now(), l.received
-		err := l.serve(c)
+		err, addr := l.serve(c), l.o.Addrs[l.home]
+		if c.dropped.Load() {
+			err, l.home = errSilent, (l.home+1)%len(l.o.Addrs)
+		}
 		l.mu.Lock()
-		l.state.Down, l.state.Since = fmt.Errorf("%s: %w", l.o.Addrs[l.home], err), time.Now()
+		l.state.Down, l.state.Since = fmt.Errorf("%s: %w", addr, err), time.Now()
 		l.state.Reconnects++
 		l.mu.Unlock()
 		if l.received > before || time.Since(began) > retryMax { // otherwise the server may close every connection
@@ -214,9 +250,31 @@ func (l *Link) receive(b []byte, transfer time.Duration) error {
 
 // reconnect returns the next connection, or nil once the Link has ended.
 func (l *Link) reconnect(pause *base.Backoff) *connection {
+	if l.live {
+		resuming, stop := context.WithCancel(l.ctx)
+		defer stop()
+		l.setStopResuming(stop)
+		c := l.retry(resuming, pause)
+		l.setStopResuming(nil)
+		if c != nil {
+			return c
+		}
+		l.endSession()
+	}
+	return l.retry(l.ctx, pause)
+}
+
+func (l *Link) setStopResuming(stop func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.stopResuming = stop
+}
+
+// retry returns the next connection, or nil once ctx has ended.
+func (l *Link) retry(ctx context.Context, pause *base.Backoff) *connection {
 	since := time.Now()
-	for timeout := connectMin; pause.Wait(l.ctx, nil) == nil; {
-		c, errs := l.tryAll(l.ctx, timeout, l.live && time.Since(since) < resumeWait)
+	for timeout := connectMin; pause.Wait(ctx, l.retryNow) == nil; {
+		c, errs := l.tryAll(ctx, timeout, l.live && time.Since(since) < resumeWait)
 		if c != nil {
 			l.faults.End(l)
 			return c
@@ -227,8 +285,10 @@ func (l *Link) reconnect(pause *base.Backoff) *connection {
 		}
 		if len(errs) == len(l.o.Addrs) && !slices.ContainsFunc(errs, func(err error) bool { return !errors.Is(err, engine.ErrForeignDirectory) }) {
 			l.Abandon(err)
-		} else if l.ctx.Err() == nil {
-			l.faults.Begin(slog.LevelWarn, l, strconv.FormatBool(errors.Is(err, engine.ErrDenied)), err, "connecting to the server failed; retrying")
+		} else if ctx.Err() != nil {
+			return nil
+		} else {
+			l.reportFailure(err)
 		}
 		l.mu.Lock()
 		l.state.Down = err
@@ -272,7 +332,7 @@ func (l *Link) try(ctx context.Context, timeout time.Duration, n int, insist boo
 	if err != nil {
 		return nil, engine.Interrupted(ctx.Err(), err)
 	}
-	c := &connection{Conn: raw, silenceMax: 2 * timeout}
+	c := &connection{Conn: raw, silenceMax: 2 * timeout, opened: time.Now()}
 	c.in = bufio.NewReaderSize(c, 16<<10)
 	keep := context.AfterFunc(ctx, func() { raw.Close() })
 	w, err := c.handshake(ctx, &l.o, l.o.Addrs[n], hello{Identity: l.dataset, Session: l.id, Resume: l.live, Received: l.received,
@@ -281,7 +341,7 @@ func (l *Link) try(ctx context.Context, timeout time.Duration, n int, insist boo
 		return nil, fmt.Errorf("no response: %w", ctx.Err())
 	}
 	if err == nil {
-		err = l.attach(n, &w)
+		err = l.attach(n, c, &w)
 	}
 	if err != nil {
 		raw.Close()
@@ -291,7 +351,7 @@ func (l *Link) try(ctx context.Context, timeout time.Duration, n int, insist boo
 	return c, nil
 }
 
-func (l *Link) attach(n int, w *welcome) error {
+func (l *Link) attach(n int, c *connection, w *welcome) error {
 	if w.Session != l.id && l.id != "" {
 		l.endSession()
 		l.o.Logger.Info("new session with the server", "addr", l.o.Addrs[n], "cause", l.State().Down)
@@ -302,7 +362,7 @@ func (l *Link) attach(n int, w *welcome) error {
 		return err
 	}
 	l.home, l.id, l.live, l.dataset = n, w.Session, true, w.Identity
-	l.state.Down, l.requestBytes = nil, w.RequestBytes
+	l.conn, l.state.Down, l.requestBytes = c, nil, w.RequestBytes
 	l.changed.Fire()
 	return nil
 }

@@ -46,7 +46,7 @@ type Request struct {
 	Conn  handover.Conn
 	Frame handover.Frame
 
-	// The Handler sets the following. Run returns the reply, or nil to end the session without one.
+	// Peer.Handle sets the following. Run returns the reply, or nil to end the session without one.
 	Run func() net.Buffers
 	// Decoded is the memory of the decoded request.
 	Decoded int
@@ -77,7 +77,7 @@ type Request struct {
 func (s *session) admit(a *attachment, f *frame, in handover.Frame) error {
 	decode := func() *Request {
 		r := &Request{Conn: a.Conn, Frame: in, s: s, id: f.call, held: in.Held, began: a.heard}
-		s.handle(r, f.body)
+		s.peer.Handle(r, f.body)
 		return r
 	}
 	r := decode()

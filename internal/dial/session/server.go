@@ -35,6 +35,8 @@ const (
 	shortageMax = 20 * time.Second
 	// insistMax is how long an unfit node serves a client before it has that try the other nodes again.
 	insistMax = 5 * time.Second
+	// excuseMax limits Peer.Excuse, which delays a shutdown.
+	excuseMax = time.Second
 )
 
 // Service gives the calls their meaning.
@@ -44,12 +46,22 @@ type Service interface {
 	Identity(known string) (string, error)
 	// Unfit returns why clients should prefer another node, or nil.
 	Unfit() error
-	// Open returns the Handler of a new session.
-	Open(ctx context.Context) (Handler, error)
+	// Open returns the Peer of a new session.
+	Open(ctx context.Context) (Peer, error)
 }
 
-// Handler decodes a session's next request, and sets the fields of r that describe its work. It must not block.
-type Handler func(r *Request, body []byte)
+// Peer serves one session. Its methods may be called concurrently.
+type Peer interface {
+	// Handle decodes the next request, and sets the fields of r that describe its work. It must not block.
+	Handle(r *Request, body []byte)
+	// Disconnected reports that a connection was closed, so the client's process may have ended. It must not block.
+	Disconnected()
+	// RequireReclaim follows Disconnected once the running calls have finished, because they would count as a reclaim.
+	// ctx ends if the client resumes the session.
+	RequireReclaim(ctx context.Context)
+	// Excuse reports that the server has ended the session of a connected client, because it is shutting down.
+	Excuse(ctx context.Context)
+}
 
 // Server has the sessions of one listener. It has no goroutines outside the calls of Serve.
 type Server struct {
@@ -57,6 +69,7 @@ type Server struct {
 	Logger  *slog.Logger
 
 	sessions sync.Map // by id
+	closing  atomic.Bool
 	count    atomic.Int64
 	lent     atomic.Int64 // see lentBytesMax
 }
@@ -64,11 +77,27 @@ type Server struct {
 // Sessions returns their current number.
 func (srv *Server) Sessions() int { return int(srv.count.Load()) }
 
+// Shutdown ends all sessions, as the end of Serve's context does, and rejects new ones. It waits for them for a limited time.
+func (srv *Server) Shutdown() {
+	srv.closing.Store(true)
+	for _, s := range srv.sessions.Range {
+		s.(*session).stop()
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), drainMax+excuseMax)
+	defer cancel()
+	for _, s := range srv.sessions.Range {
+		select {
+		case <-s.(*session).ended:
+		case <-ctx.Done():
+		}
+	}
+}
+
 // session is the server's side of a session.
 type session struct {
 	srv      *Server
 	id, user string
-	handle   Handler
+	peer     Peer
 	ctx      context.Context // ends when the session must drain
 	stop     context.CancelFunc
 	ended    chan struct{} // closed when no call runs any more
@@ -93,15 +122,17 @@ type session struct {
 type attachment struct {
 	handover.Conn
 	hello
-	since    time.Time
-	heard    time.Time     // of the last frame
-	replaced chan struct{} // closed by its successor
-	left     chan struct{} // closed when it no longer uses the session
+	since   time.Time
+	heard   time.Time       // of the last frame
+	resumed context.Context // canceled by its successor
+	resume  context.CancelFunc
+	left    chan struct{} // closed when it no longer uses the session
 }
 
 // Serve implements handover.Server. After the connection has failed, it waits for the session to be resumed or to end.
 func (srv *Server) Serve(ctx context.Context, conn handover.Conn, first []byte) error {
-	a := &attachment{Conn: conn, since: time.Now(), replaced: make(chan struct{}), left: make(chan struct{})}
+	a := &attachment{Conn: conn, since: time.Now(), left: make(chan struct{})}
+	a.resumed, a.resume = context.WithCancel(context.Background())
 	defer close(a.left)
 	d := binfmt.NewDecoder(first)
 	if lowest, highest := d.Uint16(), d.Uint16(); lowest > protocol.Version || highest < protocol.Version {
@@ -121,11 +152,36 @@ func (srv *Server) Serve(ctx context.Context, conn handover.Conn, first []byte) 
 		err = s.serve(a)
 	}
 	conn.Close(err)
+	switch {
+	case ctx.Err() != nil || srv.closing.Load():
+		excusing, cancel := context.WithTimeout(context.Background(), excuseMax)
+		defer cancel()
+		s.peer.Excuse(excusing)
+	case time.Since(a.heard) < silenceMax: // silence is no sign that the client has ended
+		s.peer.Disconnected()
+		s.workers.Go(func() { s.requireReclaim(ctx, a) })
+	}
 	return err
+}
+
+// requireReclaim calls Peer.RequireReclaim after a's connection was closed.
+func (s *session) requireReclaim(ctx context.Context, a *attachment) {
+	s.drain(a.resumed.Done())
+	if a.resumed.Err() != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	defer context.AfterFunc(a.resumed, cancel)()
+	defer context.AfterFunc(s.ctx, cancel)()
+	s.peer.RequireReclaim(ctx)
 }
 
 // attach returns the session of a hello. The caller must detach from it, even with an error.
 func (srv *Server) attach(ctx context.Context, a *attachment, w *welcome) (s *session, err error) {
+	if srv.closing.Load() {
+		return nil, errGoodbye
+	}
 	if w.Identity, err = srv.Service.Identity(a.Identity); err != nil {
 		return nil, err
 	}
@@ -145,11 +201,11 @@ func (srv *Server) attach(ctx context.Context, a *attachment, w *welcome) (s *se
 		}
 	}
 	if s == nil {
-		handler, err := srv.Service.Open(limited)
+		peer, err := srv.Service.Open(limited)
 		if err != nil {
 			return nil, err
 		}
-		s, a.Received = srv.newSession(ctx, user, handler, a), 0
+		s, a.Received = srv.newSession(ctx, user, peer, a), 0
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -158,13 +214,16 @@ func (srv *Server) attach(ctx context.Context, a *attachment, w *welcome) (s *se
 	return s, s.resumeLocked(a.Received)
 }
 
-func (srv *Server) newSession(ctx context.Context, user string, h Handler, a *attachment) *session {
-	s := &session{srv: srv, id: rand.Text(), user: user, handle: h, ended: make(chan struct{}), replies: semaphore.NewWeighted(repliesBytesMax),
+func (srv *Server) newSession(ctx context.Context, user string, p Peer, a *attachment) *session {
+	s := &session{srv: srv, id: rand.Text(), user: user, peer: p, ended: make(chan struct{}), replies: semaphore.NewWeighted(repliesBytesMax),
 		work: make(chan *Request), finished: make(chan struct{}, 1), attached: a, requests: make(map[uint64]*Request), lanes: make(map[any]*Request)}
 	s.wake = make(chan struct{}, 1)
 	s.ctx, s.stop = context.WithCancel(ctx)
 	srv.sessions.Store(s.id, s)
 	srv.count.Add(1)
+	if srv.closing.Load() { // Shutdown may have missed it
+		s.stop()
+	}
 	return s
 }
 
@@ -180,7 +239,7 @@ func (s *session) takeOver(a *attachment) bool {
 	}
 	s.attached = a
 	s.mu.Unlock()
-	close(previous.replaced)
+	previous.resume()
 	previous.Close(errReplaced)
 	<-previous.left
 	return true
@@ -328,7 +387,7 @@ func (s *session) awaitResumption(a *attachment) {
 		case now := <-time.After(time.Second):
 			s.reclaim(a, now, true) // the next handshake needs memory too
 			continue
-		case <-a.replaced:
+		case <-a.resumed.Done():
 		case <-s.ctx.Done():
 		case <-expired:
 		}

@@ -21,6 +21,9 @@ type Gate struct {
 	// Offload runs the parts of calls that wait for the disk. It may be nil, and is set before the first call.
 	Offload *offload.Pool
 
+	// Outages implements OnOutage for a dialed Log, and is otherwise nil. It is set before the first call.
+	Outages func(giveUp func(cause error)) (stop func())
+
 	failure func() error
 
 	stopping, draining, running context.Context
@@ -95,6 +98,16 @@ func (g *Gate) Draining() context.Context { return g.draining }
 
 // Context is canceled once the Log has closed its clients.
 func (g *Gate) Context() context.Context { return g.running }
+
+// OnOutage is for a caller that is stopping, and so must not wait long for the server of a dialed Log. It calls giveUp, on
+// another goroutine, once that server has been unreachable for a few seconds. The cause matches engine.ErrUnavailable.
+// The caller must call stop, which waits for giveUp.
+func (g *Gate) OnOutage(giveUp func(cause error)) (stop func()) {
+	if g.Outages == nil {
+		return func() {}
+	}
+	return g.Outages(giveUp)
+}
 
 // Stop makes Begin reject calls.
 func (g *Gate) Stop() {

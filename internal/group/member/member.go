@@ -145,7 +145,9 @@ func Join(ctx context.Context, env Env, group string, topics []string, opts Opti
 		if err == engine.ErrClosed || ctx.Err() != nil {
 			// The join may have succeeded anyway.
 			leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), RequestTimeout)
+			stop := env.Calls.OnOutage(func(error) { cancel() })
 			err = errors.Join(err, m.sendLeave(leaving))
+			stop()
 			cancel()
 		}
 		m.unsubscribe()
@@ -308,14 +310,19 @@ func (m *Member) close(reachable bool) error {
 	m.consumer.Interrupt()
 	defer m.endGrace()
 	defer time.AfterFunc(RequestTimeout, m.endGrace).Stop()
+	ctx, abandon := context.WithCancelCause(context.Background()) // not canceled otherwise, because callbacks get it
+	defer m.env.Calls.OnOutage(func(cause error) {
+		abandon(cause)
+		m.endGrace()
+		m.cancel()
+	})()
 	m.pollLock <- struct{}{} // never released
 
 	// A Records loop in another goroutine may be between records.
 	err := m.consumer.Pause()
-	ctx := context.Background()
 	if !reachable {
 		m.cancel() // ends a heartbeat in flight
-		ctx = m.ctx
+		abandon(nil)
 	}
 	err = errors.Join(err, m.depart(ctx))
 	m.cancel()

@@ -3,6 +3,7 @@ package member
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -282,7 +283,11 @@ func (m *Member) depart(ctx context.Context) error {
 	defer m.unlockRequests()
 	bounded, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
-	err = errors.Join(err, m.sendCommit(bounded, m.dirty(nil)))
+	uncommitted := m.sendCommit(bounded, m.dirty(nil))
+	if cause := context.Cause(ctx); uncommitted != nil && errors.Is(cause, engine.ErrUnavailable) {
+		uncommitted = fmt.Errorf("committing the marked offsets: %w", cause)
+	}
+	err = errors.Join(err, uncommitted)
 	m.consumer.Unassign(m.consumer.Assignment()...)
 	m.mu.Lock()
 	state, lost, unreported := m.state, m.lost, m.unreportedLost

@@ -3,6 +3,7 @@ package share
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -15,6 +16,9 @@ var ErrNoState = errors.New("share group has no state in the partition")
 
 // DialedPrefix starts the member ids of the workers of dialed Logs, whose locks outlive the leader's process.
 const DialedPrefix = "dialed/"
+
+// ReclaimingPrefix starts the ids that dialed Logs choose for workers with queue.Presence.Reclaims. Those of 0.5.0 lack it.
+const ReclaimingPrefix = "reclaiming/"
 
 // Leader is one share partition, at its partition's leader. All methods may be called concurrently.
 // They block for a step, which ctx may be unable to cancel. After an error of the Backend, the
@@ -180,6 +184,11 @@ func (l *Local) do(ctx context.Context, c *call) error {
 func (p *partition) acknowledge(r *Request, res *Result) error {
 	if !p.q.Exists() {
 		return ErrNoState
+	}
+	if r.ReclaimMillis > 0 {
+		p.q.RequireReclaim(func(m queue.Member) bool { return m == r.Member }, r.ReclaimMillis)
+	} else if strings.HasPrefix(r.Member.ID, DialedPrefix) {
+		p.q.Reclaim(r.Member, r.Presence)
 	}
 	step := len(r.Acks)
 	if r.Independent {

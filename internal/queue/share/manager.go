@@ -73,6 +73,7 @@ type Manager struct {
 
 	readAhead *readAhead
 	gone      atomic.Pointer[func(queue.Member) bool] // see SetGone
+	started   atomic.Pointer[serverStart]             // see ServerStarted
 
 	mu         sync.Mutex
 	partitions map[base.PartitionID]map[string]*partition
@@ -105,6 +106,23 @@ func (m *Manager) Settle(id base.PartitionID, group string) {
 // SetGone does not block.
 func (m *Manager) SetGone(match func(queue.Member) bool) {
 	m.gone.Store(&match)
+	m.wakeAll()
+}
+
+// serverStart is the latest call of ServerStarted.
+type serverStart struct {
+	at      time.Time
+	timeout time.Duration
+}
+
+// ServerStarted gives the workers of dialed Logs a timeout to reclaim their locks, also in the share partitions that are
+// loaded within base.ReclaimWindow. It does not block.
+func (m *Manager) ServerStarted(timeout time.Duration) {
+	m.started.Store(&serverStart{time.Now(), timeout})
+	m.wakeAll()
+}
+
+func (m *Manager) wakeAll() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, groups := range m.partitions {

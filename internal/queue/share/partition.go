@@ -69,6 +69,7 @@ type partition struct {
 	log           logReader
 	recovered     bool                     // the locks of an earlier leader or process have been dealt with
 	gone          *func(queue.Member) bool // Manager.gone as of the last step
+	started       *serverStart             // Manager.started as of the last step
 	config        Config
 	configChanged <-chan struct{}
 	waiting       map[queue.Member]func() // see Request.Notify
@@ -136,7 +137,7 @@ func (p *partition) run() {
 			p.fail(calls, cause)
 		case len(calls) > 0 && calls[0].instead != nil:
 			p.fail(calls, calls[0].instead(p))
-		case len(calls) > 0 || now.Steady >= p.expiry, p.q != nil && p.expiry != queue.Never && p.gone != p.m.gone.Load():
+		case len(calls) > 0 || now.Steady >= p.expiry, p.hasNewsForLocks():
 			p.step(calls, now)
 		case len(p.waiting) > 0 || p.expiry != queue.Never:
 			p.sleep()
@@ -144,6 +145,12 @@ func (p *partition) run() {
 			p.linger()
 		}
 	}
+}
+
+// hasNewsForLocks reports whether the Manager has learned something about members that may have locks here.
+func (p *partition) hasNewsForLocks() bool {
+	hasLocks := p.q != nil && p.expiry != queue.Never
+	return hasLocks && (p.gone != p.m.gone.Load() || p.started != p.m.started.Load())
 }
 
 // now returns the time. A long gap since the last call means that the process was paused, a write has
@@ -270,6 +277,7 @@ func (p *partition) step(calls []*call, now queue.Time) {
 			c.err = c.apply(p)
 		}
 	}
+	p.q.EndUnclaimed()
 	for _, c := range calls {
 		if c.then != nil && c.err == nil {
 			c.then(p)
@@ -354,6 +362,12 @@ func (p *partition) begin(now queue.Time) (err error) {
 	if gone := p.m.gone.Load(); gone != nil && (loads || gone != p.gone) {
 		if p.gone = gone; !p.config.OrderByKey {
 			p.q.EndLocks(*gone, queue.Lose)
+		}
+	}
+	if start := p.m.started.Load(); start != nil && (loads || start != p.started) {
+		p.started = start
+		if time.Since(start.at) < base.ReclaimWindow {
+			p.q.RequireReclaim(func(queue.Member) bool { return true }, start.timeout.Milliseconds())
 		}
 	}
 	// Kafka's clients do not resend acknowledgements to a new leader. They may still be processing, so

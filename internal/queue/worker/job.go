@@ -29,9 +29,10 @@ type Job struct {
 	commits atomic.Int32
 
 	// Guarded by Worker.mu.
-	done  bool
-	slot  int       // index in Worker.running, plus 1; 0 until it is taken
-	since time.Time // when it was acquired, and then when it was taken
+	done     bool
+	slot     int       // index in Worker.running, plus 1; 0 until it is taken
+	since    time.Time // when it was acquired, and then when it was taken
+	renewing bool      // a renewal waits to be sent
 	// expires is the earliest time at which its lock may end, if Worker.lease is set.
 	expires  time.Time
 	timedOut bool

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/base/goroutine"
@@ -11,11 +12,15 @@ import (
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
+	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
 
 // renewalsPerLock is how often a lock is renewed within its duration.
 const renewalsPerLock = 3
+
+// reclaimInterval limits the time between the renewals of a dialed Log's worker; see base.ReclaimTimeout.
+const reclaimInterval = time.Second
 
 // maintain renews locks and times out jobs, until no job is running any more. It never waits for a request.
 func (w *Worker) maintain() {
@@ -32,6 +37,9 @@ func (w *Worker) maintain() {
 		delay := w.renew(now, c.LockDuration/renewalsPerLock)
 		if sick {
 			delay = min(delay, blockedAfter)
+		}
+		if strings.HasPrefix(w.member.ID, share.ReclaimingPrefix) {
+			delay = min(delay, reclaimInterval)
 		}
 		timer := o.Clock.NewTimer(delay)
 		if leapt := w.now().Sub(now); leapt > time.Second { // a test's clock
@@ -100,7 +108,10 @@ func (w *Worker) renew(now time.Time, interval time.Duration) (next time.Duratio
 		} else if w.lease > 0 {
 			w.interruptLocked(j, lockLost(j)) // if the lock has survived, the job keeps it until its function returns
 		}
-		j.source.sendLocked(j.ack(queue.Renew), ackWaiter{renewed: j})
+		if !j.renewing { // otherwise they would pile up behind a request that waits for a server
+			j.renewing = true
+			j.source.sendLocked(j.ack(queue.Renew), ackWaiter{renewed: j})
+		}
 	}
 	return w.checkCallsLocked(now, next)
 }

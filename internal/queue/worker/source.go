@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/queue/share"
@@ -224,6 +225,11 @@ func (s *source) run() {
 	for len(s.acks) > 0 || s.quota > 0 || s.leaving && s.used || s.failing && w.stopped.Err() == nil {
 		acks, s.acks = s.acks, acks[:0]
 		waiters, s.waiters = s.waiters, waiters[:0]
+		for _, waiter := range waiters {
+			if waiter.renewed != nil {
+				waiter.renewed.renewing = false
+			}
+		}
 		if s.quota > 0 && s.released == 0 && w.candidatesUpToLocked(s.rank) == 0 {
 			s.grantLocked(w.creditLocked()) // what has accumulated since the grant
 		}
@@ -243,7 +249,9 @@ func (s *source) run() {
 		s.reportLocked(acks, waiters, res.AckErrs, err, expires)
 		s.returnUnreceivedLocked(&res)
 		err = cmp.Or(err, res.ReadErr)
-		if s.leaving && !queueadmin.IsGone(err) {
+		// An idle worker loses nothing if it cannot tell a server that is gone, as when both are stopped together.
+		harmless := errors.Is(err, engine.ErrUnavailable) && !w.returnsJobs
+		if s.leaving && !queueadmin.IsGone(err) && !harmless {
 			w.closeErr = cmp.Or(w.closeErr, err)
 		}
 		if IsPermanent(err) {
@@ -269,7 +277,10 @@ func (s *source) run() {
 func (s *source) exchange(req share.Request, suspects bool, expires time.Time) (share.Result, []Job, error) {
 	set, p := s.w.set, s.partition
 	req.Suspect = suspects && req.MaxRecords > 0 && set.suspects.acquire(s)
-	res, err := s.leader.Exchange(set.o.Calls.Draining(), req)
+	res, err := s.leader.Exchange(s.w.requests, req)
+	if err != nil && s.w.requests.Err() != nil {
+		err = s.w.explainEnded(err)
+	}
 	if req.Suspect && !slices.ContainsFunc(res.Deliveries, func(d queue.Delivery) bool { return d.Suspect }) {
 		set.suspects.release()
 	}
@@ -289,6 +300,14 @@ func (s *source) exchange(req share.Request, suspects bool, expires time.Time) (
 	return res, jobs, queueadmin.ShareError(p, s.w.group, err)
 }
 
+// explainEnded returns the error of a request that Worker.requests has ended.
+func (w *Worker) explainEnded(err error) error {
+	if cause := context.Cause(w.requests); errors.Is(cause, engine.ErrUnavailable) {
+		return cause
+	}
+	return err
+}
+
 // reportLocked handles the results of acknowledgements. failed is the error of the whole request.
 func (s *source) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs []error, failed error, expires time.Time) {
 	w := s.w
@@ -304,6 +323,9 @@ func (s *source) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs []erro
 			s.postponeLocked(heldAck{acks[i], waiter})
 		case waiter.call != nil:
 			waiter.call.report(err)
+			if retry && errors.Is(failed, engine.ErrUnavailable) { // otherwise a restart of the server would cost the job an attempt
+				s.sendLocked(acks[i], ackWaiter{})
+			}
 		case j != nil:
 			if err == nil {
 				j.expires = expires

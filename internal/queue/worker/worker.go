@@ -38,6 +38,9 @@ type Worker struct {
 	handlers sync.WaitGroup // the goroutines of Work
 	wg       sync.WaitGroup // all others
 	closing  base.WaitOnce
+	// requests is the context of the sources' requests. Close cancels it if a dialed Log's server is gone.
+	requests    context.Context
+	endRequests context.CancelCauseFunc
 	// interrupted tells maintain that another goroutine has canceled a call. It is never closed.
 	interrupted chan struct{}
 
@@ -47,6 +50,8 @@ type Worker struct {
 	ready    []*Job // acquired and not taken, oldest first
 	running  []*Job // taken and not finished
 	closeErr error
+	// returnsJobs is set if Close has found jobs without an outcome, which leaving returns to the queue.
+	returnsJobs bool
 	// readyTimer is nil unless it is running; see watchReadyLocked.
 	readyTimer *time.Timer
 	// lease is how long a lock lasts after the request that acquired or renewed it was sent. It is 0 in a
@@ -85,6 +90,7 @@ func (w *Worker) start(topics []*catalog.Topic, settled chan<- error) error {
 		return err
 	}
 	w.stopped, w.stop = context.WithCancelCause(context.Background())
+	w.requests, w.endRequests = context.WithCancelCause(w.set.o.Calls.Draining())
 	w.wg.Go(w.maintain)
 	for rank, t := range topics {
 		if !w.cfg.Priority {
@@ -328,10 +334,13 @@ func (w *Worker) stopLocked(cause error) {
 func (w *Worker) Close() error {
 	w.closing.Do(func() {
 		w.stopWith(engine.ErrClosed)
-		w.awaitHandlers()
+		w.awaitCalls()
+		defer w.endRequests(nil)
+		defer w.set.o.Calls.OnOutage(w.endRequests)()
 
 		w.mu.Lock()
 		close(w.drained)
+		w.returnsJobs = len(w.running) > 0
 		for len(w.running) > 0 {
 			w.forgetLocked(w.running[0])
 		}

@@ -3,6 +3,7 @@ package produce
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -112,6 +113,8 @@ type Producer struct {
 	callbacks       []*callbackJob // FIFO queue; the first job is running
 	callbackBytes   int64
 	callbackRunning bool // runCallbacks is running; not tracked by wg, because it can start after Close
+
+	abandoned atomic.Bool // see Abandon
 
 	stop chan struct{}  // closed by Close when everything is drained
 	wg   sync.WaitGroup // dispatch and linger goroutines
@@ -233,6 +236,9 @@ func (p *Producer) Close() error {
 	p.mu.Unlock()
 	return p.closeErr
 }
+
+// Abandon ends the retries of a producer that is closing. Their records fail with engine.ErrClosed. It does not block.
+func (p *Producer) Abandon() { p.abandoned.Store(true) }
 
 // Metadata has the same fields as the root package's type of that name.
 type Metadata struct {

@@ -180,7 +180,7 @@ func (p *Producer) abandonReason(b *batch) error {
 		b.deadline = now.Add(p.DeliveryTimeout)
 	}
 	switch {
-	case p.Host.Draining().Err() != nil:
+	case p.Host.Draining().Err() != nil, p.abandoned.Load():
 		return fmt.Errorf("%w before the record was acknowledged", engine.ErrClosed)
 	case now.After(b.deadline):
 		return fmt.Errorf("%w after %v", ErrDeliveryTimeout, p.DeliveryTimeout)

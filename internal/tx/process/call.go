@@ -57,6 +57,9 @@ type Call struct {
 	stopping context.Context // canceled with the caller's context or by stop
 	stop     context.CancelCauseFunc
 	ended    chan struct{} // closed when Process returns
+	// serverGone is canceled if the server of a dialed Log is unreachable while the Call stops. It ends all commits.
+	serverGone context.Context
+	giveUp     context.CancelCauseFunc
 
 	// Records that read rows are processed in chunks. While one chunk commits, the next runs and
 	// sees its writes.
@@ -83,6 +86,7 @@ func Join(ctx context.Context, env Env, group string, topics []string, o member.
 	}
 	ctx, p.stop = context.WithCancelCause(engine.Persistent(ctx))
 	p.stopping = ctx
+	p.serverGone, p.giveUp = context.WithCancelCause(engine.Persistent(context.Background()))
 	p.stream = newStream(env.Updates.Buffers, p.commit, func() { p.member.TriggerReconcile() })
 	for i := range p.chunks {
 		buf := env.Updates.Buffers.New()
@@ -105,7 +109,14 @@ func Join(ctx context.Context, env Env, group string, topics []string, o member.
 // Run processes records until the Call fails or is stopped, and then leaves the group.
 func (p *Call) Run() (err error) {
 	ctx := p.stopping
+	var watching sync.WaitGroup
+	defer watching.Wait()
 	defer close(p.ended)
+	watching.Go(func() {
+		<-ctx.Done() // at the latest in end
+		defer p.env.Member.Calls.OnOutage(p.giveUp)()
+		<-p.ended
+	})
 	defer func() { err = p.end(ctx, err) }()
 	defer p.env.Member.Callouts.Enter(p)()
 	if err := p.checkDeadLetterTopic(ctx); err != nil {

@@ -188,12 +188,12 @@ func (p *Call) commit(batches []*engine.Append, seen engine.Seen, marks map[*mem
 }
 
 // errCommitAbandoned is returned when a stopped Process gives up waiting for a commit.
-var errCommitAbandoned = fmt.Errorf("leat: commit abandoned %v after Process was stopped", member.RequestTimeout)
+var errCommitAbandoned = errors.New("leat: commit abandoned after Process was stopped")
 
 // commitWithGrace commits processed records. Once Process is stopped, it waits for at most
 // member.RequestTimeout.
 func (p *Call) commitWithGrace(batches []*engine.Append, seen engine.Seen, marks map[*member.Partition]member.Mark) error {
-	ctx, cancel := context.WithCancel(engine.Persistent(context.Background()))
+	ctx, cancel := context.WithCancel(p.serverGone)
 	defer cancel()
 	grace := time.AfterFunc(math.MaxInt64, cancel)
 	defer grace.Stop()

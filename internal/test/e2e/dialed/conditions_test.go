@@ -137,7 +137,7 @@ func TestLongOutageIsReportedAndSurvived(t *testing.T) {
 				assert.ErrorIs(t, within(2*time.Second, update), leat.ErrUnavailable)
 				assert.ErrorIs(t, within(0, func() error { return l.Ready(t.Context()) }), leat.ErrNotReady)
 				assert.Contains(t, fmt.Sprint(l.Alerts()), "no server has been reachable for 6m")
-				assert.ErrorIs(t, within(15*time.Second, closing.Close), leat.ErrUnavailable, "its worker cannot leave")
+				assert.NoError(t, within(time.Second, closing.Close), "it has nothing to store")
 
 				outage[1](s)
 				fixture.Produce(t, s.log, "in", 0, "after")

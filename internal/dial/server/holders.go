@@ -1,0 +1,124 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"unique"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/dial/protocol"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
+	"github.com/leatlog/leat/internal/queue/share"
+	"github.com/leatlog/leat/internal/topic/catalog"
+)
+
+// lockHoldersMax limits holders.workers. A worker that is displaced returns with its next renewal.
+const lockHoldersMax = 8 << 10
+
+// holders are the group members and the workers of a session. When its connection ends, their coordinators and leaders are
+// told why, so that partitions and jobs need not wait for a timeout.
+type holders struct {
+	mu      sync.Mutex
+	members map[*protocol.MemberWatch]struct{} // one for each running WatchMember call
+	workers map[lockHolder]queue.Presence
+}
+
+// lockHolder is a worker that may have locks in a partition.
+type lockHolder struct {
+	in     *catalog.Partition
+	group  unique.Handle[string]
+	member queue.Member
+}
+
+func (h *holders) addMember(m *protocol.MemberWatch) (remove func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.members[m] = struct{}{}
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		delete(h.members, m)
+	}
+}
+
+// noteExchange follows a worker's successful requests.
+func (h *holders) noteExchange(p *catalog.Partition, group string, r *share.Request, res *share.Result) {
+	holder := lockHolder{p, unique.Make(group), r.Member}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch _, known := h.workers[holder]; {
+	case r.Leave != 0:
+		delete(h.workers, holder)
+	case !known && len(res.Deliveries)+len(res.Unreceived)+len(r.Acks) > 0:
+		for other := range h.workers {
+			if len(h.workers) < lockHoldersMax {
+				break
+			}
+			delete(h.workers, other)
+		}
+		h.workers[holder] = r.Presence
+	}
+}
+
+// RequireReclaim implements session.Peer.
+func (p *peer) RequireReclaim(ctx context.Context) {
+	var members sync.WaitGroup
+	defer members.Wait()
+	members.Go(func() { p.tellCoordinators(ctx) })
+	p.tellLeaders(ctx, func(r *queue.Request) { r.ReclaimMillis = p.Engine.Stretch(base.ReclaimTimeout).Milliseconds() })
+}
+
+// Excuse implements session.Peer.
+func (p *peer) Excuse(ctx context.Context) {
+	p.tellLeaders(ctx, func(r *queue.Request) { r.Presence.Excused = true })
+}
+
+func (p *peer) tellCoordinators(ctx context.Context) {
+	p.holders.mu.Lock()
+	members := slices.Collect(maps.Keys(p.holders.members))
+	p.holders.mu.Unlock()
+	members = slices.DeleteFunc(members, func(m *protocol.MemberWatch) bool { return !coordinator.IsDialedMember(m.Member) })
+	fanout.Each(len(members), func(i int) {
+		m := members[i]
+		g, err := p.Groups.Service(ctx, true)
+		if err == nil {
+			_, err = g.Heartbeat(ctx, coordinator.HeartbeatRequest{Group: m.Group, Member: m.Member, Epoch: coordinator.DisconnectedEpoch})
+		}
+		if !errors.Is(err, coordinator.ErrUnknownMember) {
+			p.reportUntold(m.Group, err)
+		}
+	})
+}
+
+// tellLeaders sends a request for no jobs on behalf of each worker.
+func (p *peer) tellLeaders(ctx context.Context, complete func(*queue.Request)) {
+	p.holders.mu.Lock()
+	workers := maps.Clone(p.holders.workers)
+	p.holders.mu.Unlock()
+	list := slices.Collect(maps.Keys(workers))
+	fanout.Each(len(list), func(i int) {
+		w := list[i]
+		r := queue.Request{Member: w.member, Presence: workers[w]}
+		complete(&r)
+		leader, err := p.Engine.Share(w.in.At, w.group.Value())
+		if err == nil {
+			_, err = leader.Exchange(ctx, share.Request{Request: r})
+		}
+		if !queueadmin.IsGone(queueadmin.ShareError(w.in, w.group.Value(), err)) {
+			p.reportUntold(w.group.Value(), err)
+		}
+	})
+}
+
+// reportUntold logs the failure of a request that only shortens a timeout, or saves an attempt. A canceled one was not needed.
+func (p *peer) reportUntold(group string, err error) {
+	if err != nil && !errors.Is(err, context.Canceled) {
+		p.Logger.Info("reporting the disconnection of a dialed Log failed; its timeouts apply", "group", group, "err", err)
+	}
+}
