@@ -59,8 +59,7 @@ type catchUp struct {
 // run sends bursts until the follower is close to the leader, and then returns it to dragonboat.
 func (c *catchUp) run() {
 	defer c.cancel()
-	l := c.all.joinLane(c.addr)
-	defer c.all.leaveLane(c.addr)
+	l := c.all.laneTo(c.addr)
 	// dragonboat sends one more message, which is dropped, and then waits for a response.
 	c.tellLeader(func() []pb.Message {
 		return []pb.Message{c.response(pb.Unreachable, 0), c.response(pb.HeartbeatResp, 0)}
@@ -335,10 +334,12 @@ func (c *catchUp) wake() {
 
 // lane is the connection that the catchUps to one peer share. It is separate from dragonboat's, so
 // that heartbeats and other shards' entries do not queue behind a burst.
+//
+// The connection stays open between catchUps, until the peer closes it as idle or the node closes. Both nodes take a
+// connection that ends for a sign of a poor link, so closing it after each of many short backlogs would make them sick.
 type lane struct {
-	turn  chan struct{} // capacity 1; held for a burst
-	conn  *messageConn  // guarded by turn; nil until needed
-	users int           // guarded by followers.mu
+	turn chan struct{} // capacity 1; held for a burst
+	conn *messageConn  // guarded by turn; nil until needed
 }
 
 // acquire waits for the turn, in order of arrival.

@@ -221,28 +221,11 @@ func (f *followers) startLocked(r *raftTransport, s *ledShard, replica uint64, a
 	f.node.wg.Go(c.run)
 }
 
-func (f *followers) joinLane(addr string) *lane {
+func (f *followers) laneTo(addr string) *lane {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	l := f.lanes[addr]
-	if l == nil {
-		l = &lane{turn: make(chan struct{}, 1)}
-		f.lanes[addr] = l
+	if f.lanes[addr] == nil {
+		f.lanes[addr] = &lane{turn: make(chan struct{}, 1)}
 	}
-	l.users++
-	return l
-}
-
-func (f *followers) leaveLane(addr string) {
-	f.mu.Lock()
-	l := f.lanes[addr]
-	l.users--
-	last := l.users == 0
-	if last {
-		delete(f.lanes, addr)
-	}
-	f.mu.Unlock()
-	if last {
-		l.close()
-	}
+	return f.lanes[addr]
 }
