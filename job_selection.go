@@ -17,6 +17,9 @@ type JobSelection struct {
 	Key []byte
 	// All selects every job and dead letter.
 	All bool
+	// Overwrite lets RunJobs redrive dead letters whose key has since been changed or deleted in a table or a compacted
+	// topic. Their jobs then replace the newer values. CancelJobs ignores it.
+	Overwrite bool
 	// Progress, if not nil, is called with the totals so far, at least about once a second while partitions are
 	// available, and at the end. It runs on the caller's goroutine, and may use the Log.
 	Progress func(JobTotals)
@@ -27,7 +30,7 @@ type JobTotals struct {
 	// Changed is the number of jobs that were changed. ByState divides it by the state in which they were found.
 	Changed int64
 	ByState map[JobState]int64
-	// Skipped counts the dead letters that RunJobs has permanently skipped, as [Log.Redrive] does.
+	// Skipped is 0, unless RunJobs is served by release 0.5.0, which finishes the dead letters that it cannot send.
 	Skipped int64
 	// Examined grows while the call searches. It may count a job several times.
 	Examined int64
@@ -56,6 +59,9 @@ func (l *Log) CancelJobs(ctx context.Context, group string, s JobSelection) (Job
 // It treats dead letters as [Log.Redrive] does, and has its errors too. A job that is snoozed or dies during the call
 // may be run, and counted, again. Otherwise RunJobs is like [Log.CancelJobs].
 func (l *Log) RunJobs(ctx context.Context, group string, s JobSelection) (JobTotals, error) {
+	if s.Overwrite {
+		return l.changeJobs(ctx, queueapi.OverwriteJobs, group, s)
+	}
 	return l.changeJobs(ctx, queueapi.RunJobs, group, s)
 }
 

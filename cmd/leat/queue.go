@@ -195,8 +195,8 @@ func (a *app) queueRedriveCommand() *cobra.Command {
 		Short: "Send dead letters back to their queues",
 		Long: "Send dead letters back to their queues, where they start again at attempt 1. Each is sent exactly once,\n" +
 			"so run the command again after an error or a timeout. The dead letter topic keeps its records.\n" +
-			"Dead letters from a table, or without a copy of their record, are permanently skipped; the server logs them.\n" +
-			"In a compacted topic, a redriven job overwrites its key's newer value, or revives a deleted key.\n" +
+			"A dead letter that cannot be sent stays, and the command fails with the reason after it has sent the others.\n" +
+			"For example, it would replace a newer value in a table or a compacted topic, which needs \"leat queue run --overwrite\".\n" +
 			"To redrive a single job, or those with a key, use \"leat queue run\".",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: a.completeQueues,

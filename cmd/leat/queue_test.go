@@ -185,3 +185,34 @@ func TestQueuesInCluster(t *testing.T) {
 		require.Regexp(t, `unknown: queue "half": [12] of 3 partitions`, list.stdout)
 	})
 }
+
+func TestQueueRedriveOverwritesOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	ctx, log := testContext(t), leattest.New(t)
+	_, err := log.CreateTopic(ctx, "rows", leat.TopicConfig{CleanupPolicy: leat.Compact, Table: true})
+	require.NoError(t, err)
+	rows, err := log.Table(ctx, "rows")
+	require.NoError(t, err)
+	w, err := log.NewWorker(ctx, "indexer", []string{"rows"})
+	require.NoError(t, err)
+	put := func(value string) {
+		require.NoError(t, log.Update(ctx, func(tx *leat.Tx) error { return tx.Put(rows, []byte("k"), []byte(value)) }))
+	}
+	put("old")
+	jobs, err := w.Take(ctx, 1)
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(w.Finish(ctx, leat.Reject(nil), jobs...), w.Close()))
+	put("new")
+	require.Eventually(t, func() bool {
+		q, err := log.DescribeQueue(ctx, "indexer")
+		return err == nil && q.DeadLetters == 1
+	}, time.Minute, 10*time.Millisecond)
+
+	in, fail := leatOn(t, leattest.ServeKafka(t, log))
+	require.Regexp(t, "rows:0:0 was not redriven: its key has since been changed.*--overwrite", fail(exitFailed, "queue", "redrive", "indexer"))
+	require.Contains(t, fail(exitUsage, "queue", "run", "indexer", "rows:0:0", "--overwrite"), "needs a selection")
+	require.Equal(t, "redrove 1 job (1 dead)\n", in("", "queue", "run", "indexer", "--state", "dead", "--overwrite"))
+	row, _, err := rows.Get(ctx, []byte("k"))
+	require.NoError(t, err)
+	require.Equal(t, "old", string(row.Value))
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 
 	"github.com/leatlog/leat/internal/base"
 )
@@ -14,6 +15,9 @@ const (
 	// actionsRemembered is the number of applied actions whose repetition is recognized.
 	actionsRemembered = 64
 )
+
+// ErrJobState is matched by the error of an action that does not apply to its job.
+var ErrJobState = errors.New("leat: action does not apply to the job")
 
 // ActionKind is the kind of an Action. The values are part of the protocol between nodes.
 type ActionKind int8

@@ -1,6 +1,7 @@
 package deadletter
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -26,6 +27,8 @@ const (
 	// originalHeaderPrefix escapes the headers that a job has from an earlier dead letter. Versions that do
 	// not know it drop them at a redrive.
 	originalHeaderPrefix = headerPrefix + "original."
+	// topicIDHeader has the id of the job's topic, in a queue's letter without a copy of its record.
+	topicIDHeader = headerPrefix + "topic.id"
 )
 
 // TooLargeMessage is logged for a dead letter whose copy of the record did not fit.
@@ -75,6 +78,18 @@ func Describe(letter engine.Record) queueapi.Job {
 	}
 	return j
 }
+
+// header returns the value of a letter's last header with the key, or nil.
+func header(letter engine.Record, key string) []byte {
+	for _, h := range slices.Backward(letter.Headers) {
+		if h.Key == key {
+			return h.Value
+		}
+	}
+	return nil
+}
+
+func isCopyHeader(h recordbatch.RecordHeader) bool { return h.Key == queue.DeadCopyHeader }
 
 func isLetterHeader(key string) bool {
 	return strings.HasPrefix(key, headerPrefix) || key == queue.DeadCopyHeader

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/consume"
 	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/tx/txbuf"
@@ -35,6 +36,8 @@ type Options struct {
 	Access  *access.Book
 	Calls   *calls.Gate
 	Logger  *slog.Logger
+	// Consumers is for reading the records that dead letters refer to.
+	Consumers consume.Env
 }
 
 // Mover moves jobs to dead letter topics and back. It is safe for concurrent use, and needs no closing.
@@ -83,6 +86,9 @@ func (m *Mover) Move(ctx context.Context, from *share.Replica, member queue.Memb
 		return m.acceptWith(ctx, p, from.Group, member, dead, func(tx *update.Tx, r engine.Record, d *queue.Delivery) error {
 			r.Headers = slices.DeleteFunc(r.Headers, m.isPendingDelay)
 			letter := New(cfg.DeadLetterTopic, from.Group, r, d, withCopy)
+			if !withCopy {
+				letter.Headers = append(letter.Headers, recordbatch.RecordHeader{Key: topicIDHeader, Value: []byte(t.ID.String())})
+			}
 			return tx.Produce(1, func(int) *engine.Record { return &letter })
 		})
 	}
@@ -134,11 +140,7 @@ func (m *Mover) EnsureTopic(ctx context.Context, group, name string) error {
 // acceptWith accepts a member's deliveries in one transaction, together with what fn adds for each.
 func (m *Mover) acceptWith(ctx context.Context, p *catalog.Partition, group string, member queue.Member, deliveries []queue.Delivery,
 	fn func(tx *update.Tx, r engine.Record, d *queue.Delivery) error) error {
-	if err := m.o.Calls.Begin(ctx); err != nil {
-		return err
-	}
-	defer m.o.Calls.End()
-	return m.o.Updates.Update(ctx, func(tx *update.Tx) error {
+	return m.update(ctx, func(tx *update.Tx) error {
 		acks := engine.Acks{In: p.At, Group: group, Member: member}
 		for i := range deliveries {
 			d := &deliveries[i]
@@ -149,9 +151,22 @@ func (m *Mover) acceptWith(ctx context.Context, p *catalog.Partition, group stri
 			if err != nil {
 				return err
 			}
-			acks.List = append(acks.List, queue.Ack{First: d.Offset, Last: d.Offset, Lock: d.Lock, Type: queue.Accept})
+			acks.List = append(acks.List, ackOf(d, queue.Accept))
 		}
 		tx.Accept(acks)
 		return nil
 	})
+}
+
+// update runs a transaction, for which Close waits.
+func (m *Mover) update(ctx context.Context, fn func(*update.Tx) error) error {
+	if err := m.o.Calls.Begin(ctx); err != nil {
+		return err
+	}
+	defer m.o.Calls.End()
+	return m.o.Updates.Update(ctx, fn)
+}
+
+func ackOf(d *queue.Delivery, t queue.AckType) queue.Ack {
+	return queue.Ack{First: d.Offset, Last: d.Offset, Lock: d.Lock, Type: t}
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/leatlog/leat/internal/access"
@@ -22,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/tx/update"
+	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
 // The limits of one transaction of Redrive.
@@ -33,6 +33,8 @@ const (
 // Redrive sends a queue's dead letters back to their partitions, if authorize allows it to read the dead letter topic
 // and to write to the queue's topics. It returns the number sent, also with an error. If the access.Actor of ctx
 // exceeds its quota, Redrive stops with an *access.ThrottledError.
+//
+// A letter is finished only together with sending its job. Any other letter stays, and Redrive returns its error at the end.
 func (m *Mover) Redrive(ctx context.Context, group string, authorize func(from string, to []string) error) (sent int, err error) {
 	if err := m.o.Admin.Reattach(ctx, group); err != nil {
 		return 0, err
@@ -52,56 +54,45 @@ func (m *Mover) Redrive(ctx context.Context, group string, authorize func(from s
 	if err := authorize(t.Name, slices.Compact(topics)); err != nil {
 		return 0, err
 	}
-	r := redrive{m: m, group: group, targets: targetsOf(partitions), member: queue.Member{ID: rand.Text()}}
+	r := m.newRedrive(group, queue.Member{ID: rand.Text()}, partitions)
 	for _, r.p = range t.Partitions() {
 		if err := r.run(ctx); err != nil {
-			return r.sent, err
+			return r.Jobs, err
 		}
 	}
-	return r.sent, r.left
-}
-
-func targetsOf(partitions []*catalog.Partition) map[base.TopicPartition]bool {
-	targets := make(map[base.TopicPartition]bool, len(partitions))
-	for _, p := range partitions {
-		targets[p.Name()] = !p.Topic.Config().Table
-	}
-	return targets
+	return r.Jobs, r.Left
 }
 
 // Sent is the result of RedriveSome.
 type Sent struct {
-	// Jobs were sent back. Skipped letters can never be, and are finished.
-	Jobs, Skipped int
-	// Left is the error of a letter that stays acquired, and that a later call may be able to send.
+	Jobs int
+	// Left is the error of a letter that was not sent, and stays acquired.
 	Left error
 }
 
-// RedriveSome is Redrive for the dead letters that a member has acquired in p. partitions are those of the queue. It
-// returns update.ErrLockLost if the member has lost some of the letters.
-func (m *Mover) RedriveSome(ctx context.Context, p *catalog.Partition, group string, member queue.Member, letters []queue.Delivery, partitions []*catalog.Partition) (Sent, error) {
-	r := redrive{m: m, p: p, group: group, member: member, targets: targetsOf(partitions)}
-	err := r.sendEach(ctx, letters)
-	return Sent{r.sent, r.skipped, r.left}, err
+// Batch is the dead letters that a member has acquired in one partition of a dead letter topic.
+type Batch struct {
+	In      *catalog.Partition
+	Group   string
+	Member  queue.Member
+	Letters []queue.Delivery
+	// Homes are the partitions to which the jobs may be sent.
+	Homes []*catalog.Partition
+	// Overwrite also sends the jobs whose key has another value by now.
+	Overwrite bool
+}
+
+// RedriveSome is Redrive for one batch. It returns update.ErrLockLost if the member has lost some of the letters.
+func (m *Mover) RedriveSome(ctx context.Context, b Batch) (Sent, error) {
+	r := m.newRedrive(b.Group, b.Member, b.Homes)
+	r.p, r.overwrite = b.In, b.Overwrite
+	err := r.send(ctx, b.Letters)
+	return r.Sent, err
 }
 
 // Throttled returns an *access.ThrottledError if the access.Actor of ctx has exceeded its quota.
 func (m *Mover) Throttled(ctx context.Context) error {
 	return m.o.Access.Throttled(m.steady(), access.ActorOf(ctx))
-}
-
-// RedriveOne sends back one dead letter that a member has acquired in p. home is the job's partition, or nil if the queue
-// does not read it. If the letter can never be sent, RedriveOne changes nothing and returns false.
-func (m *Mover) RedriveOne(ctx context.Context, p *catalog.Partition, group string, member queue.Member, letter *queue.Delivery, home *catalog.Partition) (sent bool, err error) {
-	r := redrive{m: m, p: p, group: group, member: member}
-	if home != nil {
-		r.targets = map[base.TopicPartition]bool{home.Name(): true}
-	}
-	record, err := worker.RecordOf(p.Name(), letter)
-	if _, ok := r.jobOf(record); err != nil || !ok || home != nil && home.Topic.Config().Table {
-		return false, err
-	}
-	return true, r.send(ctx, []queue.Delivery{*letter})
 }
 
 // Leave returns the dead letters that a member has acquired in p and has not sent. If ctx ends, that continues
@@ -120,22 +111,31 @@ func (m *Mover) Leave(ctx context.Context, p *catalog.Partition, group string, m
 	return p.MapError(err)
 }
 
-// redrive is a call of Redrive.
+// redrive is a call of Redrive or RedriveSome.
 type redrive struct {
-	m     *Mover
-	p     *catalog.Partition // the current one of the dead letter topic
-	group string
-	// targets are the queue's partitions. A producer of the dead letter topic must not reach others through it.
-	targets       map[base.TopicPartition]bool
-	member        queue.Member
-	sent, skipped int
-	// left is the error of a letter for a later call. The letter stays acquired until the end of its partition.
-	left error
+	Sent
+	m      *Mover
+	p      *catalog.Partition // the current one of the dead letter topic
+	group  string
+	member queue.Member
+	// homes are the queue's partitions. A producer of the dead letter topic must not reach others through it.
+	homes     map[base.TopicPartition]*catalog.Partition
+	overwrite bool
+	// left has the offsets of the letters in p that were not sent. The redrive group's MaxLocks bounds them.
+	left map[base.Offset]bool
+
+	// held are the letters that send is working on, whose locks were last renewed at the time renewed.
+	held    []queue.Delivery
+	renewed time.Time
 }
 
-// leavesLetter reports whether err concerns one letter, which a later call may be able to send.
-func (m *Mover) leavesLetter(err error) bool {
-	return produce.IsTooLarge(err) || errors.Is(err, engine.ErrUnknownPartition)
+func (m *Mover) newRedrive(group string, member queue.Member, homes []*catalog.Partition) *redrive {
+	r := &redrive{m: m, group: group, member: member, left: make(map[base.Offset]bool)}
+	r.homes = make(map[base.TopicPartition]*catalog.Partition, len(homes))
+	for _, p := range homes {
+		r.homes[p.Name()] = p
+	}
+	return r
 }
 
 // downloadPoll is the pause while dead letters are downloaded from tiered storage.
@@ -155,6 +155,7 @@ func (r *redrive) run(ctx context.Context) (err error) {
 		return p.MapError(err)
 	}
 	defer func() { err = cmp.Or(err, m.Leave(ctx, p, r.group, r.member)) }()
+	clear(r.left)
 	for {
 		res, err := offload.Get(ctx, m.o.Calls.Offload, r, func() (share.Result, error) {
 			return leader.Exchange(ctx, share.Request{Request: queue.Request{Member: r.member, MaxRecords: redriveRecordsMax, MaxBytes: redriveBytesMax, Suspect: true}})
@@ -173,30 +174,24 @@ func (r *redrive) run(ctx context.Context) (err error) {
 		if len(letters) == 0 && (len(res.Deliveries) > 0 || !res.More && !res.Suspects) {
 			return nil
 		}
-		if err := r.sendEach(ctx, letters); err != nil && !errors.Is(err, update.ErrLockLost) { // a new leader delivers the letters again
+		// A letter that was left returns when its lock expires. Examining it again could keep the call from ever ending.
+		letters = slices.DeleteFunc(letters, func(d queue.Delivery) bool { return r.left[d.Offset] })
+		if err := r.send(ctx, letters); err != nil && !errors.Is(err, update.ErrLockLost) { // a new leader delivers the letters again
 			return err
 		}
 	}
 }
 
-// sendEach is send, but leaves the letters that would fail the others.
-func (r *redrive) sendEach(ctx context.Context, letters []queue.Delivery) (lost error) {
-	if err := r.send(ctx, letters); !r.m.leavesLetter(err) {
-		return err
-	}
-	for one := range slices.Chunk(letters, 1) {
-		switch err := r.send(ctx, one); {
-		case r.m.leavesLetter(err):
-			r.left = err
-		case errors.Is(err, update.ErrLockLost):
-			lost = err
-		case err != nil:
-			return err
-		}
-	}
-	return lost
+// A job is what an acquired dead letter sends back.
+type job struct {
+	letter queue.Delivery
+	id     queueapi.JobID
+	// home is nil for a letter of another queue that shares the dead letter topic. This queue only passes it.
+	home   *catalog.Partition
+	record engine.Record
 }
 
+// send sends the jobs of the letters, except those that it leaves.
 func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 	if len(letters) == 0 {
 		return nil
@@ -204,56 +199,120 @@ func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 	if err := r.m.Throttled(ctx); err != nil {
 		return err
 	}
-	var last *update.Tx
-	var bytes, own int // other queues may share the dead letter topic
-	err := r.m.acceptWith(ctx, r.p, queueadmin.RedriveGroup(r.group), r.member, letters, func(tx *update.Tx, letter engine.Record, _ *queue.Delivery) error {
-		if tx != last {
-			last, bytes, own = tx, 0, 0
+	r.held, r.renewed = letters, r.m.steady()
+	// The jobs of each compacted partition get a commit of their own, so that a busy partition delays no other.
+	var direct []*job
+	var compacted []*history
+	for i := range letters {
+		j, err := r.jobOf(ctx, &letters[i])
+		switch {
+		case isLeft(err):
+			r.leave(j, err)
+		case err != nil:
+			return err
+		case r.overwrite || j.home == nil || !needsHistory(j.home):
+			direct = append(direct, j)
+		default:
+			compacted = addToHistory(compacted, j)
 		}
-		if slices.ContainsFunc(letter.Headers, r.namesGroup) {
-			own++
+	}
+	err := r.bisect(direct, func(jobs []*job) error { return r.commit(ctx, jobs, nil) })
+	for _, h := range compacted {
+		if err == nil {
+			err = r.bisect(h.jobs, func(jobs []*job) error { return r.sendCurrent(ctx, h, jobs) })
 		}
-		job, ok := r.jobOf(letter)
-		if !ok {
-			return nil
-		}
-		if writable, read := r.targets[base.TopicPartition{Topic: job.Topic, Partition: job.Partition}]; !read {
-			return fmt.Errorf("%w: queue %q does not read topic %q partition %d; create it if it is missing, start a worker, then redrive again",
-				engine.ErrUnknownPartition, r.group, job.Topic, job.Partition)
-		} else if !writable {
-			return nil
-		}
-		bytes += recordbatch.RecordSizeMax(job.Key, job.Value, job.Headers)
-		return tx.ProduceTo(&job, job.Partition)
-	})
-	if err == nil {
-		r.sent, r.skipped = r.sent+last.Len(), r.skipped+len(letters)-last.Len()
-		r.m.o.Access.Charge(r.m.steady(), access.ActorOf(ctx), bytes)
-		if own > last.Len() {
-			r.m.o.Logger.Warn("redrive skipped dead letters that are from a table or have no copy of their record", "group", r.group,
-				"topic", r.p.Topic.Name, "partition", r.p.Number, "offset", letters[0].Offset, "count", own-last.Len())
-		}
-	} else if errors.Is(err, engine.ErrOutcomeUnknown) {
-		err = fmt.Errorf("up to %d more dead letters may have been sent: %w", len(letters), err)
 	}
 	return err
 }
 
-func (r *redrive) namesGroup(h recordbatch.RecordHeader) bool {
-	return h.Key == GroupHeader && string(h.Value) == r.group
+// isLeft reports whether err concerns one letter, which stays for a later call.
+func isLeft(err error) bool {
+	return produce.IsTooLarge(err) || errors.Is(err, engine.ErrUnknownPartition) || errors.Is(err, queue.ErrJobState)
 }
 
-// jobOf returns the record to produce for a dead letter, if there is one.
-func (r *redrive) jobOf(letter engine.Record) (job engine.Record, ok bool) {
-	headers := make(map[string]string, len(letter.Headers))
-	for _, h := range letter.Headers {
-		headers[h.Key] = string(h.Value)
+func (r *redrive) leave(j *job, err error) {
+	r.left[j.letter.Offset] = true
+	r.Left = fmt.Errorf("the dead letter of %s was not redriven: %w", j.id, err)
+}
+
+// jobOf returns the job of a letter, also with an error.
+func (r *redrive) jobOf(ctx context.Context, d *queue.Delivery) (*job, error) {
+	j := &job{letter: *d}
+	letter, err := worker.RecordOf(r.p.Name(), d)
+	if err != nil || string(header(letter, GroupHeader)) != r.group {
+		return j, err
 	}
-	_, hasCopy := headers[queue.DeadCopyHeader]
-	number, err := strconv.ParseInt(headers[PartitionHeader], 10, 32)
-	if !hasCopy || headers[GroupHeader] != r.group || err != nil {
-		return engine.Record{}, false
+	described := Describe(letter)
+	j.id = described.JobID
+	j.home = r.homes[base.TopicPartition{Topic: j.id.Topic, Partition: j.id.Partition}]
+	if j.home == nil {
+		return j, fmt.Errorf("%w: queue %q does not read topic %q partition %d; create it if it is missing, start a worker, then redrive again",
+			engine.ErrUnknownPartition, r.group, j.id.Topic, j.id.Partition)
 	}
-	return engine.Record{Topic: headers[TopicHeader], Partition: int32(number), Key: letter.Key, Value: letter.Value,
-		Headers: append(jobHeaders(letter.Headers), recordbatch.RecordHeader{Key: queue.OnlyGroupHeader, Value: []byte(headers[TopicHeader] + "/" + r.group)})}, true
+	j.record = engine.Record{Topic: j.id.Topic, Partition: j.id.Partition, Key: letter.Key, Value: letter.Value, Headers: described.Headers}
+	if !slices.ContainsFunc(letter.Headers, isCopyHeader) {
+		err = r.readOriginal(ctx, j, string(header(letter, topicIDHeader)))
+	}
+	return j, err
+}
+
+// bisect passes the jobs to send. If one of them fails the others, bisect finds it by sending halves, and leaves it.
+func (r *redrive) bisect(jobs []*job, send func([]*job) error) error {
+	err := send(jobs)
+	switch {
+	case !isLeft(err):
+		return err
+	case len(jobs) == 1:
+		r.leave(jobs[0], err)
+		return nil
+	}
+	half := len(jobs) / 2
+	if err := r.bisect(jobs[:half], send); err != nil {
+		return err
+	}
+	return r.bisect(jobs[half:], send)
+}
+
+// commit produces the jobs and finishes their letters in one transaction, unless check fails. check may be nil.
+func (r *redrive) commit(ctx context.Context, jobs []*job, check func(*update.Tx) error) error {
+	if len(jobs) == 0 {
+		return nil
+	}
+	var sent, bytes int
+	err := r.m.update(ctx, func(tx *update.Tx) error {
+		if check != nil {
+			if err := check(tx); err != nil {
+				return err
+			}
+		}
+		sent, bytes = 0, 0
+		acks := engine.Acks{In: r.p.At, Group: queueadmin.RedriveGroup(r.group), Member: r.member}
+		for _, j := range jobs {
+			acks.List = append(acks.List, ackOf(&j.letter, queue.Accept))
+			if j.home == nil {
+				continue
+			}
+			if err := r.checkRow(ctx, tx, j); err != nil {
+				return err
+			}
+			record := j.record
+			only := recordbatch.RecordHeader{Key: queue.OnlyGroupHeader, Value: []byte(record.Topic + "/" + r.group)}
+			record.Headers = append(slices.Clip(record.Headers), only)
+			if err := tx.ProduceTo(&record, record.Partition); err != nil {
+				return err
+			}
+			sent++
+			bytes += recordbatch.RecordSizeMax(record.Key, record.Value, record.Headers)
+		}
+		tx.Accept(acks)
+		return nil
+	})
+	if errors.Is(err, engine.ErrOutcomeUnknown) {
+		return fmt.Errorf("up to %d more dead letters may have been sent: %w", len(jobs), err)
+	}
+	if err == nil {
+		r.Jobs += sent
+		r.m.o.Access.Charge(r.m.steady(), access.ActorOf(ctx), bytes)
+	}
+	return err
 }

@@ -35,8 +35,8 @@ const (
 	dropTimeout = 2 * time.Second
 )
 
-// ErrJobState is matched by the error of an action that does not apply to its job.
-var ErrJobState = errors.New("leat: action does not apply to the job")
+// ErrJobState is declared below this package, because a redrive returns it too.
+var ErrJobState = queue.ErrJobState
 
 // ErrActionLimit is matched by the error of an action that would apply, but cannot be stored yet. Callers ignore
 // ErrJobState, because a job can finish at any time.
@@ -220,9 +220,13 @@ func (x *action) redrive(ctx context.Context, p *catalog.Partition, offset base.
 	if o, err = x.apply(ctx, p, queueadmin.RedriveGroup(x.Group), queue.Action{Kind: queue.Take, Offset: offset, Member: member}); err != nil || !o.Applied {
 		return o, err
 	}
-	sent, err := x.DeadLetters.RedriveOne(ctx, p, x.Group, member, o.Delivery, home)
-	if err == nil && !sent {
-		err = fmt.Errorf("%w: the dead letter of %s has no copy of its record, or would overwrite a table's row", ErrJobState, x.Job)
+	batch := deadletter.Batch{In: p, Group: x.Group, Member: member, Letters: []queue.Delivery{*o.Delivery}}
+	if home != nil {
+		batch.Homes = []*catalog.Partition{home}
+	}
+	sent, err := x.DeadLetters.RedriveSome(ctx, batch)
+	if err == nil {
+		err = sent.Left
 	}
 	return o, err
 }

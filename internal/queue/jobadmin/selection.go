@@ -48,7 +48,7 @@ type selection struct {
 	left error
 }
 
-// Change serves one page of queueapi.CancelJobs or RunJobs; see queueapi.ChangeAll. If a partition fails, it returns the
+// Change serves one page of queueapi.CancelJobs, RunJobs or OverwriteJobs; see queueapi.ChangeAll. If a partition fails, it returns the
 // totals so far, and a Next that skips the partition.
 func (a *Admin) Change(ctx context.Context, req *queueapi.Request, authorize queueapi.Authorize) (resp queueapi.Response, err error) {
 	x := &selection{Admin: a, Request: req}
@@ -93,7 +93,7 @@ func (x *selection) sources(ctx context.Context, authorize queueapi.Authorize) (
 		return nil, err
 	case x.All == (x.State != "" || x.Key != nil):
 		return nil, &engine.ConfigError{Property: "All", Value: fmt.Sprint(x.All), Rule: "must be set if, and only if, there is neither a state nor a key"}
-	case x.Op == queueapi.RunJobs && x.State != "" && !slices.Contains(runStates, x.State):
+	case x.runs() && x.State != "" && !slices.Contains(runStates, x.State):
 		return nil, &engine.ConfigError{Property: "State", Value: string(x.State), Rule: fmt.Sprintf("must be empty or one of %v to run jobs", runStates)}
 	}
 	if err := x.Queues.Reattach(ctx, x.Group); err != nil {
@@ -111,7 +111,7 @@ func (x *selection) sources(ctx context.Context, authorize queueapi.Authorize) (
 		all = appendSources(all, position{State: i}, x.partitions)
 	}
 	if name := queueadmin.ReadConfig(x.Queues.Configs, x.Group).DeadLetterTopic; name != "" && (x.State == "" || x.State == queue.Dead) {
-		if x.Op == queueapi.RunJobs {
+		if x.runs() {
 			write = read
 		}
 		read = append(read, name)
@@ -125,9 +125,12 @@ func (x *selection) sources(ctx context.Context, authorize queueapi.Authorize) (
 	return resume(all, start), authorize(read, write)
 }
 
+// runs reports whether the request runs its jobs, instead of canceling them.
+func (x *selection) runs() bool { return x.Op != queueapi.CancelJobs }
+
 // states returns the states that are visited one after another. "" stands for all.
 func (x *selection) states() []queue.State {
-	if x.Op == queueapi.RunJobs && x.State == "" {
+	if x.runs() && x.State == "" {
 		return runStates
 	}
 	return []queue.State{x.State}
@@ -196,7 +199,7 @@ func (x *selection) send(ctx context.Context, s *source, group string, sel queue
 
 func (x *selection) stepInQueue(ctx context.Context, s *source) (out queue.Selected, err error) {
 	sel := queue.Selection{Action: queue.Action{Kind: queue.Cancel}, State: x.states()[s.State]}
-	if x.Op == queueapi.RunJobs {
+	if x.runs() {
 		sel.Kind = queue.Reschedule
 	}
 	// No worker has read the partition. After the first step, the error means that the queue was deleted.
@@ -217,7 +220,7 @@ func (x *selection) stepInLetters(ctx context.Context, s *source) (out queue.Sel
 		}
 	}
 	sel := queue.Selection{Action: queue.Action{Kind: queue.Cancel, Patient: true}, Headers: map[string]string{deadletter.GroupHeader: x.Group}}
-	if x.Op == queueapi.CancelJobs {
+	if !x.runs() {
 		out, err = x.send(ctx, s, group, sel)
 		out.Changed = asDead(queueapi.Totals{Changed: out.Changed}.Sum())
 		return out, err
@@ -228,12 +231,12 @@ func (x *selection) stepInLetters(ctx context.Context, s *source) (out queue.Sel
 	sel.Kind, sel.Member = queue.Take, queue.Member{ID: rand.Text()}
 	var sent deadletter.Sent
 	if out, err = x.send(ctx, s, group, sel); err == nil {
-		sent, err = x.DeadLetters.RedriveSome(ctx, p, x.Group, sel.Member, out.Deliveries, x.partitions)
+		sent, err = x.DeadLetters.RedriveSome(ctx, deadletter.Batch{In: p, Group: x.Group, Member: sel.Member, Letters: out.Deliveries,
+			Homes: x.partitions, Overwrite: x.Op == queueapi.OverwriteJobs})
 	}
 	if out.Changed = asDead(int64(sent.Jobs)); sent.Left != nil {
 		x.left = sent.Left
 	}
-	x.totals.Skipped += int64(sent.Skipped)
 	if err != nil || out.Repeated || sent.Left != nil {
 		_ = x.DeadLetters.Leave(ctx, p, x.Group, sel.Member) // or the locks expire
 	}

@@ -3,7 +3,6 @@ package queue
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -38,6 +37,8 @@ func TestQueueDeadLettersAndRedrive(t *testing.T) {
 		require.Equal(x, map[string]string{"own": "1", queue.DeadCopyHeader: "", "topic": "t", "partition": "0", "offset": "0",
 			"group": "q", "delivery.count": "2", "message": "second"}, headers)
 
+		_, err := x.l.CancelJob(x.ctx, "q", leat.JobID{Topic: "t", Offset: jobs[1].Offset, Dead: true})
+		require.NoError(x, err)
 		for round := range 2 { // a redriven job can die and be redriven again
 			for _, want := range []int{1, 0} {
 				sent, err := x.l.Redrive(x.ctx, "q")
@@ -141,9 +142,10 @@ func TestQueueDeadLettersHarmNoTopic(t *testing.T) {
 			require.NoError(x, w.Finish(x.ctx, leat.Reject(nil), x.take(w, "row")...))
 			require.Equal(x, leat.QueueCounts{}, x.counts())
 		}
+		x.produce(leat.Record{Topic: "table", Key: []byte("k"), Value: []byte("newer")})
 		sent, err := x.l.Redrive(x.ctx, "q")
-		require.NoError(x, err)
-		require.Equal(x, []any{0, leat.Offset(1), leat.Offset(1)}, []any{sent, x.end("table"), x.end("dlq.q")})
+		require.ErrorIs(x, err, leat.ErrJobState)
+		require.Equal(x, []any{0, leat.Offset(2), leat.Offset(1)}, []any{sent, x.end("table"), x.end("dlq.q")})
 	})
 }
 
@@ -169,27 +171,5 @@ func TestRedriveKeepsHeadersOfJob(t *testing.T) {
 			}
 		}
 		require.Equal(x, []string{"audit"}, messages)
-	})
-}
-
-func TestRedriveWarnsOfSkippedLetters(t *testing.T) {
-	inQueueTest(t, nil, func(x *queueTest) {
-		var logged strings.Builder
-		x.change = func(c *leat.Config) { c.Logger = slog.New(slog.NewTextHandler(&logged, nil)) }
-		x.restart()
-		fixture.CreateTopic(x, x.l, "dlq.q", leat.TopicConfig{MaxMessageBytes: 1000})
-		fixture.CreateTopic(x, x.l, "rows", leat.TopicConfig{CleanupPolicy: leat.Compact, Table: true})
-		x.produce(leat.Record{Topic: "dlq.q", Value: []byte("not a dead letter")})
-		for _, r := range []leat.Record{jobRecord(strings.Repeat("x", 2000)), {Topic: "rows", Key: []byte("k"), Value: []byte("row")}, jobRecord("a")} {
-			x.produce(r)
-			w := x.worker("q", r.Topic)
-			require.NoError(x, w.Finish(x.ctx, leat.Reject(nil), x.take(w, string(r.Value))...))
-			x.settle()
-		}
-		sent, err := x.l.Redrive(x.ctx, "q")
-		require.NoError(x, err)
-		require.Equal(x, 1, sent)
-		x.settle()
-		require.Regexp(x, "redrive skipped dead letters.* topic=dlq.q partition=0 offset=0 count=2\n", logged.String())
 	})
 }

@@ -213,6 +213,8 @@ func TestDeadLetterWithoutCopyStays(t *testing.T) {
 		x.produce(jobRecord("a"))
 		w := x.worker("q", "t")
 		require.NoError(x, w.Finish(x.ctx, leat.Reject(nil), x.take(w, "a")...))
+		x.settle()
+		require.NoError(x, x.partition("t").DeleteRecords(x.ctx, 1))
 		_, err := x.l.RunJob(x.ctx, "q", leat.JobID{Topic: "t"})
 		require.ErrorIs(x, err, leat.ErrJobState)
 		require.ErrorContains(x, err, "no copy")
