@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/console"
+	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -44,6 +45,7 @@ func TestCluster(t *testing.T) {
 		_, last := v.find("topic=t&text=in")
 		require.Equal(t, 12, last.Found)
 		require.Contains(t, words(v.see("cluster")), "3 nodes")
+		require.Contains(t, words(v.see("cluster")), buildinfo.Version())
 		require.Regexp(t, `Nodes Node Address State Leaders Size 1 node1:\d+ up .* 3 node3:\d+ up`, words(v.see("")))
 		status, body := v.send("cluster", "node", "3", "action", "drain")
 		require.Equal(t, 200, status)

@@ -389,6 +389,8 @@ func TestTopicChanges(t *testing.T) {
 	status, body := v.send("topics", "name", "orders")
 	require.Equal(t, http.StatusBadRequest, status)
 	require.Contains(t, words(body), "was rejected")
+	require.Contains(t, words(body), "already exists (TOPIC_ALREADY_EXISTS)")
+	require.NotContains(t, words(body), "Topic with this name", "Kafka's generic text")
 	_, body = v.send("topic?name=orders", "name", "orders", "action", "set", "setting", "retention.ms", "value", "86400000")
 	require.Contains(t, words(body), "retention.ms 86400000 24 hours")
 	status, _ = v.send("topic?name=orders", "name", "orders", "action", "set", "setting", "retention.ms", "value", "long")

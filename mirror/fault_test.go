@@ -669,7 +669,7 @@ func TestDeniedCheckpointStopsOnlyItsTopic(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		assert.Equal(t, []string{"0"}, w.target.copies(0))
 		assert.NoError(t, m.partition(0).Err)
-		assert.ErrorContains(t, m.partition(1).Err, "TOPIC_AUTHORIZATION_FAILED")
+		assert.ErrorContains(t, m.partition(1).Err, "this user lacks a permission on the topic (TOPIC_AUTHORIZATION_FAILED)")
 	})
 }
 

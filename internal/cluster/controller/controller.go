@@ -175,7 +175,7 @@ func checkDefaultFactor(img *raftmeta.Image) error {
 	}
 	if s := img.Settings(); s.DefaultReplicationFactor < recommendedFactor && nodes >= recommendedFactor && s.GrowTo == 0 {
 		return fmt.Errorf("default.replication.factor is %d, but there are enough nodes for %d; raise it with "+
-			"Log.SetDefaultReplicationFactor", s.DefaultReplicationFactor, recommendedFactor)
+			"Log.SetDefaultReplicationFactor or \"leat cluster replicate %[2]d\"", s.DefaultReplicationFactor, recommendedFactor)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/internal/cluster/coordinators"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
@@ -63,7 +64,7 @@ func (q *Router) CheckQueues() error {
 	}
 	for b := range q.core.Machine.Image().Brokers() {
 		if b.MaxVersion < core.QueuesVersion {
-			return fmt.Errorf("%w yet: node %d runs %s; upgrade all nodes", engine.ErrNoQueues, b.ID, b.Software)
+			return fmt.Errorf("%w yet: node %d runs %s; upgrade all nodes", engine.ErrNoQueues, b.ID, buildinfo.Describe(b.Software))
 		}
 	}
 	return nil
@@ -214,7 +215,7 @@ func (l shareLeader) Describe(ctx context.Context) (share.Info, error) {
 func (l shareLeader) List(ctx context.Context, listing queue.Listing) (share.Page, error) {
 	for b := range l.router.core.Machine.Image().Brokers() {
 		if b.MaxVersion < core.JobControlVersion {
-			return share.Page{}, fmt.Errorf("leat: %w: node %d runs %s, which cannot list jobs; upgrade all nodes", errors.ErrUnsupported, b.ID, b.Software)
+			return share.Page{}, fmt.Errorf("leat: %w: node %d runs %s, which cannot list jobs; upgrade all nodes", errors.ErrUnsupported, b.ID, buildinfo.Describe(b.Software))
 		}
 	}
 	reply, err := l.call(ctx, shareRequest{Op: list, Listing: listing})
