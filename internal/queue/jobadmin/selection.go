@@ -5,9 +5,11 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	mathrand "math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/access"
@@ -70,7 +72,7 @@ func (a *Admin) Change(ctx context.Context, req *queueapi.Request, authorize que
 		}
 	}
 	if len(x.totals.Changed) > 0 {
-		a.Logger.Info("jobs changed", "action", req.Op, "group", req.Group, "count", x.totals.Sum(), "were", x.totals.Changed)
+		a.Logger.Info("jobs changed", "action", req.Op, "group", req.Group, "count", x.totals.Sum(), "were", formatStates(x.totals.Changed))
 	}
 	if resp.Totals, resp.Next = x.totals, x.later; len(sources) > 0 {
 		resp.Next = sources[0].String()
@@ -254,4 +256,13 @@ func asDead(n int64) map[queue.State]int64 {
 		return nil
 	}
 	return map[queue.State]int64{queue.Dead: n}
+}
+
+// formatStates formats counts by state for the log, as in "dead: 2, ready: 1".
+func formatStates(counts map[queue.State]int64) string {
+	var parts []string
+	for _, state := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, fmt.Sprintf("%s: %d", state, counts[state]))
+	}
+	return strings.Join(parts, ", ")
 }
