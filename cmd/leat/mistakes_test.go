@@ -134,7 +134,7 @@ func TestDrainWaitNamesCauseAndRemedy(t *testing.T) {
 	killOther := func(c memoryCluster, _, other int) { c.Kill(other) }
 	for name, tc := range map[string]struct {
 		factor int
-		// node is the one to drain, and other is neither the controller nor the seed broker. N and O stand for them in reason.
+		// node is the one to drain, and other is neither the controller nor the seed broker. O stands for other in reason.
 		fault, remedy func(c memoryCluster, node, other int)
 		reason        string
 	}{
@@ -169,29 +169,35 @@ func TestDrainWaitNamesCauseAndRemedy(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 				defer cancel()
 				require.ErrorContains(t, c.Node(1).DrainNode(ctx, uint64(node)), "the drain continues: ")
-				for tries := 0; !reason.MatchString(c.nodeInfo(node).DrainWait); tries++ {
-					require.Less(t, tries, 100, c.nodeInfo(node).DrainWait)
-					time.Sleep(200 * time.Millisecond)
-				}
-				status := c.status().Brokers[node-1]
-				require.Regexp(t, reason, status.DrainWait)
-				require.Positive(t, *status.ShardsLeft)
+				awaitMessage(t, reason, func() string { return c.nodeInfo(node).DrainWait })
+				awaitMessage(t, reason, func() string { return c.status().Brokers[node-1].DrainWait })
 				if name != "copying" { // which would finish meanwhile
-					refusal := c.fail("cluster", "remove", id)
-					t.Log(refusal)
+					require.Positive(t, *c.status().Brokers[node-1].ShardsLeft)
+					awaitMessage(t, reason, func() string { return c.run("", "cluster", "status").stdout })
+					refusal := awaitMessage(t, reason, func() string { return c.fail("cluster", "remove", id) })
 					require.NotContains(t, refusal, "first", "the node is draining already")
-					for _, text := range []string{refusal, c.run("", "cluster", "status").stdout} {
-						require.Regexp(t, reason, text)
-						requireMessage(t, text)
-					}
 				}
 				tc.remedy(c, node, other)
 				require.NoError(t, c.Node(1).DrainNode(testContext(t), uint64(node)))
 				require.Empty(t, c.nodeInfo(node).DrainWait)
-				time.Sleep(time.Second) // until the controller has applied the last move
-				require.Contains(t, c.run("", "cluster", "status").stdout, "is drained and can be removed: leat cluster remove "+id)
+				drained := regexp.MustCompile("is drained and can be removed: leat cluster remove " + id)
+				awaitMessage(t, drained, func() string { return c.run("", "cluster", "status").stdout })
 			})
 		})
+	}
+}
+
+// awaitMessage returns the first result of get that matches want. The nodes learn of a fault at different times.
+func awaitMessage(t *testing.T, want *regexp.Regexp, get func() string) string {
+	t.Helper()
+	for tries := 0; ; tries++ {
+		message := get()
+		if want.MatchString(message) {
+			requireMessage(t, message)
+			return message
+		}
+		require.Less(t, tries, 100, "want %s, got %s", want, message)
+		time.Sleep(200 * time.Millisecond)
 	}
 }
 

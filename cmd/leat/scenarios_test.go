@@ -63,6 +63,7 @@ var scenarios = []scenario{
 	{on: withQueue, line: "queue run mailer mails:0:6"},
 	{on: withQueue, line: "queue reschedule mailer mails:0:1 --at 100h"},
 	{on: withQueue, line: "queue cancel mailer mails:0:99", fails: true},
+	{on: withQueue, line: "queue discard mailer mails:0:99", fails: true},
 	{on: withQueue, line: "queue pause new", write: kmsg.IncrementalAlterConfigs},
 	{on: withQueue, line: "queue resume new", write: kmsg.IncrementalAlterConfigs},
 	{on: withQueue, line: "queue config mailer"},
