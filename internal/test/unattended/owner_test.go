@@ -138,10 +138,16 @@ func (o *owner) settle() {
 	})
 }
 
+// unsetSetting is part of the alerts for a stored setting that the config lacks.
+const unsetSetting = "the config does not set"
+
 func (o *owner) alerts() string {
 	var all []string
 	for _, l := range o.logs {
 		all = append(all, l.Alerts()...)
+	}
+	if o.withoutPolicy { // these alerts last for as long as the settings are lost
+		all = slices.DeleteFunc(all, func(alert string) bool { return strings.Contains(alert, unsetSetting) })
 	}
 	return strings.Join(all, "\n")
 }
@@ -176,6 +182,7 @@ func (o *owner) missingSettings() {
 	o.halt()
 	o.withoutPolicy = true
 	o.start()
+	require.Contains(o.t, strings.Join(o.logs[0].Alerts(), "\n"), unsetSetting)
 	o.write()
 	o.wait(4, 2*day)
 	o.check()
