@@ -74,7 +74,8 @@ func TestUploaderKeepsTheStoredRetention(t *testing.T) {
 	require.InDelta(t, 12, kept, 1)
 	j.retention = 0
 	require.Equal(t, kept, j.run(5, day))
-	require.Empty(t, j.alerts)
+	require.Len(t, j.alerts, 1)
+	require.Contains(t, j.alerts[0], "keeps its stored retention of 240h")
 }
 
 func TestFirstRetentionOfAnEarlierRelease(t *testing.T) {
@@ -111,7 +112,8 @@ func TestFirstRetentionIsNeverShorterThanTheEarlierOne(t *testing.T) {
 	require.Equal(t, 6, idle.run(4, 3*time.Hour), "only one snapshot is old")
 	idle.earlier, idle.retention = false, 0
 	require.InDelta(t, 14, idle.run(30, day), 2)
-	require.Empty(t, idle.alerts)
+	require.Len(t, idle.alerts, 1)
+	require.Contains(t, idle.alerts[0], "keeps its stored retention of 312h")
 }
 
 func TestUploaderWithAWrongClock(t *testing.T) {

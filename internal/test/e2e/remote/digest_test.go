@@ -14,7 +14,7 @@ import (
 func digest(t *testing.T, s *store.Store) [32]byte {
 	t.Helper()
 	synctest.Wait()
-	sum, err := s.Digest(engine.LeaderEpochSetting, "confirmed-time", "erasure") // only snapshots have the last two
+	sum, err := s.Digest(engine.LeaderEpochSetting, "confirmed-time", "erasure", "unfinished", "census") // only snapshots have the last four
 	require.NoError(t, err)
 	return sum
 }
