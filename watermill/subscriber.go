@@ -33,7 +33,7 @@ type SubscriberConfig struct {
 	// NackDelay is the delay before a nacked message is redelivered. The default is
 	// DefaultNackDelay; a negative value means no delay.
 	NackDelay time.Duration
-	// Topic is the configuration of topics created by SubscribeInitialize.
+	// Topic is the configuration that SubscribeInitialize passes to leat.OpenTopic.
 	Topic leat.TopicConfig
 	// Options are passed to Log.JoinGroup. Without a Group they are passed to Log.NewConsumer, and
 	// each must be a leat.ConsumerOption. OnRevoked and OnLost have no effect, because the
