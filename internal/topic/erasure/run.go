@@ -220,11 +220,16 @@ func (r *run) compact(ctx context.Context, p *localPartition) error {
 	if err := cmp.Or(p.replica.DropTrimmed(), p.replica.DropTrimmedRows(ctx)); err != nil || !p.Topic.Config().CleanupPolicy.Compacts() {
 		return err
 	}
+	if r.scheduled() { // the next scheduled run removes the rest
+		// A program that writes in each of its short runs would never reach the current end, and so never purge its files.
+		if end, interrupted := r.asked[p.At.ID()]; interrupted {
+			return r.o.Maintenance.ResumeTo(ctx, p.Partition, end, p.unread)
+		}
+		r.asked[p.At.ID()] = p.end
+		return r.o.Maintenance.CompactTo(ctx, p.Partition, p.end, p.unread)
+	}
 	if err := r.o.Maintenance.CompactTo(ctx, p.Partition, p.end, p.unread); err != nil {
 		return err
-	}
-	if r.scheduled() {
-		return nil // the next scheduled run removes the rest
 	}
 	lag := p.Topic.Config().MinCompactionLag
 	if lag > 0 {

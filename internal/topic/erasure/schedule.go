@@ -27,7 +27,7 @@ type schedule struct {
 	// Requested is set from the start of a requested run until one has succeeded.
 	Requested bool `json:"requested,omitempty"`
 	// Ends has the ends that partitions with min.compaction.lag.ms had at the last request. A repeated run does not wait for
-	// later deletions, which may never cease.
+	// later deletions, which may never cease. Without a request, it has the ends of a scheduled run that Close has interrupted.
 	Ends map[base.PartitionID]base.Offset `json:"ends,omitempty"`
 	// Topics holds, by id, those that set max.compaction.lag.ms. A deleted one stays until it has been erased.
 	Topics map[string]*scheduled `json:"topics,omitempty"`

@@ -158,6 +158,7 @@ func (s *Service) work() {
 			continue // the next Open repeats the run
 		}
 		s.finish(r, ran, err, s.o.Clock.Now().Sub(began))
+		s.o.Maintenance.Report(maintenance.Erasure, true) // a failure has its own alert
 	}
 }
 
@@ -168,7 +169,13 @@ func (s *Service) erase(ctx context.Context, r *run, requested bool) (ran bool, 
 		return false, err
 	}
 	r.topics, r.partitions, r.asked = plan.topics, plan.partitions, s.schedule.Ends
+	if r.scheduled() && len(r.asked) > 0 {
+		plan.due = nil // the run only completes an interrupted one, so its topics stay due
+	}
 	err = engine.MapError(r.run(ctx))
+	if r.scheduled() && ctx.Err() == nil {
+		clear(r.asked) // after a failure, the next run covers the later deletions too
+	}
 	return true, cmp.Or(err, s.schedule.ended(&s.o, plan, err == nil))
 }
 

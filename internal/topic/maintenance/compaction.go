@@ -89,6 +89,17 @@ func (m *Manager) CompactTo(ctx context.Context, p *catalog.Partition, end, segm
 	return err
 }
 
+// ResumeTo continues a CompactTo that the end of an earlier run of the program has interrupted. It begins no pass once the
+// replica is compacted up to the offset, because this run may be too short for a whole one.
+func (m *Manager) ResumeTo(ctx context.Context, p *catalog.Partition, end, segmentFrom base.Offset) error {
+	r, err := p.Local()
+	// The first compaction may only complete an interrupted pass, which ends below the offset.
+	for run := 0; run < 2 && err == nil && max(r.CompactedTo(), r.LogStart()) < end; run++ {
+		_, err = m.compactNow(ctx, p, compactionScope{skipsSegment: true, segmentFrom: segmentFrom, onlyResumes: true})
+	}
+	return err
+}
+
 // compactNow compacts the partition when it has its turn.
 func (m *Manager) compactNow(ctx context.Context, p *catalog.Partition, scope compactionScope) (res engine.Compacted, err error) {
 	for ran := false; !ran && err == nil; {
@@ -182,7 +193,8 @@ func (m *Manager) compact(ctx context.Context, p *catalog.Partition, lane *compa
 	stats, err := r.Compact(ctx, o)
 	if err == nil {
 		compactionOf(p).completed.Store(new(m.o.Clock.Now()))
-		compactionOf(p).behind.Store(stats.Resumed && o.OnlyResume)
+		compactionOf(p).resumed.Store(stats.Resumed)
+		compactionOf(p).behind.Store(false)
 	}
 	account(stats)
 	// A batch of tombstones grows when it gets its delete horizon, to which its timestamps become relative.

@@ -24,7 +24,8 @@ type compactionState struct {
 	bytes, revisit int64
 	completed      atomic.Pointer[time.Time]         // the end of the last compaction
 	failed         atomic.Pointer[compactionFailure] // the last failure in the background
-	behind         atomic.Bool                       // the last compaction only completed an interrupted one, and more is due
+	behind         atomic.Bool                       // resumed is set, and the background pass has left more that is due
+	resumed        atomic.Bool                       // the last compaction continued an interrupted one
 	running        atomic.Pointer[compactionLane]    // the lane that is compacting the partition
 }
 
@@ -160,9 +161,9 @@ func (m *Manager) compactEach(ctx context.Context, due []compactionCandidate) {
 			} else if ctx.Err() == nil {
 				m.compactionFailed(c.p, err)
 			}
-			if behind := &compactionOf(c.p).behind; behind.Load() && ctx.Err() == nil {
+			if compactionOf(c.p).resumed.Load() && ctx.Err() == nil {
 				_, due := m.compactable(c.p, c.delay)
-				behind.Store(due)
+				compactionOf(c.p).behind.Store(due)
 			}
 			return cmp.Or(ctx.Err(), m.o.Store.Failure())
 		})

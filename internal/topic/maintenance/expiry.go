@@ -81,6 +81,9 @@ func (m *Manager) sweepExpired() {
 			m.ttlChanges.add(t.ID)
 		}
 	}
+	if len(m.ttlChanges.signal) > 0 {
+		m.backlog.expect(RowExpiry, 0) // it always starts at Open
+	}
 	for {
 		select {
 		case <-m.ttlChanges.signal:
@@ -88,6 +91,7 @@ func (m *Manager) sweepExpired() {
 			return
 		}
 		m.sweepTables()
+		m.Report(RowExpiry, true)
 	}
 }
 
@@ -107,6 +111,8 @@ func (m *Manager) sweepTables() {
 		var more <-chan struct{}
 		if len(active) > 0 {
 			more = busy
+		} else {
+			m.Report(RowExpiry, !anyFailing(tables))
 		}
 		select {
 		case <-more:
@@ -122,6 +128,16 @@ func (m *Manager) sweepTables() {
 			return
 		}
 	}
+}
+
+// anyFailing reports whether the last step has failed in a partition that this node leads.
+func anyFailing(tables map[engine.TopicID]*tableSweep) bool {
+	for _, t := range tables {
+		if slices.ContainsFunc(t.partitions, func(s *partitionSweep) bool { return s.failing }) {
+			return true
+		}
+	}
+	return false
 }
 
 // updateSweeps applies the changes of topics to the tables with a TTL. A table keeps its state if its TTL is
@@ -155,6 +171,7 @@ func (m *Manager) updateSweeps(tables, active map[engine.TopicID]*tableSweep) {
 func (m *Manager) sweepTable(t *tableSweep, d *recordbatch.Decompressor) (more bool) {
 	t.active = slices.DeleteFunc(t.active, func(s *partitionSweep) bool {
 		if !m.o.Engine.Leads(s.p.At) {
+			s.failing = false
 			return true
 		}
 		res, err := m.sweepPartition(s, m.o.Guard.Read(), d)

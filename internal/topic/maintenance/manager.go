@@ -114,6 +114,7 @@ func (m *Manager) Start() {
 	ctx := m.o.Calls.Context()
 	m.o.Calls.Go(func() { m.backlog.run(ctx) })
 	if d := m.o.CompactionInterval; d >= 0 {
+		m.backlog.expect(Erasure, 0) // it always starts at Open
 		m.every(d, m.backlog.expect(Compaction, d), goroutine.Compaction, m.compactAll)
 	}
 	if d := m.o.RetentionInterval; d >= 0 {

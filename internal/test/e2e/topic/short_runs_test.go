@@ -89,6 +89,13 @@ func TestShortRunsFinishBackgroundWork(t *testing.T) {
 			done: func(t *testing.T, l *leat.Log) bool {
 				return infoOf(t, l, "t").Records == 10 && l.Metrics().Compaction.Runs == 1
 			}},
+		"scheduled erasure": {topic: with(table, "MaxCompactionLag", fixture.Day), rows: 10,
+			configure: func(c *leat.Config, _ *leattest.Bucket) { c.CompactionBytesPerSecond = 100 << 10 },
+			begin:     func(t *testing.T, l *leat.Log) { putRows(t, l, "t", 10) },
+			done: func(t *testing.T, l *leat.Log) bool {
+				putRows(t, l, "t", 1) // each run leaves more to compact
+				return l.Metrics().Storage.Erasures > 0 && infoOf(t, l, "t").Records < 20
+			}},
 		"row expiry": {topic: with(table, "RowTTL", time.Hour), rows: 1, clustered: true,
 			done: func(t *testing.T, l *leat.Log) bool { return infoOf(t, l, "t").HighWatermark == 2 }},
 		"space reclamation": {topic: leat.TopicConfig{}, rows: 40,
@@ -182,15 +189,15 @@ func TestShortRunsAlertWhenWorkIsOverdue(t *testing.T) {
 					*c = with(*c, limit, rate)
 				})
 				run(func(l *leat.Log) {
-					fixture.CreateTopic(t, l, "t", leat.TopicConfig{CleanupPolicy: leat.Compact})
-					putRows(t, l, "t", 60)
+					fixture.CreateTopic(t, l, "t", leat.TopicConfig{CleanupPolicy: leat.Compact, SegmentBytes: 1})
+					putRows(t, l, "t", 40)
 				})
 				alertsAfterRun := func() (alerts string) {
 					time.Sleep(8 * fixture.Day)
 					run(func(l *leat.Log) {
 						time.Sleep(runTime)
 						alerts = strings.Join(l.Alerts(), "\n")
-						putRows(t, l, "t", 1)
+						putRows(t, l, "t", 40)
 					})
 					return alerts
 				}
