@@ -67,6 +67,7 @@ func (ctl *Controller) run() {
 	timer := ctl.core.Clock.NewTimer(controlInterval)
 	defer timer.Stop()
 	for {
+		slept := ctl.now()
 		select {
 		case <-w.News():
 			w.Take()
@@ -75,9 +76,26 @@ func (ctl *Controller) run() {
 		case <-ctl.core.Ctx.Done():
 			return
 		}
+		ctl.excusePause(ctl.now().Sub(slept) - controlInterval)
 		if err := ctl.runOnce(ctl.core.Ctx); err != nil && ctl.core.Ctx.Err() == nil {
 			ctl.core.Logger.Debug("controller reconciliation failed", "err", err)
 		}
+	}
+}
+
+// excusePause gives every node a new session if the controller has woken up late by half a session or more.
+//
+// When a host suspends all virtual machines of a cluster, no heartbeat arrives and no election takes place. After the
+// pause, the controller would fence every node before its next heartbeat.
+func (ctl *Controller) excusePause(late time.Duration) {
+	_, manual := ctl.core.Clock.(interface{ Advance(time.Duration) }) // a test advances it to let sessions expire
+	if manual || late < ctl.core.Config.SessionTimeout/2 {
+		return
+	}
+	ctl.mu.Lock()
+	defer ctl.mu.Unlock()
+	if ctl.liveness != nil {
+		ctl.liveness.tracker = raftmeta.NewLiveness(ctl.core.Config.SessionTimeout, ctl.now())
 	}
 }
 
