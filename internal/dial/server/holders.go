@@ -76,7 +76,17 @@ func (p *peer) RequireReclaim(ctx context.Context) {
 
 // Excuse implements session.Peer.
 func (p *peer) Excuse(ctx context.Context) {
-	p.tellLeaders(ctx, func(r *queue.Request) { r.Presence.Excused = true })
+	// If all nodes close at once, this node may lead a queue and lose its quorum during the write. ctx cannot end that
+	// write, but Log.Close does, once the listeners have closed. So the listener must not wait for it.
+	told := make(chan struct{})
+	p.Calls.Go(func() {
+		defer close(told)
+		p.tellLeaders(ctx, func(r *queue.Request) { r.Presence.Excused = true })
+	})
+	select {
+	case <-told:
+	case <-ctx.Done():
+	}
 }
 
 func (p *peer) tellCoordinators(ctx context.Context) {

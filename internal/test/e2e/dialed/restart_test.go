@@ -31,12 +31,14 @@ type owner struct {
 	log               func() *leat.Log
 	config            leat.DialConfig
 	stop, kill, start func()
+	// losesQuorum means that all nodes stop at once. A write in flight then times out, and may not be stored.
+	losesQuorum bool
 }
 
 func standaloneOwner(t *testing.T, test func(*testing.T, owner)) {
 	run(t, func(t *testing.T, s *site) {
 		s.net.SlowAll(lan)
-		test(t, owner{func() *leat.Log { return s.log }, s.config("a"), s.stop, s.crash, s.start})
+		test(t, owner{func() *leat.Log { return s.log }, s.config("a"), s.stop, s.crash, s.start, false})
 	})
 }
 
@@ -48,7 +50,7 @@ func clusterOwner(nodes ...int) func(*testing.T, func(*testing.T, owner)) {
 		synctest.Test(t, func(t *testing.T) {
 			c := leattest.NewCluster(t, 3, leattest.WithSeed(testenv.Seed()), quiet)
 			o := owner{log: func() *leat.Log { return c.Node(1) }, config: leat.DialConfig{Dialer: c.Dial, Logger: logger(t)},
-				kill: func() { c.Crash(100, nodes...) }, start: func() { c.Start(nodes...) }}
+				kill: func() { c.Crash(100, nodes...) }, start: func() { c.Start(nodes...) }, losesQuorum: len(nodes) == c.Len()}
 			for _, id := range nodes {
 				o.config.Addrs = append(o.config.Addrs, c.ClientAddrs()[id-1])
 			}
@@ -130,7 +132,9 @@ func (r restart) run(t *testing.T, o owner) {
 		case "stop owner":
 			o.stop()
 			ownerRuns = false
-			assert.Less(t, time.Since(began), restartMax, "stopping the owner")
+			if !o.losesQuorum {
+				assert.Less(t, time.Since(began), restartMax, "stopping the owner")
+			}
 		case "kill owner":
 			o.kill()
 			ownerRuns = false
@@ -169,7 +173,9 @@ func (r restart) run(t *testing.T, o owner) {
 	t.Log("all features have continued after", time.Since(began))
 	time.Sleep(time.Second) // for their commits
 	p.mu.Lock()
-	assert.Equal(t, map[string]int{"work": r.attempt, "worker": r.attempt}, p.attempts)
+	if stopsBoth := strings.HasPrefix(r.steps, "stop owner") && !workerRuns; !o.losesQuorum || !stopsBoth {
+		assert.Equal(t, map[string]int{"work": r.attempt, "worker": r.attempt}, p.attempts)
+	}
 	p.mu.Unlock()
 	p.stop(false)
 	assert.Equal(t, 2, count(t, rows, "processed"))
