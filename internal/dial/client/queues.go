@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -53,6 +54,9 @@ func (l leader) Exchange(ctx context.Context, r share.Request) (res share.Result
 				l.fetchBytes.Store(int64(nextFetchBytes(size, p.Call)))
 			}
 		}
+	}
+	if errors.Is(err, context.Canceled) { // a Log that gives up on its server also ends ctx
+		err = cmp.Or(c.Err(), err)
 	}
 	return res, c.explain(ctx, err, l.in)
 }
