@@ -36,7 +36,7 @@ const (
 	errOutdated refusal = "its key has since been changed or deleted; discard the dead letter, " + orOverwrite
 	errBusy     refusal = "its compacted partition is written too often to rule out a newer value of its key; try again, " + orOverwrite
 
-	orOverwrite = `or send it anyway with JobSelection.Overwrite ("leat queue run QUEUE --state dead --overwrite")`
+	orOverwrite = `or send it anyway with JobSelection.Key and Overwrite ("leat queue run QUEUE --state dead --key KEY --overwrite")`
 )
 
 func (r refusal) Error() string { return string(r) }

@@ -60,6 +60,9 @@ func (m *Mover) Redrive(ctx context.Context, group string, authorize func(from s
 			return r.Jobs, err
 		}
 	}
+	if r.leftInAll > 1 {
+		return r.Jobs, fmt.Errorf("%d dead letters stay; for example, %w", r.leftInAll, r.Left)
+	}
 	return r.Jobs, r.Left
 }
 
@@ -122,7 +125,8 @@ type redrive struct {
 	homes     map[base.TopicPartition]*catalog.Partition
 	overwrite bool
 	// left has the offsets of the letters in p that were not sent. The redrive group's MaxLocks bounds them.
-	left map[base.Offset]bool
+	left      map[base.Offset]bool
+	leftInAll int // in all partitions
 
 	// held are the letters that send is working on, whose locks were last renewed at the time renewed.
 	held    []queue.Delivery
@@ -233,6 +237,7 @@ func isLeft(err error) bool {
 func (r *redrive) leave(j *job, err error) {
 	r.left[j.letter.Offset] = true
 	r.Left = fmt.Errorf("the dead letter of %s was not redriven: %w", j.id, err)
+	r.leftInAll++
 }
 
 // jobOf returns the job of a letter, also with an error.

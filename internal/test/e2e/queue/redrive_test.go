@@ -184,6 +184,7 @@ func TestRedriveSendsTheOthersOfABatch(t *testing.T) {
 				for _, want := range []int{3, 0} {
 					sent, err := x.l.Redrive(x.ctx, "q")
 					require.ErrorIs(x, err, leat.ErrJobState)
+					require.ErrorContains(x, err, "2 dead letters stay")
 					require.Equal(x, want, sent)
 				}
 				require.EqualValues(x, 2, x.deadLetters())
