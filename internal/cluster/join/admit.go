@@ -1,6 +1,7 @@
 package join
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,6 +65,12 @@ func (j *Joiner) serveJoin(ctx context.Context, req joinRequest) (joinReply, err
 				refusal = checkSeeds(members, req.Seeds)
 			case !req.comesFrom(at) && (broker == nil || broker.Directory != r.Directory):
 				former, refusal = at, checkTakeover(img, req, at)
+				if refusal != nil {
+					// A staging node with one seed of production must not be told to replace production's node.
+					others := maps.Clone(req.Seeds)
+					delete(others, uint64(r.Node))
+					refusal = cmp.Or(checkSeeds(members, others), refusal)
+				}
 			}
 			if refusal != nil {
 				return nil, &replication.CallError{Code: rpc.CodeRejected, Message: refusal.Error()}
@@ -185,7 +192,8 @@ func withRemedy(err error) error {
 	case errors.Is(err, raftmeta.NodeIDInUse):
 		return fmt.Errorf("%w; stop one of the two processes, or start this one with an unused NodeID and an empty directory", err)
 	case errors.Is(err, raftmeta.AddressInUse):
-		return fmt.Errorf("%w; give each node its own addresses; if that node is permanently gone, drain and remove it first", err)
+		return fmt.Errorf("%w; give each node its own addresses; if that node is permanently gone, "+
+			"give this node its NodeID to replace it, or drain and remove it first", err)
 	case errors.Is(err, raftmeta.UnsupportedVersion):
 		return fmt.Errorf("%w; run the same version of leat on all nodes", err)
 	}
