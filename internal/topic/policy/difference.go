@@ -80,6 +80,8 @@ func (x difference) remedy(t *catalog.Topic) string {
 		field = "Partitions"
 		if n, _ := strconv.Atoi(x.want); n > c.Partitions && !c.Table { // compare has formatted it
 			apply = "call Log.AddPartitions"
+		} else if !x.set { // the program has not asked for this count, so deleting the topic is no advice to give
+			return "TopicConfig.Partitions is zero, which stands for TopicDefaults.Partitions; declare the topic's value"
 		}
 	case replicationFactor:
 		field, apply = "ReplicationFactor", "call Log.SetReplicationFactor in a cluster, or Log.SetDefaultReplicationFactor if the topic has no DedicatedShards"

@@ -198,6 +198,10 @@ func checkTopicEdit(t *testing.T, on testLog, name string, e edit, table, alter 
 		time.Sleep(10 * time.Second)
 	case strings.Contains(report, "open it with OpenTable"):
 		table, want = true, fixture.Topic(t, l, name).Config()
+	case strings.Contains(report, "TopicDefaults.Partitions; declare the topic's value"):
+		require.NotContains(t, report, "delete", e)
+		want = fixture.Topic(t, l, name).Config()
+		declared.Partitions = want.Partitions
 	case strings.Contains(report, "delete and recreate"):
 		require.NoError(t, l.DeleteTopic(ctx, name), e)
 	default:
