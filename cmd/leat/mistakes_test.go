@@ -211,8 +211,8 @@ func TestReplicateNamesTheNodeThatItWaitsFor(t *testing.T) {
 		if s.Controller == 2 || s.Brokers[1].Replicas > 0 {
 			target = 3
 		}
-		c.Kill(target)
-		require.NoError(t, c.Node(1).SetDefaultReplicationFactor(t.Context(), 3)) // before the node is fenced
+		require.NoError(t, c.Node(1).SetDefaultReplicationFactor(t.Context(), 3))
+		c.Kill(target) // before any time has passed in which it could have received the replica
 		time.Sleep(10 * time.Second)
 		var stderr bytes.Buffer
 		a := c.app("", io.Discard, &stderr)
