@@ -160,6 +160,7 @@ func TestConfigFileErrors(t *testing.T) {
 	for _, tt := range []struct{ name, text, want string }{
 		{"a.yaml", "dir: a\n\ndefault_partitions: 3\n", ":3: default_partitions: unknown setting; did you mean default-partitions?"},
 		{"a.yaml", "dir: a\nnum.partition: 3\n", ":2: num.partition: unknown setting; did you mean num.partitions?"},
+		{"a.properties", "log.retention.days=365\n", ":1: log.retention.days: unknown setting; set log.retention.hours"},
 		{"a.properties", "num.partition=3\n", ":1: num.partition: unknown setting; did you mean num.partitions?"},
 		{"a.yaml", "dir: a\nnum.partitions: 3\ndefault-partitions: 3\n", ":3: default-partitions: default-partitions is already set on line 2"},
 		{"a.yaml", "dir: a\ncache-bytes: \"6\"4MiB\nlisten: b\n", ":2: invalid YAML"},

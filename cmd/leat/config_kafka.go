@@ -230,6 +230,9 @@ func (b *kafkaBroker) other(s setting) error {
 	if hint := b.near.hint(s.name); hint != "" {
 		return s.problem(b.file, "unknown setting%s", hint)
 	}
+	if strings.HasPrefix(s.name, "log.retention.") { // ignoring it would delete records after the default time
+		return s.problem(b.file, "unknown setting; set log.retention.hours, log.retention.ms or log.retention.bytes")
+	}
 	b.unused = append(b.unused, s.name)
 	return nil
 }

@@ -98,6 +98,8 @@ func (s givenSetting) literalCause() string {
 		switch s.Name {
 		case "certificate-names": // regular expressions
 			continue
+		case "seeds": // parsing ignores the spaces around an item
+			value = strings.TrimSpace(value)
 		case "topic-default", "listener":
 			_, value, _ = strings.Cut(value, "=")
 		case "dir":
