@@ -31,7 +31,8 @@ func TestScrubReportsAndSkipsBadSector(t *testing.T) {
 		l := fixture.Open(t, cfg)
 		fixture.Produce(t, l, "first", 0, strings.Repeat("v", 1000))
 		require.NoError(t, fixture.Store(l).Flush())
-		bad.Store(prepared(disk.Files("log", ".blob"))[0])
+		blobs := prepared(disk.Files("log", ".blob"))
+		bad.Store(blobs[len(blobs)-1]) // a flush writes the files of large settings before those of batches
 		const behindBytes = 100_000
 		fixture.Produce(t, l, "second", 0, strings.Repeat("v", behindBytes))
 
