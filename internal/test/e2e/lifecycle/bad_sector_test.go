@@ -1,6 +1,8 @@
 package lifecycle
 
 import (
+	"cmp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -29,10 +31,12 @@ func TestScrubReportsAndSkipsBadSector(t *testing.T) {
 			return nil
 		}))
 		l := fixture.Open(t, cfg)
-		fixture.Produce(t, l, "first", 0, strings.Repeat("v", 1000))
+		fixture.Produce(t, l, "first", 0, strings.Repeat("v", 2000))
 		require.NoError(t, fixture.Store(l).Flush())
-		blobs := prepared(disk.Files("log", ".blob"))
-		bad.Store(blobs[len(blobs)-1]) // a flush writes the files of large settings before those of batches
+		bySize := func(a, b string) int {
+			return cmp.Compare(prepared(disk.FS().Stat(a)).Size(), prepared(disk.FS().Stat(b)).Size())
+		}
+		bad.Store(slices.MaxFunc(prepared(disk.Files("log", ".blob")), bySize)) // the smaller files have settings
 		const behindBytes = 100_000
 		fixture.Produce(t, l, "second", 0, strings.Repeat("v", behindBytes))
 
