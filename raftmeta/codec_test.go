@@ -57,6 +57,7 @@ func samples() []Command {
 		&CompleteMove{Shard: 16, Version: 6},
 		&SetPreferredLeaders{Shard: 16, Version: 7, Preferred: []NodeID{2, 4, 1}},
 		&LoseReplica{Shard: 16, Replica: 4},
+		&DeleteShard{Shard: 16},
 		&AllocateProducerIDs{BrokerEpoch{1, 17}},
 		&SetClusterSetting{Setting: SettingShardsPerFactor, Value: 24},
 		&SetConfigs{Resource: Resource{ResourceGroup, "billing"}, Changed: 300, Configs: map[string]string{"consumer.session.timeout.ms": "50000", "a": ""}},

@@ -41,6 +41,7 @@ const (
 	KindCompleteMove        Kind = 34
 	KindSetPreferredLeaders Kind = 35
 	KindLoseReplica         Kind = 36
+	KindDeleteShard         Kind = 37
 	KindAllocateProducerIDs Kind = 48
 	KindSetClusterSetting   Kind = 49
 	KindSetConfigs          Kind = 50
@@ -94,6 +95,8 @@ func (k Kind) String() string {
 		return "SetPreferredLeaders"
 	case KindLoseReplica:
 		return "LoseReplica"
+	case KindDeleteShard:
+		return "DeleteShard"
 	case KindAllocateProducerIDs:
 		return "AllocateProducerIDs"
 	case KindSetClusterSetting:
@@ -187,6 +190,8 @@ func decodeCommand(b []byte) (Command, *Error) {
 		c = decodeSetPreferredLeaders(d)
 	case KindLoseReplica:
 		c = &LoseReplica{Shard: takeNumber[ShardID](d), Replica: takeNumber[ReplicaID](d)}
+	case KindDeleteShard:
+		c = &DeleteShard{Shard: takeNumber[ShardID](d)}
 	case KindAllocateProducerIDs:
 		c = &AllocateProducerIDs{decodeBrokerEpoch(d)}
 	case KindSetClusterSetting:

@@ -322,3 +322,26 @@ func (c *LoseReplica) apply(img *Image, _ *Result) *Error {
 	img.putShard(s)
 	return nil
 }
+
+// DeleteShard deletes a data shard that has no partitions. It fails with Stale if a partition has
+// been assigned to the shard in the meantime, and is a no-op for a shard that is gone.
+type DeleteShard struct {
+	Shard ShardID
+}
+
+func (*DeleteShard) header() (Kind, byte, MetadataVersion) { return KindDeleteShard, 1, MetadataV11 }
+
+func (c *DeleteShard) encode(e *encoder) { e.uvarint(uint64(c.Shard)) }
+
+func (c *DeleteShard) apply(img *Image, _ *Result) *Error {
+	switch s := img.Shard(c.Shard); {
+	case s == nil:
+		return nil
+	case s.Kind == ShardMetadata:
+		return reject(InvalidRequest, "shard %d is the metadata shard, which cannot be deleted", c.Shard)
+	case s.Partitions > 0:
+		return reject(Stale, "shard %d has %s", c.Shard, plural(s.Partitions, "partition"))
+	}
+	img.shards = img.shards.without(c.Shard)
+	return nil
+}

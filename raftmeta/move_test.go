@@ -441,7 +441,7 @@ func TestUnrecoverable(t *testing.T) {
 	}
 	moves, err = PlanDrain(c.img(), 2)
 	want := "raftmeta: node 2 cannot hand over 1 shard (17) whose quorum was lost with the data directories of " +
-		"other nodes: the node cannot be removed; cancel the drain and keep using it"
+		"other nodes: delete the topics that are unavailable, or cancel the drain and keep using the node"
 	if len(moves) != 1 || moves[0].Shard != three || !errors.Is(err, Unrecoverable) || err.Error() != want {
 		t.Errorf("got %v, %v, want %q", moves, err, want)
 	}

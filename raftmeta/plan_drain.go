@@ -28,6 +28,37 @@ func PlanDrain(img *Image, node NodeID) ([]*MoveShard, error) {
 	return moves, errors.Join(err, unable)
 }
 
+// planDeleteEmpty returns the commands that delete the empty shards which block the drain of a
+// node, or first the metadata version upgrade that they require. moves is the result of PlanDrain.
+//
+// A shared shard outlives its topics. If a topic with one replica is deleted and its node dies, the
+// shard has no quorum and can never move, although nothing would be lost with it. Empty shards that
+// can move are kept, so that an ordinary drain does not raise the version and prevent a rollback.
+func planDeleteEmpty(img *Image, node NodeID, moves []*MoveShard) []Command {
+	var commands []Command
+	for s := range img.ShardsOn(node) {
+		if s.Kind == ShardMetadata || s.Partitions > 0 {
+			continue
+		}
+		isLeaving := img.quorum(s) == quorumLive && !slices.Contains(s.Voters(), node)
+		canMove := slices.ContainsFunc(moves, func(m *MoveShard) bool { return m.Shard == s.ID })
+		if !isLeaving && !canMove {
+			commands = append(commands, &DeleteShard{Shard: s.ID})
+		}
+	}
+	if len(commands) == 0 {
+		return nil
+	}
+	raise, err := PlanVersion(img, MetadataV11)
+	switch {
+	case err != nil:
+		return nil // a node is too old, so these shards are reported like those that have data
+	case raise != nil:
+		return []Command{raise}
+	}
+	return commands
+}
+
 // evacuate returns the moves that take all data shards off a node that is not eligible for new
 // replicas. The error is a NotEnoughBrokers *Error if a shard has no other node to move to.
 func (img *Image) evacuate(node NodeID) ([]*MoveShard, error) {
@@ -98,8 +129,8 @@ func (img *Image) stranded(node NodeID) (err error, others bool) {
 		errs = append(errs, reject(Unrecoverable, "%s without a quorum: start the nodes that are down (%s), with an empty directory if theirs is lost", cannotHandOver(node, down), join10(img.down(down))))
 	}
 	if len(lost) > 0 {
-		errs = append(errs, reject(Unrecoverable, "%s whose quorum was lost with the data directories of other nodes: the node cannot be removed; "+
-			"cancel the drain and keep using it", cannotHandOver(node, lost)))
+		errs = append(errs, reject(Unrecoverable, "%s whose quorum was lost with the data directories of other nodes: "+
+			"delete the topics that are unavailable, or cancel the drain and keep using the node", cannotHandOver(node, lost)))
 	}
 	return errors.Join(errs...), others
 }

@@ -9,7 +9,8 @@ import (
 // per shard. They replace lost and corrupt replicas, move replicas off draining nodes, rebuild the
 // replicas of dead nodes, adjust the metadata shard's voters and observers, and grow single-replica
 // shards (see [PlanGrowth]). When none of that is needed or in progress, they balance replicas, and
-// then leaders, except on [Image.WithoutBalancing].
+// then leaders, except on [Image.WithoutBalancing]. Empty shards that block a drain are deleted before
+// anything else.
 //
 // gone lists the nodes that have been down or hung for longer than a restart takes. Moves do not wait for
 // these nodes if there is an alternative.
@@ -41,6 +42,10 @@ func PlanUpkeep(img *Image, movesMax int, gone []NodeID) ([]Command, error) {
 		if b.Draining {
 			moves, err := PlanDrain(img, b.ID)
 			u.add(moves)
+			if deletions := planDeleteEmpty(img, b.ID, moves); len(deletions) > 0 {
+				// The other plans could move the shards that are about to be deleted.
+				return deletions, nil
+			}
 			errs = append(errs, err)
 		}
 	}

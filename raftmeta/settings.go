@@ -35,10 +35,12 @@ const (
 	MetadataV9 MetadataVersion = 9
 	// MetadataV10 adds actions on jobs, paused queues, queues with a single attempt, and schedules.
 	MetadataV10 MetadataVersion = 10
+	// MetadataV11 adds [DeleteShard].
+	MetadataV11 MetadataVersion = 11
 
 	// MetadataVersionMin and MetadataVersionMax are the range of versions that this build supports.
 	MetadataVersionMin = MetadataV1
-	MetadataVersionMax = MetadataV10
+	MetadataVersionMax = MetadataV11
 )
 
 // Settings holds the cluster-wide settings.

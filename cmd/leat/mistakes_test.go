@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -185,6 +186,49 @@ func TestDrainWaitNamesCauseAndRemedy(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDeletedTopicDoesNotBlockADrain(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		factor string
+		isDead bool
+	}{"only replica on a dead node": {"1", true}, "a replica on every node": {"3", false}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := newMemoryCluster(t, func(cfg *leat.Config) { cfg.Cluster.ReplicationFactor, cfg.Cluster.ShardsPerFactor = 2, 3 })
+				c.must("", "topic", "create", "t", "--partitions", "3", "-r", tc.factor)
+				c.must("", "topic", "delete", "t")
+				require.Positive(t, c.nodeInfo(3).Replicas)
+				if tc.isDead {
+					c.Kill(3)
+					time.Sleep(10 * time.Second)
+				}
+				require.NoError(t, c.Node(1).DrainNode(testContext(t), 3))
+				c.must("", "cluster", "remove", "3")
+				c.must("", "topic", "create", "t", "--partitions", "3", "-r", "1")
+				c.must("a\nb\nc\n", "produce", "t")
+			})
+		})
+	}
+}
+
+func TestTimeoutBoundsTheWaitForAStartingNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var readers sync.WaitGroup
+		defer readers.Wait()
+		c := newMemoryCluster(t)
+		c.dial = func(context.Context, string, string) (net.Conn, error) {
+			client, node := net.Pipe()
+			readers.Go(func() { _, _ = io.Copy(io.Discard, node) }) // until the command closes the connection
+			return client, nil
+		}
+		began := time.Now()
+		require.Contains(t, c.fail("topic", "list", "--timeout", "3s"), "may still be starting")
+		require.LessOrEqual(t, time.Since(began), 3*time.Second+probeStep)
+	})
 }
 
 // awaitMessage returns the first result of get that matches want. The nodes learn of a fault at different times.
