@@ -155,8 +155,6 @@ func (s *setting) set(flags *pflag.FlagSet, flag *pflag.Flag) error {
 		return flags.Set(flag.Name, s.values[0])
 	case s.form == otherSetting && flag.Name == "listener":
 		return errors.New(`must not be nested; write one dotted name for each value, such as outside.listen: ":9094"`)
-	case (s.form == otherSetting || s.form == nullSetting) && isList:
-		return errors.New("must be a list of plain values")
 	case s.form == listSetting && isList, s.form == mapSetting && isRepeatable(flag):
 		for _, v := range s.values {
 			if err := flags.Set(flag.Name, v); err != nil {
@@ -164,6 +162,8 @@ func (s *setting) set(flags *pflag.FlagSet, flag *pflag.Flag) error {
 			}
 		}
 		return nil
+	case isList:
+		return errors.New("must be a list of plain values")
 	}
 	return fmt.Errorf("must be a value (%s)", flag.Value.Type())
 }

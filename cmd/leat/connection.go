@@ -153,11 +153,28 @@ func (a *app) connect(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error)
 	}
 	within, cancel := a.withTimeout(ctx)
 	defer cancel()
-	if err := c.Ping(within); err != nil {
-		c.Close()
+	if err := pingOrClose(within, c); err != nil {
 		return nil, a.unreachable(ctx, err)
 	}
 	return c, nil
+}
+
+// pingOrClose pings a broker, and closes the client if that fails. kgo ignores ctx while it waits for the first response
+// on a new connection, as from a node that is starting. Only closing the client ends that wait.
+func pingOrClose(ctx context.Context, c *kgo.Client) error {
+	pinged := make(chan error, 1)
+	go func() { pinged <- c.Ping(ctx) }()
+	select {
+	case err := <-pinged:
+		if err != nil {
+			c.Close()
+		}
+		return err
+	case <-ctx.Done():
+		c.Close()
+		<-pinged
+		return ctx.Err()
+	}
 }
 
 // withTimeout returns a context that is done after --timeout.

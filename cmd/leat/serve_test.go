@@ -216,6 +216,7 @@ func TestServeConfigFile(t *testing.T) {
 		{"default-partitions: many\n", file + ":1: default-partitions: "},
 		{"default-partitions: [1, 2]\n", "must be a value (int)"},
 		{"topic-default: [[a]]\n", "must be a list of plain values"},
+		{"seeds: {1: a}\n", "must be a list of plain values"},
 		{"dir:\n", "must be a value (string)"},
 		{"- dir\n", file + ":1: must be lines of the form"},
 		{"dir: [\n", "yaml"},
