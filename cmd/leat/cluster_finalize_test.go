@@ -21,12 +21,12 @@ func TestClusterFinalize(t *testing.T) {
 			return info.MetadataVersion
 		}
 		require.Equal(t, 1, version())
-		require.Contains(t, c.must("", "cluster", "status"), "metadata version 1 of 10")
-		require.Equal(t, "the metadata version is 10\n", c.must("", "cluster", "finalize"))
-		require.Equal(t, 10, version())
+		require.Contains(t, c.must("", "cluster", "status"), "metadata version 1 of 11")
+		require.Equal(t, "the metadata version is 11\n", c.must("", "cluster", "finalize"))
+		require.Equal(t, 11, version())
 		require.NotContains(t, c.must("", "cluster", "status"), "finalize")
-		require.Equal(t, new(10), parse[clusterStatus](t, c.must("", "cluster", "status", "--json")).MetadataVersion)
-		require.Equal(t, finalized{10}, parse[finalized](t, c.must("", "cluster", "finalize", "--json")))
+		require.Equal(t, new(11), parse[clusterStatus](t, c.must("", "cluster", "status", "--json")).MetadataVersion)
+		require.Equal(t, finalized{11}, parse[finalized](t, c.must("", "cluster", "finalize", "--json")))
 	})
 }
 

@@ -117,7 +117,7 @@ func TestWrongSeedCannotClaimNodeID(t *testing.T) {
 			Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: c.net.Node("other1")},
 			Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: "other1:7001", ClientAddr: "other1:9092", Insecure: true,
 				Seeds: map[uint64]string{1: "other1:7001", 2: "other2:7001", 3: c.seeds[3]}}})
-		require.ErrorContains(t, err, "node 1 is at node1:7001, not other1:7001")
+		require.ErrorContains(t, err, "seeds belong to another cluster: in this cluster node 2 is at node2:7001, not other2:7001")
 
 		require.NoError(t, c.start(1))
 		require.Len(t, readAll(t, c.logs[1], "t", 100), 100)
