@@ -111,9 +111,10 @@ func TestCompactionInTheBackground(t *testing.T) {
 	_, err = overdue.Compact(t.Context())
 	require.NoError(t, err)
 	put(t, l, "overdue", 0, "a", "2")
-	round(29 * time.Minute)
+	// The lag is an upper bound: the scheduled erasure may compact the record once it has left the tail of 10 minutes.
+	round(9 * time.Minute)
 	require.Empty(t, done)
-	round(2 * time.Minute)
+	round(22 * time.Minute)
 	require.Equal(t, compacted{leat.TopicPartition{Topic: "overdue"}, 1}, <-done)
 
 	require.Equal(t, []string{"0 a=1", "1 a=2"}, contents(t, l, deletes, 0))
