@@ -44,7 +44,7 @@ func eachDeployment(t *testing.T, test func(t *testing.T, d deployment)) {
 		withCluster(t, func(t *testing.T, c *cluster) {
 			d := deployment{Log: c.Node(1), dialed: fixture.Dialed(), search: c.search}
 			for node := 1; node <= c.Len(); node++ {
-				d.nodes = append(d.nodes, c.Cluster.Node(node))
+				d.nodes = append(d.nodes, fixture.Server(c.Node(node)))
 			}
 			test(t, d)
 		})
