@@ -9,9 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -149,22 +147,21 @@ func fileUses(t *testing.T) (ofServe, ofOthers map[string]string) {
 	return ofServe, ofOthers
 }
 
-// runWithEachFile calls check with the result of every use of a file. name returns the file for a use.
-func runWithEachFile(t *testing.T, name func() string, check func(use, file string, r result)) {
+// runWithEachFile calls check with the result of every use of a file.
+func runWithEachFile(t *testing.T, file string, check func(use string, r result)) {
 	ofServe, ofOthers := fileUses(t)
 	for flag, needs := range ofServe {
 		for source, give := range sources {
-			file := name()
 			e, args := give(t, flag, file)
-			check(flag+" from "+source, file, e.run(t, slices.Concat(strings.Fields("serve --check --in-memory "+needs), args)...))
+			check(flag+" from "+source, e.run(t, slices.Concat(strings.Fields("serve --check --in-memory "+needs), args)...))
 		}
 	}
 	for use, line := range ofOthers {
-		file, args := name(), strings.Fields(line)
+		args := strings.Fields(line)
 		for i := range args {
 			args[i] = strings.ReplaceAll(args[i], "FILE", file)
 		}
-		check(use, file, env{}.run(t, args...))
+		check(use, env{}.run(t, args...))
 	}
 }
 
@@ -189,7 +186,8 @@ func TestFileUsesListsEveryFlag(t *testing.T) {
 // The systemd unit restarts the server after status 1, but not after status 2.
 func TestMissingFileExitsWithStatus1(t *testing.T) {
 	t.Parallel()
-	runWithEachFile(t, func() string { return filepath.Join(t.TempDir(), "$NAME") }, func(use, file string, r result) {
+	file := filepath.Join(t.TempDir(), "$NAME")
+	runWithEachFile(t, file, func(use string, r result) {
 		assert.Equal(t, exitFailed, r.status, "%s: %s", use, r.stderr)
 		assert.Contains(t, r.stderr, file+": no such file", use)
 		assert.Contains(t, r.stderr, "variables and commands are not expanded", use)
@@ -207,44 +205,13 @@ func TestLiteralFileNames(t *testing.T) {
 	}
 }
 
-// endlessFile returns a FIFO that has data until its reader closes it.
-func endlessFile(t *testing.T) string {
-	name := filepath.Join(t.TempDir(), "fifo")
-	require.NoError(t, syscall.Mkfifo(name, 0o600))
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		f, err := os.OpenFile(name, os.O_WRONLY, 0)
-		if !assert.NoError(t, err) {
-			return
-		}
-		defer f.Close()
-		for block := make([]byte, 64<<10); err == nil; {
-			_, err = f.Write(block)
-		}
-	}()
-	t.Cleanup(func() {
-		for { // if nothing has read the file, the writer waits for a reader
-			f, err := os.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-			require.NoError(t, err)
-			require.NoError(t, f.Close())
-			select {
-			case <-ended:
-				return
-			case <-time.After(time.Millisecond):
-			}
-		}
-	})
-	return name
-}
-
 func TestEndlessFileIsRejected(t *testing.T) {
 	t.Parallel()
-	runWithEachFile(t, func() string { return endlessFile(t) }, func(use, file string, r result) {
+	const endless = "/dev/zero"
+	runWithEachFile(t, endless, func(use string, r result) {
 		assert.Equal(t, exitFailed, r.status, "%s: %s", use, r.stderr)
-		assert.Contains(t, r.stderr, file+": file is too large: the limit is", use)
+		assert.Contains(t, r.stderr, endless+": file is too large: the limit is", use)
 	})
-	both := endlessFile(t)
-	_, err := leat.KafkaTLSFiles(both, both)
+	_, err := leat.KafkaTLSFiles(endless, endless)
 	require.ErrorContains(t, err, "file is too large")
 }
