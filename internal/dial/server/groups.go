@@ -102,7 +102,11 @@ func (c *call) heartbeat(q *coordinator.HeartbeatRequest) (none coordinator.Hear
 	if _, host := c.Conn.Client(); q.Epoch == coordinator.JoinEpoch {
 		q.ClientHost = "/" + host
 	}
-	return g.Heartbeat(c.Ctx, *q)
+	res, err := g.Heartbeat(c.Ctx, *q)
+	if err == nil {
+		c.holders.noteHeartbeat(q)
+	}
+	return res, err
 }
 
 func (c *call) watchMember(q *protocol.MemberWatch) (none, error) {
@@ -112,7 +116,6 @@ func (c *call) watchMember(q *protocol.MemberWatch) (none, error) {
 	}
 	changes, stop := g.Watch(q.Group, q.Member)
 	defer stop()
-	defer c.holders.addMember(q)()
 	for {
 		c.events.signal(q.Signal) // the first one covers the time before the call
 		select {

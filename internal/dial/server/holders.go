@@ -11,23 +11,25 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/coordinator"
-	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
-// lockHoldersMax limits holders.workers. A worker that is displaced returns with its next renewal.
-const lockHoldersMax = 8 << 10
+// holdersMax limits the members and the workers of a session. One that is displaced returns with its next request.
+const holdersMax = 8 << 10
 
 // holders are the group members and the workers of a session. When its connection ends, their coordinators and leaders are
 // told why, so that partitions and jobs need not wait for a timeout.
 type holders struct {
 	mu      sync.Mutex
-	members map[*protocol.MemberWatch]struct{} // one for each running WatchMember call
+	members map[groupMember]struct{}
 	workers map[lockHolder]queue.Presence
 }
+
+// groupMember is a member of a consumer group that may own partitions.
+type groupMember struct{ group, id string }
 
 // lockHolder is a worker that may have locks in a partition.
 type lockHolder struct {
@@ -36,14 +38,18 @@ type lockHolder struct {
 	member queue.Member
 }
 
-func (h *holders) addMember(m *protocol.MemberWatch) (remove func()) {
+// noteHeartbeat follows a member's successful heartbeats. The first one may already assign partitions.
+func (h *holders) noteHeartbeat(q *coordinator.HeartbeatRequest) {
+	if !coordinator.IsDialedMember(q.Member) {
+		return
+	}
+	member, leaves := groupMember{q.Group, q.Member}, q.Epoch < 0
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.members[m] = struct{}{}
-	return func() {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		delete(h.members, m)
+	if leaves {
+		delete(h.members, member)
+	} else {
+		setHolder(h.members, member, struct{}{})
 	}
 }
 
@@ -56,13 +62,20 @@ func (h *holders) noteExchange(p *catalog.Partition, group string, r *share.Requ
 	case r.Leave != 0:
 		delete(h.workers, holder)
 	case !known && len(res.Deliveries)+len(res.Unreceived)+len(r.Acks) > 0:
-		for other := range h.workers {
-			if len(h.workers) < lockHoldersMax {
-				break
-			}
-			delete(h.workers, other)
+		setHolder(h.workers, holder, r.Presence)
+	}
+}
+
+// setHolder stores a holder, and displaces another one if there are more than holdersMax.
+func setHolder[K comparable, V any](all map[K]V, holder K, v V) {
+	all[holder] = v
+	for other := range all {
+		if len(all) <= holdersMax {
+			return
 		}
-		h.workers[holder] = r.Presence
+		if other != holder {
+			delete(all, other)
+		}
 	}
 }
 
@@ -93,15 +106,14 @@ func (p *peer) tellCoordinators(ctx context.Context) {
 	p.holders.mu.Lock()
 	members := slices.Collect(maps.Keys(p.holders.members))
 	p.holders.mu.Unlock()
-	members = slices.DeleteFunc(members, func(m *protocol.MemberWatch) bool { return !coordinator.IsDialedMember(m.Member) })
 	fanout.Each(len(members), func(i int) {
 		m := members[i]
 		g, err := p.Groups.Service(ctx, true)
 		if err == nil {
-			_, err = g.Heartbeat(ctx, coordinator.HeartbeatRequest{Group: m.Group, Member: m.Member, Epoch: coordinator.DisconnectedEpoch})
+			_, err = g.Heartbeat(ctx, coordinator.HeartbeatRequest{Group: m.group, Member: m.id, Epoch: coordinator.DisconnectedEpoch})
 		}
 		if !errors.Is(err, coordinator.ErrUnknownMember) {
-			p.reportUntold(m.Group, err)
+			p.reportUntold(m.group, err)
 		}
 	})
 }

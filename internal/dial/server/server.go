@@ -139,7 +139,7 @@ func (s *Server) Open(ctx context.Context) (session.Peer, error) {
 		return nil, err
 	}
 	p := &peer{Server: s, events: newEvents(), mutating: make(chan struct{}, 4), turns: make(map[*call]turn.Claim)}
-	p.holders.members, p.holders.workers = make(map[*protocol.MemberWatch]struct{}), make(map[lockHolder]queue.Presence)
+	p.holders.members, p.holders.workers = make(map[groupMember]struct{}), make(map[lockHolder]queue.Presence)
 	p.connection, p.disconnect = context.WithCancel(context.Background())
 	return p, nil
 }

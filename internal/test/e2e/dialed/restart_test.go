@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
@@ -243,6 +244,23 @@ func TestOwnerTakesOverOnlyFromAWorkerThatHasEnded(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A program that crashes as it starts may send nothing after the heartbeat that joins its group.
+func TestOwnerTakesOverFromAMemberThatHasOnlyJoined(t *testing.T) {
+	run(t, func(t *testing.T, s *site) {
+		fixture.CreateTopic(t, s.log, "in", leat.TopicConfig{})
+		require.NoError(t, s.log.Update(t.Context(), func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "in"}) }))
+		c := s.connect("a").open()
+		joined := must(c, protocol.Heartbeat, coordinator.HeartbeatRequest{
+			Group: "group", Member: coordinator.DialedMemberID(), RebalanceTimeout: time.Minute, Topics: list("in")})
+		require.NotEmpty(t, joined.Assignment.Topics)
+		require.NoError(t, c.Close())
+
+		ctx, cancel := context.WithTimeout(t.Context(), restartMax)
+		defer cancel()
+		require.NoError(t, fixture.OnlyError(fixture.JoinGroup(t, s.log, "group", list("in")).Poll(ctx, 1)))
+	})
 }
 
 // A worker of 0.5.0 renews its locks only every 10 s.
