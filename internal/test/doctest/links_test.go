@@ -55,6 +55,19 @@ func TestLinksFromSource(t *testing.T) {
 	}
 }
 
+// TestReleasedAnchors checks the pages and headings that the docs and the messages of a release refer to.
+func TestReleasedAnchors(t *testing.T) {
+	targets, err := os.ReadFile(filepath.Join("testdata", "anchors.txt"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, target := range strings.Fields(string(targets)) {
+		if why := broken(filepath.Join(root, "README.md"), target); why != "" {
+			t.Errorf(`a release links to %s: %s; restore it, or put <a id="..."></a> at its new place`, target, why)
+		}
+	}
+}
+
 // walkMarkdown calls fn for every Markdown file of the repository.
 func walkMarkdown(fn func(path string) error) error { return walk(".md", fn) }
 
@@ -128,7 +141,9 @@ func broken(from, target string) string {
 		return err.Error()
 	}
 	for _, line := range prose(string(text)) {
-		if title, ok := strings.CutPrefix(strings.TrimLeft(line, "#"), " "); ok && strings.HasPrefix(line, "#") && anchor(title) == fragment {
+		title, spaced := strings.CutPrefix(strings.TrimLeft(line, "#"), " ")
+		isHeading := spaced && strings.HasPrefix(line, "#")
+		if isHeading && anchor(title) == fragment || line == `<a id="`+fragment+`"></a>` {
 			return ""
 		}
 	}
@@ -172,7 +187,7 @@ func TestCheck(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	write("other.md", "# A title, `with` code\n\n```\n# not a heading\n```\n")
+	write("other.md", "# A title, `with` code\n\n```\n# not a heading\n```\n<a id=\"moved\"></a>\n")
 	for _, tt := range []struct {
 		text string
 		ok   bool
@@ -181,6 +196,7 @@ func TestCheck(t *testing.T) {
 		{"[a](other.md \"title\") and [b](https://example.org/none)", true},
 		{"[a](mailto:someone@example.org)", true},
 		{"[a](other.md#a-title-with-code)", true},
+		{"[a](other.md#moved)", true},
 		{"# Here\n[a](#here)", true},
 		{"`[a](none.md)`", true},
 		{"```\n[a](none.md)\n```", true},
