@@ -9,7 +9,7 @@ each = @for d in $1; do echo "cd $$d && $2"; (cd $$d && $2) || exit 1; done
 
 .PHONY: test check gofmt tidy vet lint race race-slow adapters quickstart nocluster two-clients soak dialed examples modules fuzz \
 	test-clients test-upgrade check-dashboard check-console check-deploy torture years torture-netns \
-	torture-power torture-stopped scale stored bench results api
+	torture-power torture-stopped scale stored bench results api site
 
 # The gate: deterministic checks that every change must pass.
 
@@ -158,3 +158,9 @@ results:
 # Rewrites docs/api.txt after an intended change of the exported API.
 api:
 	go test ./internal/test/apitest -update
+
+# Builds the manual as a site with search, in dist/site. Needs Python 3.10 or later.
+site:
+	python3 -m venv dist/venv
+	dist/venv/bin/pip install -q -r tools/site/requirements.txt
+	dist/venv/bin/python -B -m mkdocs build --strict -f tools/site/mkdocs.yml
