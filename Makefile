@@ -159,8 +159,6 @@ results:
 api:
 	go test ./internal/test/apitest -update
 
-# Builds the manual as a site with search, in dist/site. Needs Python 3.10 or later.
+# Builds the manual as a site with search, in dist/site.
 site:
-	python3 -m venv dist/venv
-	dist/venv/bin/pip install -q -r tools/site/requirements.txt
-	dist/venv/bin/python -B -m mkdocs build --strict -f tools/site/mkdocs.yml
+	tools/site/build.sh
