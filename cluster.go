@@ -184,8 +184,8 @@ func (n *NodeInfo) addReplica(bytes int64) {
 // context's error with the node's NodeInfo.DrainWait, and the drain continues. It also returns an error if
 // UndrainNode cancels the drain.
 //
-// A shard without a quorum cannot be moved. If only such shards remain and no node returns within a
-// few SessionTimeouts, DrainNode returns raftmeta.Unrecoverable and names the missing nodes. The
+// A shard without a quorum cannot be moved. If only such shards remain and no node returns within
+// three SessionTimeouts, DrainNode returns raftmeta.Unrecoverable and names the missing nodes. The
 // node stays in the draining state.
 func (l *Log) DrainNode(ctx context.Context, node uint64) error {
 	if err := l.beginLocal(ctx); err != nil {
@@ -215,6 +215,11 @@ func (l *Log) UndrainNode(ctx context.Context, node uint64) error {
 // metadata voter, and logs a warning if that has not happened. Keep the removed node running while
 // the [ClusterInfo] of the other nodes has an alert about it. A node that removes itself from a cluster
 // of two waits the whole 5 s.
+//
+// To allow for concurrent removals, the quorum check does not count the votes of drained nodes with a
+// lower ID. This matters only while another node is down, hung or cut off. Repair that node first, or
+// cancel the drains of the nodes that will stay. If the node to remove hangs, stop it, and repeat the
+// call once it is fenced.
 func (l *Log) RemoveNode(ctx context.Context, node uint64) error {
 	if err := l.beginLocal(ctx); err != nil {
 		return err

@@ -27,13 +27,15 @@ const (
 	MetadataV6 MetadataVersion = 6
 	// MetadataV7 adds appends that depend on the last record of their partition, and the partition state
 	// that tracks it. A broker that supports it also validates key ranges, at any version in use.
-	// It also adds tables with a TTL.
+	// It also adds tables with a TTL, whose expired rows older builds would return. The appends use flag 2 of
+	// the update command, and partition state versions 3 and 4.
 	MetadataV7 MetadataVersion = 7
 	// MetadataV8 adds one-phase commits in data shards.
 	MetadataV8 MetadataVersion = 8
 	// MetadataV9 adds tiered storage: Raft snapshots may have references to remote storage.
 	MetadataV9 MetadataVersion = 9
 	// MetadataV10 adds actions on jobs, paused queues, queues with a single attempt, and schedules.
+	// It adds no command, but older leaders would ignore those features.
 	MetadataV10 MetadataVersion = 10
 	// MetadataV11 adds [DeleteShard].
 	MetadataV11 MetadataVersion = 11

@@ -15,7 +15,8 @@ import (
 
 // A pacer's durations are in election timeouts.
 const (
-	// hungSave is the duration from which a save counts as a hang, which extends no timeout.
+	// hungSave is the duration from which a save counts as a hang, which extends no timeout. It is 2.5 s by default,
+	// and affects only elections. The cluster reports a hung disk later; see package vitals.
 	hungSave = 5
 	// sharedHungSave replaces it while no quorum has fast disks. The ticks and messages of a longer save could overflow
 	// a replica's queue in dragonboat.

@@ -7,6 +7,26 @@
 // contact with them; see contact.go.
 //
 // A node whose network is slow is only distant, and gives up nothing but its leaderships; see distance.go.
+// From round trips of 1 s it gets no turns, so its updates succeed only while no other node writes the row.
+//
+// # What a sick node gives up
+//
+//   - Its leaderships move to healthy replicas, unless a link between those replicas is silent.
+//   - Its group members keep only the topics that no member on a healthy node subscribes to.
+//   - Its updates and table reads go to the leader, and its consumers read from another replica.
+//   - Its workers ask for jobs late, and so get only the jobs that other workers leave.
+//   - Metadata changes wait only briefly for it, so it may serve older metadata.
+//   - Ready on other nodes ignores the shards that need its vote.
+//
+// # Hung disks
+//
+// A disk hangs once an fsync has taken [Signal.HangTime]. Its node receives new replicas only if no other node can take
+// them, and moves to it are redirected after one SessionTimeout. After three SessionTimeouts the controller ignores
+// its heartbeats, and so fences it, unless the metadata quorum needs it.
+//
+// # Caveats
+//
+// A process that keeps being suspended can be reported as a slow disk or a cut link.
 //
 // All times are real, because a test's clock says nothing about a disk.
 //
