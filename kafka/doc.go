@@ -38,6 +38,53 @@
 // has full access. The transaction APIs are served only if [Backend.Transactions] is not nil.
 // docs/reference/kafka-protocol.md lists the supported APIs and versions.
 //
+// # Details of responses
+//
+// The responses of the coordinators are tested against those recorded from Apache Kafka, in
+// internal/coordinator/coordapi/testdata. Common admin errors use Kafka's text, because scripts
+// match it. Trailing bytes in a request are ignored, because librdkafka sends some.
+//
+//   - Produce advertises v0-2 only because clients infer features from them. It checks
+//     authorization before it validates a batch, and lists up to 10,000 rejected records. A
+//     compressed batch may have 1,677,721 headers, which decode to 64 MiB. Batches that grow through
+//     a topic's compression.type share a further [Limits].MemoryBytes, and beyond that get the
+//     retriable REQUEST_TIMED_OUT.
+//   - Fetch returns at once if an awaited topic is deleted, or if more records are readable than
+//     fit. A follower waits for an offset beyond its log, and then names the leader as the preferred
+//     read replica. It also sends clients away after 3 s without a leader, or once an fsync has
+//     taken 3 s.
+//   - An unknown leader's epoch is omitted, because librdkafka would treat it as the newest.
+//     DescribeTopicPartitions returns empty eligible leader replicas, because null breaks the Java
+//     client.
+//   - Admin requests with many items run 32 at a time. Those that change topics end at their
+//     timeout, but not within 3 s. A topic change is acknowledged once every live node has applied
+//     it, but waits at most 1 s for a node, or 0.1 s for a sick one.
+//   - A subscription pattern may have 10,000 steps. It matches the topics that the client may
+//     describe; with a custom authorizer, it matches all but the internal ones.
+//   - A share group member has an ID of up to 36 bytes, and gets all partitions of a topic that has
+//     up to 64. With leat.share.keep, subscribing needs the read ACL on the topics. Renewing a lock
+//     also renews up to 63 records that were acquired with it. Acknowledging a gap rejects it.
+//   - A late request goes undetected if its connection stays open through the wait of Arrivals. A
+//     client that pipelines 4 KiB or more behind the waiting request is disconnected.
+//   - Decoded arrays and tagged fields may take 64 MiB, and at most [Limits].MemoryBytesPerAddr.
+//
+// # Extensions
+//
+// leat's own tools use tagged fields, which other brokers ignore:
+//
+//   - Fetch returns only the headers and the checksum of one record, for a mirror.
+//   - Metadata counts the partitions that the client may not describe.
+//   - The ACL APIs reach the stored ACLs on a listener without access control.
+//   - DescribeUserScramCredentials returns the keys, for a backup.
+//   - DescribeProducers reads the rows of a table (internal/wire/tableapi), or polls an erasure
+//     (internal/wire/eraseapi).
+//   - DescribeShareGroupOffsets returns a queue's counts or its state, or carries the requests for
+//     jobs and schedules (internal/wire/queueapi).
+//   - AlterShareGroupOffsets redrives dead letters.
+//
+// They also request the leat.node.* properties and leat.backup.last by name.
+// internal/wire/properties/node.go defines each of them.
+//
 // # Buffer ownership
 //
 // A produced batch is passed to the store in its frame's buffer, or as a copy if it is a small part

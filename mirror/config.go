@@ -46,13 +46,13 @@ type Config struct {
 	// The time counts across restarts. Downtime counts after a grace period of an hour, and a step of the wall clock
 	// never. While the source's disk is full, copied records are deleted sooner, oldest first.
 	//
-	// If the target has deleted copies early, the originals stay; see [ErrTargetRetention]. To notice that on a Kafka
+	// If the target has deleted copies early, the source records stay; see [ErrTargetRetention]. To notice that on a Kafka
 	// target with a shorter retention, they wait for two of its retention checks, or up to a day if the mirror may not
 	// describe the brokers' configs.
 	DeleteAfter time.Duration
 
-	// IgnoreTargetRetention copies records that the target will delete on arrival, and lets DeleteAfter delete their
-	// originals. Set it for a target that is meant to have only recent records.
+	// IgnoreTargetRetention copies records that the target will delete on arrival, and lets DeleteAfter delete them
+	// from the source. Set it for a target that is meant to have only recent records.
 	IgnoreTargetRetention bool
 
 	// BytesPerSecond, if positive, limits the rate of keys, values and headers, before compression.

@@ -20,7 +20,7 @@ import (
 	"github.com/leatlog/leat/mirror"
 )
 
-// The TestTraffic tests are the benchmark behind the traffic table in docs/reference/mirror.md. They run on virtual time.
+// The TestTraffic tests are the benchmark behind the traffic table in bench/RESULTS.md. They run on virtual time.
 
 // daily returns the traffic of the next period, in MB a day.
 func (m *meter) daily(period time.Duration) float64 {

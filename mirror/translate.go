@@ -30,6 +30,9 @@ import (
 //
 // An offset on the target never moves back. Where a group is further ahead there, it keeps that offset. All other partitions
 // and groups are translated, and the error matches [ErrGroupAhead].
+//
+// A partition without a committed offset gets none. Records that the target had before the mirror's first start or last
+// reset count as read, unless they follow earlier copies from this source and the source lacks them.
 func (m *Mirror) TranslateGroups(ctx context.Context, groups ...string) error {
 	return m.translateGroups(ctx, groups, false)
 }

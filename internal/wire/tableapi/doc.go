@@ -8,6 +8,11 @@
 //	page   more int8 (0 or 1), then the rows
 //	row    partition int32, then an uncompressed record batch with one record
 //
+// The field has the tag 1048576, and a request has up to 8 MiB. A page ends with the row that reaches
+// 1 MiB, the listener's Fetch limit, or the rest of the client's consumer_byte_rate. With no quota
+// left, the request gets THROTTLING_QUOTA_EXCEEDED. After the request's timeout, at most a minute, a
+// scan returns the rows that it has found.
+//
 // An error is reported as that of one partition, without the field. A broker keeps no state between
 // requests: the client asks for the next page with the bounds that follow the last key.
 package tableapi
