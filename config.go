@@ -58,8 +58,10 @@ type Config struct {
 	// InMemory keeps all data in memory and discards it on Close. It is intended for tests.
 	InMemory bool
 	// WaitForLock makes Open wait until its context ends while another Log has Dir open, instead of returning [ErrLocked].
-	// A new process then takes over as soon as the old one closes or dies; see docs/how-to/redeploy.md.
+	// A new process then takes over as soon as the old one closes or dies; see [redeploying].
 	// Meanwhile Health reports a Log that is live but not ready, and the bucket is not used.
+	//
+	// [redeploying]: https://github.com/leatlog/leat/blob/main/docs/how-to/redeploy.md
 	WaitForLock bool
 	// Socket, if set to [UnixSocket](), lets the command line and its console reach the running Log through Dir.
 	Socket Socket
@@ -67,7 +69,9 @@ type Config struct {
 	// in the bucket. It works after a crash, on a read-only mount and on a full disk. Calls that write, including
 	// JoinGroup, Work and Checkpoint, return [ErrReadOnly]. Retention, compaction and schedules do not run.
 	//
-	// Read-only Logs can share a directory, but lock out a writer until they close. See docs/reference/directory.md.
+	// Read-only Logs can share a directory, but lock out a writer until they close. See [read-only Logs].
+	//
+	// [read-only Logs]: https://github.com/leatlog/leat/blob/main/docs/reference/directory.md#read-only-logs
 	ReadOnly bool
 
 	// TopicDefaults supplies the values of fields that a topic's config leaves zero.
@@ -85,7 +89,9 @@ type Config struct {
 	// Logger receives diagnostics. If nil, they are discarded.
 	Logger *slog.Logger
 	// Clock is the time source. If nil, the system clock is used. Data that a step of the clock or downtime makes
-	// due is deleted only after about an hour; see docs/reference/clocks.md.
+	// due is deleted only after about an hour; see [wrong clocks].
+	//
+	// [wrong clocks]: https://github.com/leatlog/leat/blob/main/docs/reference/clocks.md
 	Clock Clock
 	// Hooks notify the program of events in the Log.
 	Hooks Hooks
@@ -94,9 +100,11 @@ type Config struct {
 
 	// MemoryBudget is the memory, in bytes, from which the sizes of all buffers and caches derive; explicit sizes still
 	// apply. The documented defaults are those for 256 MiB. A smaller budget scales them down, and the rest of a larger
-	// one goes to the block cache. It is not a limit on the process; see docs/reference/capacity.md.
+	// one goes to the block cache. It is not a limit on the process; see [capacity planning].
 	//
 	// The minimum is 16 MiB. The default is a quarter of the lower of GOMEMLIMIT and the cgroup's limit, up to 256 MiB.
+	//
+	// [capacity planning]: https://github.com/leatlog/leat/blob/main/docs/reference/capacity.md
 	MemoryBudget int64
 	// CacheBytes is the size of the block cache. Table row lookups use up to half of it. Default 32
 	// MiB. If it is set, the cache keeps its contents while the Log is idle.
@@ -111,8 +119,11 @@ type Config struct {
 
 	// RetentionCheckInterval is the time between retention checks
 	// (log.retention.check.interval.ms). Default 5 minutes. If negative, retention runs only
-	// through [Topic.ApplyRetention]. The first check is that long after Open, or at Open if no check has
-	// run for an hour, so retention also works in a program that runs only briefly.
+	// through [Topic.ApplyRetention].
+	//
+	// The first check runs one interval after Open. If no check has finished for an hour, or for the
+	// interval if that is longer, Open starts one immediately. Retention therefore also works in a
+	// program that runs only briefly.
 	RetentionCheckInterval time.Duration
 	// CompactionInterval is the time between checks for partitions to compact
 	// (log.cleaner.backoff.ms). Default 15 s. If negative, compaction runs only through

@@ -65,24 +65,21 @@ func (e *EraseError) Error() string { return (*eraseapi.NodeError)(e).Error() }
 // Unwrap returns the cause.
 func (e *EraseError) Unwrap() error { return e.Err }
 
-// Erase returns once no file of any node holds the key or the value of anything that was deleted before the call: rows,
-// expired rows, superseded and trimmed records, topics, and the copies that queues had. It runs compaction,
-// truncates the Raft logs, and rewrites the files that have deleted data, while the Log stays in use. That can take as long
-// as copying the data, so delete many things and then erase once. Backups, tiered storage and mirrors are not changed.
+// Erase removes from every node's files the keys and values of everything that was deleted, overwritten or expired before the
+// call. It blocks until all nodes have finished, while the Log stays in use. That can take as long as copying the data, so
+// delete many things and then erase once. Backups, tiered storage and mirrors are not changed.
 //
-// The result lists what has to stay for now. A tombstone keeps its key for TopicConfig.DeleteRetention. An expired row
-// stays until the clock is confirmed. An overwritten value stays in the tail (see TopicConfig.SegmentAge) while a group, a
-// queue or one of the node's Consumers has yet to read the new value, unless a tombstone follows that in its partition.
+// The result lists what [must stay for now], such as the keys of tombstones. progress, which may be nil, is called on the
+// caller's goroutine.
 //
-// progress, which may be nil, is called on the caller's goroutine.
-//
-// Each node continues if ctx ends, and repeats an erasure that a crash or an error has interrupted. Erase returns an
-// [*EraseError] for each node that has failed or was unreachable for 30 s, after the others have finished. Call it again
-// once that node is back. It also returns [ErrClosed], or ctx's error with the step of each unfinished node.
+// Each node continues if ctx ends, and repeats an interrupted erasure. Erase returns an [*EraseError] for each node that has
+// failed or was unreachable for 30 s; call it again once that node is back. It also returns [ErrClosed] or ctx's error.
 //
 // Erase returns [ErrInCallback] where it would wait for its caller: in a hook, in the function of Update, View or Process,
-// and in a loop over Table.Scan or the initial rows of Table.Changes. It may be called from the function of Work, unless
-// the job's own record has been deleted. Erase then returns ErrInCallback, and the erasure continues once the job has ended.
+// in a loop over Table.Scan or the initial rows of Table.Changes, and in a job of Work whose record has been deleted.
+// Erase cannot recognize the caller's Kafka transactions, jobs from Worker.Take or scans under iter.Pull, so end those first.
+//
+// [must stay for now]: https://github.com/leatlog/leat/blob/main/docs/reference/erasure.md#the-guarantee
 func (l *Log) Erase(ctx context.Context, progress func(EraseProgress)) (res EraseResult, _ error) {
 	if err := contextError(ctx); err != nil {
 		return res, err

@@ -20,6 +20,11 @@ type Socket struct {
 //
 // Only the process's user and the system's administrator can connect. They have full access, on a cluster node to the whole
 // cluster: authentication, ACLs and the options of other listeners do not apply. Open fails if it cannot create the socket.
+//
+// Open restricts the directory run to the process's user, and replaces a socket that a crash has left. Backups omit the
+// socket. A path of more than 103 bytes is reached through /proc on Linux, and elsewhere through a temporary symbolic link.
+// A cluster node also relays up to 256 connections at run/nodes.sock to the cluster's nodes, with its own credentials.
+// Calling UnixSocket links the Kafka listener into the program.
 func UnixSocket() Socket { return Socket{(*Log).serveSocket} }
 
 func (s Socket) open(ctx context.Context, l *Log) error {

@@ -20,8 +20,10 @@ const (
 
 // TopicConfig configures a topic. A zero field inherits from Config.TopicDefaults or, if that is
 // also zero, from the stored deletion policy (see [Config]) or the default documented on the field.
-// Durations must be whole milliseconds; sizes
-// are in bytes.
+// Durations must be whole milliseconds; sizes are in bytes.
+//
+// By default, leat deletes records after 7 days, even if no consumer has read them. To keep them, set
+// Retention to [Forever]. Tables keep their rows, and queues keep their unfinished jobs.
 //
 // Every field except Partitions and ReplicationFactor corresponds to the topic property named on
 // the field; [TopicConfig.SetProperty] and [TopicConfig.Properties] convert between the two. A Log
@@ -87,7 +89,9 @@ type TopicConfig struct {
 	// MinCleanableDirtyRatio is the fraction of a partition that must have been written since the
 	// last compaction before it is compacted again: in (0, 1], or -1 for no minimum. Default 0.5.
 	// Kafka's min.cleanable.dirty.ratio, where 0 corresponds to -1. Unlike in Kafka, a partition below
-	// the ratio is compacted too, but at most hourly; see "Compaction" in docs/reference/storage.md.
+	// the ratio is compacted too, but at most hourly; see [compaction].
+	//
+	// [compaction]: https://github.com/leatlog/leat/blob/main/docs/reference/storage.md#compaction
 	MinCleanableDirtyRatio float64 `json:"min_cleanable_dirty_ratio,omitempty"`
 
 	// Compression is the codec of stored batches. Default ProducerCompression. Kafka's

@@ -27,6 +27,9 @@ type TypedTopic[K, V any] struct {
 // OpenTopic returns a typed topic, and creates the topic with cfg if it does not exist. Several goroutines
 // and nodes may open a topic at once.
 //
+// By default, leat deletes records after 7 days, even if no consumer has read them. To keep them, set
+// cfg.Retention to [Forever]. Tables keep their rows, and queues keep their unfinished jobs.
+//
 // An existing topic keeps its config, except for the fields that cfg.AlterExisting applies. If it then differs from the
 // topic that cfg would create, OpenTopic logs a warning, and [Log.Alerts] reports each difference with its remedy until it is
 // resolved. That includes the zero fields of cfg, so every program that opens a topic should pass the same config.

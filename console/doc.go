@@ -19,4 +19,32 @@
 //
 // Record contents are always escaped, never rendered as HTML. Changes require a CSRF token;
 // [ReadOnly] rejects all changes.
+//
+// Middleware that does not authenticate should reject requests while [leat.Log.InheritsAuthentication]
+// reports true. http.Server.Shutdown ends the live views and searches on that server.
+//
+// # Searching
+//
+// Matches are ordered by timestamp, then by partition and offset. The next page continues after the
+// last match, so no match is skipped or repeated, even if a partition's timestamps are out of order.
+// A search that was stopped, failed or skipped a partition has no next page. Browsing without a
+// search keeps each partition in offset order, and merges the partitions by timestamp.
+//
+// A key or value that starts with a zero byte is taken to have a schema id. If it cannot be decoded, and
+// has exactly 8 bytes or an id above 16,777,215, it is shown as plain bytes. The console uses its own
+// credentials for the schema registry, also with [Login].
+//
+// # Forms and names
+//
+// A form that fails is shown again with its input, except passwords. The HTTP status is 4xx for a
+// rejected change, and 502 or 503 for a broker error or an unknown outcome.
+//
+// Control characters in names are shown as \x1b or \u{202e}; type them that way to confirm a deletion.
+// Copyable commands quote every name, and write invisible characters in the shell's $'...' notation.
+//
+// # Memory
+//
+// Records are decoded one at a time and searched in place, so memory does not depend on the number of
+// records in a batch. Each page that reads records holds a Fetch response and a decompression buffer of
+// 4 MiB each. Larger batches and pages of a table's rows take up to 64 MiB, two at a time.
 package console

@@ -9,4 +9,24 @@
 //
 // A scheduled run leaves the tail that background compaction leaves. A requested run compacts a tail up to its last
 // tombstone, and beyond that as far as all known readers have read.
+//
+// A run covers sstables, blob files, the value log, write-ahead logs including recycled ones, Raft logs, the MANIFEST,
+// staged snapshots and the files of an upload in progress. A node that receives a replica during a run erases again.
+// A run stops keeping Raft logs for a replica that has been silent for 10 s, which then needs a snapshot.
+//
+// # Scheduled runs
+//
+// A deletion is erased after at most the interval of its topic, the age of the tail, min.compaction.lag.ms, the interval
+// of compaction checks and the run itself. The interval counts across restarts. A deleted topic gets one more run, if a
+// compaction check has seen it.
+//
+// A scheduled run does not compact other topics, and rewrites their sstables only if those also hold a scheduled topic.
+// All topics share blob files and the value log. So the run rewrites every blob file that has any garbage, and each value
+// log file that has some of the scheduled topics.
+//
+// # Cost
+//
+// A requested run compacts every compacted topic that has new records, and rewrites the files that have garbage. An sstable
+// of records that no compaction has rewritten yet is rewritten once. Beside heavy writes, the run also copies all values
+// of the sstables that reference a blob file with garbage.
 package erasure

@@ -10,4 +10,17 @@
 //
 // Retain and Compact serve the program's calls. They go through the engine, which calls RetainLocal and
 // CompactLocal on each node that is concerned.
+//
+// # Garbage that stays
+//
+// Freeing space costs I/O, so these leftovers stay until there is more to gain:
+//
+//   - Files that still have live data, until more than half of all data is unused, or a tenth on a full disk.
+//   - Garbage below a sixteenth of the directory or below 1 MiB, unless 1 GiB of large batches can be freed.
+//   - Deletions of small batches that are smaller than the sstables, once those exceed 64 MiB. Even Retain and Compact
+//     leave them to the background, unless the disk is full.
+//   - The state of idle producers, and the last 20,000 entries of a cluster's metadata log.
+//   - Large batches that were deleted before a crash. Each retention check searches 16 GiB of the value log for them, or
+//     all of it on a full disk.
+//   - A quarter of a memtable in the write-ahead log. The rest is freed within 15 minutes of the last write.
 package maintenance

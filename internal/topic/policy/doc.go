@@ -19,4 +19,7 @@
 //
 // [Declarations] does the related job for single topics: it reports where a topic differs from the one that
 // the config passed to OpenTopic would create.
+//
+// If a change of the record cannot be stored, as on a full disk, it still applies to the process. The Keeper raises an
+// alert and retries.
 package policy
