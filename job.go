@@ -104,6 +104,9 @@ func (l *Log) Jobs(ctx context.Context, group string, q JobQuery) (jobs []JobInf
 // effects of the function are not undone, and a Kafka client is not interrupted. CancelJob waits up to 15 seconds for
 // a transaction that has acknowledged the job.
 //
+// A partition remembers up to 10,000 canceled jobs that are blocked behind another blocked job, and further such
+// cancellations fail. Canceling a key's jobs in order, as [Log.CancelJobs] does, has no limit.
+//
 // For a finished job it returns [JobFinished] and [ErrJobState]. It also returns [ErrUnknownGroup], [ErrNoQueues],
 // [ErrUnknownTopic] for a topic that the queue does not read, [ErrUnknownPartition], or [errors.ErrUnsupported] during
 // a rolling upgrade. After [ErrOutcomeUnknown] the action may have been applied, and after any other error it has not.

@@ -23,10 +23,10 @@ import (
 // of [ConsumerGroup.Poll], but continues after a coordinator failover or the loss of its partitions,
 // unless fn has exceeded [WithMaxPollInterval].
 //
-// The options are those of [Log.JoinGroup], except that [WithAutoCommit] has no effect. With [WithRetry]
-// or [WithDeadLetters], Process continues after fn fails. It waits for topics that do not exist yet.
+// The options are those of [Log.JoinGroup]; [WithAutoCommit] is ignored. With [WithRetry] or [WithDeadLetters],
+// Process continues after fn fails.
 //
-// The [transactions reference] describes when commits start, when fn runs again, and how Process ends.
+// The [transactions reference] describes when fn runs again, and how Process ends.
 //
 // [transactions reference]: https://github.com/leatlog/leat/blob/main/docs/reference/transactions.md#process
 func (l *Log) Process(ctx context.Context, group string, topics []string, fn func(tx *Tx, r Record) error, opts ...GroupOption) error {
@@ -118,18 +118,13 @@ type RetryConfig struct {
 // As in [Log.Work], the function may return [RetryAfter], [Snooze] or [Reject], and a panic is reported to
 // [Hooks.CallbackPanicked].
 //
-// Only failures that the record may have caused count as attempts. These do not:
-//
-//   - A call that read stale rows, or that failed while earlier records were uncommitted. It is rerun at once.
-//   - A call that was interrupted; see [Tx.Context].
-//   - A call that failed because the Log was unavailable, for example with a [*LeaderError] or a full
-//     disk. It is retried after 1 s, with backoff up to 30 s.
-//   - A call that failed with [ErrClosed], [ErrTopicDeleted], [ErrUnknownGroup], [ErrStorageFailed] or
-//     [ErrCorrupt]. Process returns the error.
-//
-// Wrap the Log's errors with %w, so that Process recognizes them.
+// Only failures that the record may have caused count as attempts. Stale reads, interruptions and an
+// unavailable Log do not; the [transactions reference] lists them. Wrap the Log's errors with %w, so that
+// Process recognizes them.
 //
 // [Log.JoinGroup] rejects the option.
+//
+// [transactions reference]: https://github.com/leatlog/leat/blob/main/docs/reference/transactions.md#retries-and-dead-letters
 func WithRetry(c RetryConfig) GroupOption {
 	return groupOption(func(g *groupConfig) { g.failures.Retries, g.failures.RetryConfig = true, process.RetryConfig(c) })
 }
@@ -146,6 +141,8 @@ func WithRetry(c RetryConfig) GroupOption {
 // the same additional headers as that of a queue; see [DeadLetterErrorHeader]. To process dead letters
 // again, run Process on their topic in another group. [Log.Redrive] does not apply, because every consumer
 // group of the original topic would receive the record a second time.
+//
+// Dead letters expire with their topic's retention, after 7 days by default.
 //
 // [Log.JoinGroup] rejects the option.
 func WithDeadLetters(topic string) GroupOption {

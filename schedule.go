@@ -17,7 +17,9 @@ type Schedule struct {
 	Name string
 	// Every is the interval between ticks, at least 1 s. The ticks are its multiples since the Unix epoch.
 	Every time.Duration
-	// Cron has the five fields of a crontab, such as "30 2 * * mon-fri", or is a name such as "@daily".
+	// Cron has the five fields of a crontab, such as "30 2 * * mon-fri", or is a name such as "@daily". If both
+	// day fields are restricted, either one matches, and neither may start with "*/". The days L, L-2, 15W and LW and the
+	// weekdays 5L and 1#2 are also accepted. A month without such a day has no tick.
 	//
 	// At a change of daylight saving time, a skipped tick happens at the change, and a repeated one only the first
 	// time. An expression whose hour is exactly * keeps its pace instead.

@@ -120,7 +120,8 @@ func (k KeyRange) internal() store.KeyRange {
 // instead of after [TopicConfig].RowTTL. Tables without RowTTL and other topics ignore the header.
 //
 // Kafka producers can set it too: the key is leat-expires-at, and the value is Unix milliseconds as a
-// decimal integer. With any other value, RowTTL applies and the partition's leader logs a warning.
+// decimal integer. With any other value, RowTTL applies and the partition's leader logs a warning. If a record
+// has several such headers, the last one counts. A record without a timestamp expires only by this header.
 func ExpiresAt(t time.Time) Header { return table.ExpiresAt(base.UnixMillis(t)) }
 
 // newTables returns the set that serves the reads of the Log's tables.

@@ -24,14 +24,16 @@ type Change struct {
 type ChangeKind int
 
 const (
-	// ChangePut sets a row: one of the initial rows, or a later write.
+	// ChangePut sets a row: one of the initial rows, or a later write. The initial rows omit expired rows, but a
+	// later write is a ChangePut even if it has already expired.
 	ChangePut ChangeKind = iota + 1
-	// ChangeDelete deletes a row, which may not exist. The record's value is nil.
+	// ChangeDelete deletes a row, which may not exist. The record's value is nil. An expiry is a ChangeDelete once
+	// its tombstone is stored.
 	ChangeDelete
 	// ChangeReady occurs once in each iteration, as soon as the elements so far include every write
 	// that [Table.Scan] would have seen when the iteration started. From the zero position it directly
 	// follows the initial rows, even if there are none. From a saved position it follows the changes
-	// that were missed.
+	// that were missed, and waits for open Kafka transactions in the table.
 	ChangeReady
 	// ChangeProgress only advances the position, past other keys' records and transaction markers. It
 	// occurs at most once a second, and less often if the table has over 1,000 loops on this node. Saving
@@ -53,38 +55,18 @@ func (k ChangeKind) String() string {
 //
 // Pass the zero position to start with the initial rows. To resume, save the Position of any element
 // atomically with the state built up to and including it, and pass it as from, with the same range.
-// A position among the initial rows resumes with the remaining rows.
 //
 // Changes arrive in offset order within each partition, so the changes of one transaction may be
-// interleaved with others. An open Kafka transaction delays the later changes of its partitions,
-// and the ChangeReady of a resumed iteration. Changes that compaction removes before the loop reaches
-// them are skipped, but the latest change of a key never is. A change made during the initial scan
-// may be yielded again after it. Rows that DeleteRecords removes are not reported as deleted.
-//
-// The initial rows never include an expired row. After them, every write is a ChangePut even if it has
-// already expired, and an expiry is a ChangeDelete once its tombstone is stored. Raising or removing
-// [TopicConfig].RowTTL restores the expired rows that have no tombstone yet, but is not a change: a copy
-// whose initial rows omitted them lacks them until it is rebuilt from the zero position.
-//
-// All loops over a table share one reader, and a write wakes only those whose range has its key. A slow
-// loop delays no other. The loops of a Log share 32 MiB for initial rows and 32 MiB for changes; when that is
-// full, a slow loop loses its buffer and reads the same records again. On a node that is cut off from a
-// partition's leader, the loop keeps waiting; the Log warns of that within 30 s, and counts it in
-// [TableMetrics].StaleTables.
-//
-// Two errors mean that the state must be discarded and rebuilt from the zero position:
-//
-//   - [ErrWatchBehind], if DeleteRecords has removed unread changes, or if the position is older than
-//     TopicConfig.DeleteRetention and compaction has removed a tombstone after it. A replica that was
-//     transferred since a compaction cannot tell which records that removed, and causes ErrWatchBehind
-//     if it removed any record after the position.
-//   - [ErrInvalidPosition], if from belongs to another range or topic, including a deleted topic of
-//     the same name, or is ahead of the log after a restore from an older backup. If the restored log
-//     has grown past the position, Changes detects that by the last record that it read from each
-//     partition, unless that offset has been compacted or deleted.
+// interleaved with others. The latest change of a key is always yielded, but compaction may remove earlier
+// changes first. A change made during the initial scan may be yielded again after it.
 //
 // An error, including the context's, is yielded with an empty Change and ends the iteration. After
-// any other error, resume from the last position. That includes the 5-minute limit of the scan.
+// [ErrWatchBehind] or [ErrInvalidPosition], discard the state and start from the zero position. After any
+// other error, including the 5-minute limit of the scan, resume from the last position.
+//
+// The [tables reference] describes delays, and the events that Changes does not report.
+//
+// [tables reference]: https://github.com/leatlog/leat/blob/main/docs/reference/tables.md#changes
 func (t *Table) Changes(ctx context.Context, keys KeyRange, from TablePosition) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		for c, err := range t.rows.Changes(engine.Persistent(ctx), keys.internal(), from.at) {
@@ -101,11 +83,19 @@ func (t *Table) Changes(ctx context.Context, keys KeyRange, from TablePosition) 
 // ErrWatchBehind ends a loop over [Table.Changes] that may have missed a delete, because
 // compaction or Partition.DeleteRecords removed the tombstone before the loop reached it. Discard the
 // state built from the loop, and start again with the initial rows.
+//
+// Compaction keeps a tombstone for TopicConfig.DeleteRetention. A replica that was transferred since a
+// compaction cannot tell which records that compaction removed, and causes ErrWatchBehind if any unread
+// record is missing.
 var ErrWatchBehind = table.ErrBehind
 
 // ErrInvalidPosition is matched by the error for a [TablePosition] that is malformed, belongs to
 // another topic or key range, or refers to records that the table does not have, as after a restore
 // from an older backup. Discard the state that was saved with it, and start from the zero position.
+//
+// If a restored log has grown past the position, Changes detects the restore by the last record that it read
+// from each partition. It misses the restore if that record has been compacted or deleted, or if the two logs
+// differ only after it.
 var ErrInvalidPosition = table.ErrInvalidPosition
 
 // TablePosition is a point in the iteration of [Table.Changes], from which a later iteration can

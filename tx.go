@@ -14,6 +14,9 @@ import (
 // Tx is a transaction, passed to the function of [Log.Update], [Log.Process] or [Log.View]. After
 // that function returns, its methods return [ErrTxDone].
 //
+// If a method fails because the context has ended or the Log is closing, nothing is stored, even if the
+// function ignores the error.
+//
 // A Tx is not safe for concurrent use; concurrent calls return [ErrConcurrentTx].
 type Tx struct{ inner update.Tx }
 
@@ -165,21 +168,18 @@ func (tx *Tx) ExpectRow(t *Table, key []byte, offset Offset) error {
 }
 
 // ExpectPartition returns a [*ConflictError] unless the last committed record of a partition has the
-// given offset. [NoOffset] expects that the partition has never had a record. The offset is that of the
-// last record consumed with read_committed, or comes from [Log.UpdateWithMetadata]. Transaction markers,
-// aborted records and the transaction's own records do not count. [Tx.Produce] chooses a record's
-// partition with [KeyPartitioner].
+// given offset. [NoOffset] expects that the partition has never had a record. Transaction markers, aborted
+// records and the transaction's own records do not count. [Tx.Produce] chooses a record's partition with
+// [KeyPartitioner].
 //
-// Return the error from the transaction function: [Log.Update] then stores nothing, and returns it
-// without a retry. If a record is committed between ExpectPartition and the commit, the function runs
-// again, and ExpectPartition then fails. So of several transactions that expect the same offset and
-// append, only one commits. The commit waits for open Kafka transactions in the partition.
+// Return the error from the transaction function: [Log.Update] then stores nothing, and does not retry.
+// Of several transactions that expect the same offset and append, only one commits. The commit waits for
+// open Kafka transactions in the partition.
 //
 // From the first such append on, the partition remembers the offset even after retention or compaction
-// has removed the record. Until then, and after a restore from a cluster backup, an offset that they have
-// removed counts as a committed record, even if it was aborted; [ConflictError.Actual] reports it. The
-// first append also raises the on-disk format and a cluster's metadata version, which prevents a
-// downgrade. While any node is too old, the error matches [errors.ErrUnsupported].
+// has removed the record. Until then, and after a restore from a cluster backup, any removed offset counts
+// as a committed record; [ConflictError.Actual] reports it. The first append also prevents a downgrade.
+// While any node is too old, the error matches [errors.ErrUnsupported].
 //
 // Topic auto-creation and its errors are those of Tx.Produce. In [Log.Process], if an earlier record's
 // transaction has appended to the partition and is not committed yet, ExpectPartition returns an error,

@@ -13,20 +13,17 @@ import (
 // member, and the acknowledgements of jobs. Its size is limited; see [TxTooLargeError].
 //
 // Transactions are serializable. If a row that fn has read changes before the commit, nothing is stored
-// and fn runs again. So fn must be safe to run more than once, and calls that bypass tx are not part of
+// and fn runs again. So fn must be safe to run more than once. Calls that bypass tx are not part of
 // the transaction. If ctx ends after such conflicts, Update returns a [*ContentionError].
 //
-// If fn returns an error or panics, Update stores nothing and returns the error. So fn should return
+// If fn returns an error or panics, Update stores nothing and returns the error. fn should return
 // the errors of tx: if it ignores a rejected write, the other writes commit. After an error that
-// matches [ErrOutcomeUnknown], for example because ctx ended during the commit, the transaction may
-// have committed. After any other error it has not.
+// matches [ErrOutcomeUnknown], the transaction may have committed. After any other error it has not.
 //
 // In a cluster, fn may see stale or inconsistent rows in a run whose result is then discarded. The commit
-// becomes visible in one partition after another, and Kafka consumers need
-// isolation.level=read_committed. It takes one Raft round if its partitions share a shard, as topics
-// with one partition do by default, and otherwise at least five.
+// becomes visible in one partition after another, and Kafka consumers need isolation.level=read_committed.
 //
-// The [transactions reference] describes contention, nested calls, the other errors, and node failures.
+// The [transactions reference] describes contention, nested calls, the cost of a commit, and node failures.
 //
 // [transactions reference]: https://github.com/leatlog/leat/blob/main/docs/reference/transactions.md
 func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
@@ -66,27 +63,21 @@ func (l *Log) UpdateWithMetadata(ctx context.Context, fn func(tx *Tx) error) ([]
 // View runs fn in a read-only transaction and returns its error. Methods of tx that write return
 // [ErrReadOnlyTx]. A panic in fn is converted into an error.
 //
-// View is strictly serializable across tables and partitions, on any node: all reads see the state at
-// one point in time during the call. That state is durable. It includes every transaction whose commit
-// has returned, or of which a committed read or a consumer has seen any part, before the call. A View
-// with one [Tx.Get] is therefore a linearizable read; compare [Table.Get].
+// View is strictly serializable on any node: all reads see the durable state at one point during the call.
+// That state includes every transaction whose commit had returned before the call, or of which a committed
+// read or a consumer had seen any part. A View with one [Tx.Get] is therefore a linearizable read.
 //
 // On a standalone Log, fn runs once, on a snapshot, and waits for no other transaction.
 //
-// In a cluster, View stores nothing and locks no rows. It reads current replicas, and then confirms that
-// no row that fn read, including the absent rows of a scanned range, has changed or has a write in an
-// open transaction. Otherwise fn runs again. So fn may see inconsistent rows in a run whose result is
-// discarded, and must reset what it collects at the start of each run.
+// In a cluster, fn runs again if a row that it read has changed. So fn may see inconsistent rows in a run
+// whose result is discarded, and must reset what it collects at the start of each run. An open Kafka
+// transaction that wrote one of the rows delays View. If ctx ends after a conflict, View returns a
+// [*ContentionError]. Without a quorum it returns a [*LeaderError], and during a rolling upgrade it may
+// return [errors.ErrUnsupported].
 //
-// If the rows keep changing, View takes a turn as [Log.Update] does, which pauses the Updates of those
-// rows for a few round trips or, on a node without their replicas, while fn runs. A View of a single row
-// needs no turn, and runs fn at most twice. Producers take no turns, so a steady stream of their records
-// can starve a View of several rows; [Table.Scan] never retries. An open Kafka transaction that has
-// written one of the rows delays View until it ends. If ctx ends after a conflict, View returns a
-// [*ContentionError]. Without a quorum it returns a [*LeaderError], as Table.Get does.
+// The [transactions reference] describes rows that keep changing.
 //
-// During a rolling upgrade, a node without a current replica may have to ask a leader that does not
-// support View. The error then matches [errors.ErrUnsupported].
+// [transactions reference]: https://github.com/leatlog/leat/blob/main/docs/reference/transactions.md#consistent-reads
 func (l *Log) View(ctx context.Context, fn func(tx *Tx) error) error {
 	if err := l.begin(ctx); err != nil {
 		return err

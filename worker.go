@@ -14,39 +14,25 @@ import (
 )
 
 // Work calls fn for each record of the topics, on several goroutines, until ctx is done. All workers of a
-// group share one queue: each record goes to one of them, and a slow record blocks no other. The first
-// worker of a group creates the queue with the defaults of [QueueConfig], and starts at the oldest record.
+// group share one queue, and each record goes to one of them. The first worker creates the queue with the
+// defaults of [QueueConfig].
 //
-// The result of fn is the job's outcome:
+// If fn returns nil, the job is acknowledged. An error or a panic retries the job after a backoff. After the
+// last attempt, the job becomes a dead letter, which expires after 7 days by default; see [Log.Redrive].
+// [RetryAfter], [Snooze] and [Reject] choose another outcome.
 //
-//   - nil acknowledges the job.
-//   - An error or a panic retries it after the queue's backoff. After the last attempt it becomes a
-//     dead letter; see [Log.Redrive].
-//   - [RetryAfter], [Snooze] and [Reject] choose another outcome.
+// A job can run twice, for example after a crash. Use [Tx.Ack] for writes that must happen exactly once.
 //
-// Delivery is at least once. Work stores outcomes in the background, so a job may run again after a
-// crash; use [Tx.Ack] for effects that must happen exactly once. Each attempt is counted on disk before
-// fn is called, so a job that crashes the process is isolated and becomes a dead letter too.
+// The context of fn has the values of ctx. It ends after [WithJobTimeout], or when the worker loses the job's
+// lock. Work then ignores fn's result, and another worker may start the job before fn has returned.
 //
-// The context passed to fn has the values of ctx, and the deadline of [WithJobTimeout]. It also ends when the
-// job's lock is lost, as by [Log.CancelJob]. In both cases fn's result is ignored. In a cluster, a lock also counts as lost
-// when the partition's leader has not confirmed it for [QueueConfig.LockDuration]. Another worker may then run the job,
-// and the later jobs of its key, before fn has returned.
+// When ctx is done or the Log closes, Work waits for the running jobs; see [WithShutdownTimeout]. It returns
+// the error of ctx, [ErrClosed], or an error of [Log.NewWorker] or [Worker.Take]. All outcomes are then
+// durable, unless the error says otherwise. Work keeps waiting while a cluster is unreachable.
 //
-// A call that is still running 5 seconds after its context ended is overdue: it is logged, and no longer counts
-// toward [WithWorkers]. If three calls of one job are still running after their contexts ended, this worker fails
-// the job's further attempts without calling fn. Failed attempts are logged too, at most once in 10 seconds.
+// The [queues reference] describes crashes, locks and full disks.
 //
-// When ctx is done or the Log closes, Work starts no further job, and returns those that it acquired ahead
-// without counting an attempt. It waits for all calls of fn, and cancels their contexts after
-// [WithShutdownTimeout]. When Work returns, all outcomes are durable, unless its error says otherwise.
-//
-// Work waits for as long as the cluster is unreachable, also when it starts. It does not wait for a topic that this
-// node does not know: without a quorum, the error then matches both [ErrUnknownTopic] and [ErrNoQuorum].
-//
-// Work returns the error of ctx, [ErrClosed] if the Log closed, or an error of [Log.NewWorker] or
-// [Worker.Take]. It serves the other partitions while one is unavailable. It also continues on a full disk,
-// unless the copies of failing jobs alone fill it.
+// [queues reference]: https://github.com/leatlog/leat/blob/main/docs/reference/queues.md
 func (l *Log) Work(ctx context.Context, group string, topics []string, fn func(ctx context.Context, j *Job) error, opts ...WorkOption) error {
 	if err := l.beginQueueCall(ctx, group); err != nil {
 		return err
@@ -111,7 +97,7 @@ func (j *Job) inner() *worker.Job {
 //
 // Kafka producers can set it too: the key is leat-not-before, and the value is Unix milliseconds as a
 // decimal integer. Any other value makes the record a dead letter, unless the queue has no dead letter topic
-// and so ignores the header.
+// and so ignores the header. In such a queue, a number that is too large means never.
 func NotBefore(t time.Time) Header {
 	return Header{Key: queue.NotBeforeHeader, Value: strconv.AppendInt(nil, millisNotBefore(t), 10)}
 }
@@ -159,7 +145,9 @@ type workConfig worker.Config
 
 // WithWorkers sets how many jobs Work runs at a time. Default 16; 1 to 100,000. A Worker ignores it.
 //
-// Overdue calls do not count, up to 1,000 of them or n if that is more; see [Log.Work].
+// A call that is still running 5 seconds after its context ended is overdue. It is logged, and no longer counts
+// toward n. That holds for up to 1,000 overdue calls, or n if that is more. If three calls of one job are still
+// running after their contexts ended, this worker fails the job's further attempts without calling the function.
 func WithWorkers(n int) WorkOption { return func(c *workConfig) { c.Workers = n } }
 
 // WithJobTimeout sets how long a job may run, by the Log's clock. Until then its acquisition lock is
@@ -207,7 +195,7 @@ func newWorkConfig(opts []WorkOption) worker.Config {
 // or run their own goroutines. Most programs use [Log.Work]. A Worker is safe for concurrent use.
 //
 // The Worker renews the acquisition lock of each job until the job is finished or times out; see
-// [WithJobTimeout].
+// [WithJobTimeout]. Its jobs have no context, so a lost lock shows only when the job is finished.
 type Worker struct {
 	inner *worker.Worker
 }
@@ -220,7 +208,8 @@ type Worker struct {
 // logs a warning and returns a worker that attaches them once they are available.
 //
 // NewWorker returns [ErrUnknownTopic], [ErrNoQueues], an [*InvalidNameError], a [*ConfigError], or
-// [ErrUnknownGroup] if a consumer group has that name.
+// [ErrUnknownGroup] if a consumer group has that name. Without a quorum, the error for a topic that this node
+// does not know matches both ErrUnknownTopic and [ErrNoQuorum].
 func (l *Log) NewWorker(ctx context.Context, group string, topics []string, opts ...WorkOption) (*Worker, error) {
 	if err := l.beginQueueCall(ctx, group); err != nil {
 		return nil, err

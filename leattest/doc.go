@@ -46,9 +46,14 @@
 //
 // Run a cluster inside [testing/synctest.Test], so that elections and timeouts take no real time
 // and a slow machine cannot trigger them. In a bubble, loops must sleep and sockets must not be
-// used; see docs/how-to/testing.md for the rules.
+// used; the [testing guide] has the rules. Without the build tag synctests, a franz-go client must call
+// ProducerID before producing and after each BeginTransaction, disable autocommit, and commit offsets
+// with a raw OffsetCommit request. A bubble's clock starts on 2000-01-01, so create certificates and tokens in it.
+// With WithClock, a cluster starts and runs only while another goroutine advances that clock.
 //
 // Go Kafka clients connect to the nodes with ClientAddrs and Dial:
 //
 //	kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
+//
+// [testing guide]: https://github.com/leatlog/leat/blob/main/docs/how-to/testing.md
 package leattest

@@ -6,6 +6,15 @@
 //
 // A Client has one goroutine for events, one for lost signals, one for the server's time, and one for each consumer,
 // member and worker. At the start of a session, it has one for each partition that is being consumed (history.go).
+//
+// The copies that a Client keeps lag behind the server. Changed topics and queue settings arrive within a round trip, and
+// a call that does not know a topic asks the server first. A consumer's lag is up to 100 ms and a round trip old, and its
+// position can show an offset reset before the records arrive. Commits and DescribeQueue can return 250 ms after their
+// context ends, to report the outcome.
+//
+// After a rollback of the server, only the high watermark is compared if no batch was fetched, or if the batch is deleted
+// or only in the bucket. If a new session reports lower offsets, the Client asks the partition's leader, so that it
+// follows a rollback but not a node that lags.
 package client
 
 import (

@@ -5,4 +5,7 @@
 // a dead letter cancels it in that group.
 //
 // The package keeps no state: the position of a listing or a selection is in its page token.
+//
+// A selection visits the partitions in order, and the dead letter topic last. Each step is atomic and durable. The totals lack
+// a step whose response was lost, if 64 other actions change its partition before the step is repeated.
 package jobadmin

@@ -15,4 +15,9 @@
 // A worker has one goroutine for its timers, one for each topic, one for each source with something to send, and
 // those that call its function. Close waits for all of them. Worker.mu guards the state of the worker, its sources
 // and its jobs, and is never held during a request or a call of the function.
+//
+// A job that a failover or a broken connection keeps from its worker spends no attempt, unless the worker reaches no leader
+// for the lock duration. A job that is canceled while it is ready is not started, unless it was just being delivered or its
+// node is unreachable; its context then ends at the next renewal. If a process dies during a two-phase commit that
+// acknowledges a job, the job stays in flight until that transaction times out, however short its lock is.
 package worker

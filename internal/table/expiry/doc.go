@@ -3,4 +3,8 @@
 // A row's deadline is a function of its record and the table's TTL, so nothing is stored for expiry.
 // A [Sweeper] rebuilds its state by reading the partition's log. Times are Unix milliseconds. The
 // package reads no clock and writes nothing.
+//
+// A tombstone normally follows its deadline within a second. It is late while the partition has no quorum, while an open
+// Kafka transaction or a turn holds the row, and while a new leader is still reading the log. It is also late in a large
+// table with many different TTLs, because the leader rereads at most 8 MiB/s of each table.
 package expiry

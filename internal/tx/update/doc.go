@@ -12,4 +12,14 @@
 //
 // A function always runs on its caller's goroutine. Each commit group has one goroutine, which counts as a call of
 // the Log. The root package converts the errors of this package for the program.
+//
+// If a call leaves its commit group before the commit, later calls in its partitions wait for the group (abandoned.go).
+//
+// A transaction deletes the expired rows that it finds (expiry.go). That keeps transactions serializable under any clock
+// skew: one that read a live row can commit after the deadline, but never after the tombstone. A View, and a function that
+// fails, write no tombstone. They can find a row expired that a running transaction still treats as live.
+//
+// In a cluster, a function's error is returned only after its reads have been validated, unless a method of its Tx has
+// failed. If the reads cannot be validated, the call returns that cause instead. After a cancellation or Close, a one-phase
+// commit in flight waits up to 250 ms for its outcome. A deadline ends it at once, except in a commit group.
 package update
