@@ -19,8 +19,7 @@ func TestWording(t *testing.T) {
 	testenv.Sequential(t)
 	for _, ext := range []string{".go", ".md"} {
 		err := walk(ext, func(path string) error {
-			name := filepath.Base(path)
-			if name == "wording_test.go" {
+			if filepath.Base(path) == "wording_test.go" {
 				return nil
 			}
 			text, err := os.ReadFile(path)
@@ -28,7 +27,7 @@ func TestWording(t *testing.T) {
 				return err
 			}
 			for i, line := range strings.Split(string(text), "\n") {
-				if phrase := discouragedPhrase(name, line); phrase != "" {
+				if phrase := discouragedPhrase(path, line); phrase != "" {
 					t.Errorf("%s:%d: replace %q with the standard term", path, i+1, phrase)
 				}
 			}
@@ -40,10 +39,10 @@ func TestWording(t *testing.T) {
 	}
 }
 
-// discouragedPhrase returns the first discouraged phrase in a line of the named file, or "". It
-// ignores JSON field names, which cannot change, and the old messages quoted in the changelog.
-func discouragedPhrase(name, line string) string {
-	if name == "CHANGELOG.md" && strings.HasPrefix(line, "| `") {
+// discouragedPhrase returns the first discouraged phrase in a line of the file at path, or "". It
+// ignores JSON field names, which cannot change, and the old messages quoted in docs/upgrades.
+func discouragedPhrase(path, line string) string {
+	if strings.HasSuffix(filepath.ToSlash(filepath.Dir(path)), "docs/upgrades") && strings.HasPrefix(line, "| `") {
 		_, line, _ = strings.Cut(line, "` | ")
 	}
 	line, _, _ = strings.Cut(line, "`json:")
@@ -51,17 +50,17 @@ func discouragedPhrase(name, line string) string {
 }
 
 func TestDiscouragedPhrase(t *testing.T) {
-	for _, c := range []struct{ name, line, want string }{
+	for _, c := range []struct{ path, line, want string }{
 		{"a.go", "// The file is read anew.", "anew"},
 		{"a.md", "He is a superuser.", "He"},
 		{"a.md", "the history of this header", ""},
 		{"a.go", "Anew int `json:\"anew\"`", ""},
-		{"CHANGELOG.md", "| `a node is taken for dead` | `node fenced` |", ""},
-		{"CHANGELOG.md", "| `old` | `lost for good` |", "for good"},
+		{"../docs/upgrades/0.3.0.md", "| `a node is taken for dead` | `node fenced` |", ""},
+		{"../docs/upgrades/0.3.0.md", "| `old` | `lost for good` |", "for good"},
 		{"a.md", "| `a node is taken for dead` | `node fenced` |", "taken for dead"},
 	} {
-		if got := discouragedPhrase(c.name, c.line); got != c.want {
-			t.Errorf("discouragedPhrase(%q, %q) = %q, want %q", c.name, c.line, got, c.want)
+		if got := discouragedPhrase(c.path, c.line); got != c.want {
+			t.Errorf("discouragedPhrase(%q, %q) = %q, want %q", c.path, c.line, got, c.want)
 		}
 	}
 }
