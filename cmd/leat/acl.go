@@ -23,7 +23,7 @@ func (a *app) aclCommand() *cobra.Command {
 		Long: "An ACL allows or denies a user an operation on a resource. Without a matching ACL, access is\n" +
 			"denied. Superusers bypass ACLs.\n\n" +
 			"Resources: topic:orders, topic:orders-* for a prefix, topic:* for all topics;\n" +
-			"group:billing, with the same patterns; cluster.\n" +
+			"group:billing, with the same patterns; cluster.\n\n" +
 			"Operations: read, write, create, delete, alter, describe, describe-configs,\n" +
 			"alter-configs, cluster-action, idempotent-write, all. Users: a name, or * for all users.",
 	}

@@ -212,8 +212,8 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		Short: "Check that a backup can be restored",
 		Long: "Verify restores the newest state, or the one at --time, into a temporary directory, and checks all of its\n" +
 			"data, including the tiered records. For the other times it checks that no object is missing.\n\n" +
-			"Without --time, it fails if the backup has ended because its Log became a cluster. The bucket does not show\n" +
-			"whether a Log is idle or runs without it, so set --max-age for a Log with regular writes.",
+			"Without --time, the command fails if the backup has ended because its Log became a cluster. An idle Log and\n" +
+			"a Log that has lost its --bucket setting both upload nothing. Set --max-age to detect a stale backup of a busy Log.",
 		Example: "  leat backup verify s3://backups/shop --dir /var/tmp",
 	}
 	when := addTimeFlag(cmd)
@@ -262,7 +262,7 @@ func (a *app) backupCopyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "copy SRC DST",
 		Short: "Copy a bucket, to move it, encrypt it or retire a key",
-		Long: "Copy copies all objects to an unused prefix or directory. Stop the source's writer first. The destination\n" +
+		Long: "Copy copies all objects to an unused prefix or directory. First stop the program that writes to the source. The destination\n" +
 			"cannot be used until the copy is complete; repeat the command to resume it.\n\n" +
 			"The first key of --to-key-file, or else of --bucket-key-file, encrypts the copy.",
 		Example: "  leat backup copy file:///mnt/backup/shop s3://backups/shop --to-key-file new.key\n" +

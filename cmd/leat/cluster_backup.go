@@ -38,16 +38,16 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup DIR",
 		Short: "Back up topics, consumer groups, queues and ACLs to a data directory or a bucket",
-		Long: "Backup copies the cluster's data to a local directory. \"leat backup restore\" copies it for a standalone\n" +
+		Long: "Backup copies the cluster's data to a local directory. \"leat backup restore\" turns the backup into a standalone\n" +
 			"Log or a new cluster's first node. Backups into the same directory are incremental, and an\n" +
-			"interrupted backup is resumed. Topics keep the configs that they inherit from the brokers.\n\n" +
+			"interrupted backup is resumed. A topic's backup includes the configs that it inherits from the brokers.\n\n" +
 			"With --bucket, the new files of DIR are then uploaded, and tiered records go to the bucket instead of\n" +
 			"DIR. The bucket's prefix must not be the cluster's own. \"leat backup restore\" restores from it.\n\n" +
 			"The user needs these ACLs:\n" +
 			"  read and describe-configs on all topics, describe on the cluster\n" +
 			"  read on the groups of all queues\n" +
-			"  describe-configs on the cluster and on all groups, or quotas and some configs are omitted\n" +
-			"  alter-configs on the cluster, to pause commits briefly if transactions or updates never pause,\n" +
+			"  describe-configs on the cluster and on all groups; without them, the backup omits quotas and some configs\n" +
+			"  alter-configs on the cluster, to pause commits briefly when transactions keep changing the data,\n" +
 			"    and to record an upload for \"leat cluster status\"\n" +
 			"  alter on the cluster, for --users",
 		Example: "  leat cluster backup /backups/leat\n" +

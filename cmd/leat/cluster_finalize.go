@@ -25,9 +25,9 @@ func (a *app) clusterFinalizeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "finalize",
 		Short: "Finalize an upgrade, after which the cluster cannot be rolled back",
-		Long: "Finalize raises the cluster's metadata version to the latest that this release supports. That turns on\n" +
-			"one-phase commits, and ends the option of a rollback to an earlier release. Upgrade all nodes first.\n" +
-			"With ACLs, it needs alter and alter-configs on the cluster.",
+		Long: "Finalize raises the cluster's metadata version to the latest that this release supports. Upgrade all nodes first.\n" +
+			"Afterwards, transactions within one shard commit faster, and you cannot roll back to an earlier release.\n" +
+			"With ACLs, the user needs alter and alter-configs on the cluster.",
 		Args: cobra.NoArgs,
 	}
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {

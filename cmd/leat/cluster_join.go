@@ -23,19 +23,20 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "join",
 		Short: "Start a new node and add it to a cluster",
-		Long: "Join is \"leat serve --join\" for when only a client address of the cluster is known: it queries\n" +
+		Long: "Join is like \"leat serve --join\", but needs only a client address of the cluster. It queries\n" +
 			"--brokers for the cluster id and the Raft addresses that --seeds would list. It serves until\n" +
 			"SIGINT or SIGTERM. Replicas move to the new node automatically; \"leat cluster status\" shows\n" +
-			"how many it has.\n\n" +
-			"The global flags, such as --user, apply only to that query. With TLS it presents --tls-cert, and\n" +
+			"how many replicas the node has.\n\n" +
+			"The global flags, such as --user, apply only to that query. With TLS the query presents --tls-cert, and\n" +
 			"trusts --tls-ca or else --raft-tls-ca.\n\n" +
-			"To restart the node, repeat this command, or run \"leat serve\" without the global flags. Both start\n" +
+			"To restart the node, repeat this command, or run \"leat serve\" without the global flags. Both commands start\n" +
 			"from the peers that the directory has stored, and need no broker.",
 		Example: "  leat cluster join --brokers h1:9092 --node-id 4 --dir data --listen h4:9092 --raft-listen h4:7001",
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().SortFlags = false
 	c.addFlags(cmd.Flags())
+	groupFlags(cmd, serveFlagGroups)
 	join := a.runE(func(ctx context.Context, _ []string) error {
 		switch {
 		case len(c.cluster.seeds) > 0:

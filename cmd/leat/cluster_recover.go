@@ -28,14 +28,15 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 		Use:   "recover --dir DIR --lost NODES",
 		Short: "Recover from permanent quorum loss (may lose data)",
 		Long: "Recover is for a leat cluster that has lost the disks of half of its nodes or more. It operates on\n" +
-			"the data directory of a surviving node, which must be stopped. It reports the surviving data;\n" +
-			"--execute forces a reconfiguration without the lost nodes. Data that only those nodes had is\n" +
-			"lost, and they can never rejoin. A copy of the directory is kept next to it.\n\n" +
+			"the data directory of a surviving node, which must be stopped. It reports the surviving data.\n" +
+			"With --execute, it removes the lost nodes from the cluster, and keeps a copy of the directory next to\n" +
+			"the original. Data that only the lost nodes had is gone, and those nodes can never rejoin.\n\n" +
 			"If fewer nodes are lost, the cluster runs, but partitions that lost most of their replicas may be\n" +
 			"unavailable. \"leat cluster status\" names the nodes with their last replicas: run recover on\n" +
 			"those nodes, one at a time.\n\n" +
-			"If several nodes survive, run recover with --json on each, and then with --execute and --others on\n" +
-			"each. See \"Recovering from quorum loss\" in the manual for the steps.",
+			"If several nodes survive, first run recover with --json on each node, and save the reports. Then run it\n" +
+			"on each node with --execute, and pass the other nodes' reports in --others.\n" +
+			"See \"Recovering from quorum loss\" in the manual for the steps.",
 		Example: "  leat cluster recover --dir data --lost 2,3\n  leat cluster recover --dir data --lost 2,3 --execute",
 		Args:    cobra.NoArgs,
 	}

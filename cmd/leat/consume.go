@@ -42,7 +42,7 @@ func (a *app) consumeCommand() *cobra.Command {
 		Long: "Consume prints records from the earliest offset and follows new records until it is interrupted.\n" +
 			"With --group it joins a consumer group, resumes from the committed offsets, and commits the\n" +
 			"records that it has printed.\n\n" +
-			"Verbs of --format: " + formatHelp,
+			"--format accepts these placeholders: " + formatHelp,
 		Example: "  leat consume orders --offset -10\n" +
 			"  leat consume orders --since 10m --format '%T %p/%o %k: %v\\n'\n" +
 			"  leat consume orders --json --exit-at-end | jq -r .key\n" +

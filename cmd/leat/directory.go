@@ -47,8 +47,8 @@ type directory struct {
 }
 
 func (d *directory) addFlags(f *pflag.FlagSet) {
-	f.StringVar(&d.path, "dir", "", "use the Log in this data `directory` instead of --brokers: through its socket, or read-only if it is stopped")
-	f.StringVar(&d.bucket, "dir-bucket", "", "`URL` of the bucket with the tiered records of a stopped --dir")
+	f.StringVar(&d.path, "dir", "", "work on this data `directory` instead of --brokers: through the socket of a running Log, or read-only on a stopped Log")
+	f.StringVar(&d.bucket, "dir-bucket", "", "`URL` of the bucket with the tiered records, if the Log of --dir is stopped")
 	f.StringVar(&d.keyFile, "dir-bucket-key-file", "", "`file` with the encryption keys of --dir-bucket")
 }
 

@@ -3,7 +3,7 @@
 //
 // Each command has its own file and runs on an [app], which holds the standard streams and the
 // shared flags, so that tests can run commands in process. Results go to stdout, as text or, with
-// --json, in the formats documented in docs/reference/cli.md. Everything else goes to stderr. The exit status
-// is 0 on success, 1 on failure, and 2 on a usage error or an invalid setting, in which case
-// nothing was done.
+// --json, in the formats documented in docs/reference/commands.md, which a test generates from the help
+// texts and the output types. Everything else goes to stderr. The exit status is 0 on success, 1 on
+// failure, 2 on a usage error or an invalid setting, and 3 if "table get" finds no row.
 package main

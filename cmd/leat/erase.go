@@ -28,11 +28,11 @@ func (a *app) eraseCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "erase",
 		Short: "Remove deleted records and rows from the files of all nodes",
-		Long: "Erase waits until no file of any node holds the key or the value of anything that was deleted before.\n" +
-			"It runs compaction and rewrites files, while clients continue. It lists the tombstones that must still keep\n" +
-			"their keys, and the topics that must still keep expired or overwritten values. It fails if a node is\n" +
-			"unreachable. If it is interrupted, the nodes continue.\n" +
-			"Backups, tiered storage and mirrors are not changed. It needs Alter on the cluster.",
+		Long: "Erase removes deleted keys and values from the files of all nodes, and waits until that is done. It runs\n" +
+			"compaction and rewrites files, while clients continue. It lists what it could not remove yet: the keys of\n" +
+			"tombstones that must still be kept, and the topics that must still keep expired or overwritten values.\n\n" +
+			"The command fails if a node is unreachable. If you interrupt the command, the nodes continue.\n" +
+			"Backups, tiered storage and mirrors are not changed. The user needs the alter ACL on the cluster.",
 		Example: "  leat erase",
 		Args:    cobra.NoArgs,
 	}

@@ -137,9 +137,9 @@ func (a *app) mirrorRunCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run NAME",
 		Short: "Copy topics until interrupted, or up to their current end",
-		Long: "Run copies topics from the brokers of --brokers to those of --target-brokers, and retries every outage.\n" +
-			"It resumes from the source's group leat-mirror.NAME. A second process with the same NAME is a standby.\n" +
-			"The target assigns new offsets, and missing topics are created there.",
+		Long: "Run copies topics from the brokers of --brokers to those of --target-brokers, and retries after every outage.\n" +
+			"The mirror keeps its position in the source's consumer group leat-mirror.NAME. A second process with the same\n" +
+			"NAME waits as a standby. The target assigns new offsets, and missing topics are created there.",
 		Example: "  leat mirror run store-17 --topic sales=all-sales --target-config hub.properties\n" +
 			"  leat mirror run migration --brokers kafka:9092 --target-brokers 127.0.0.1:9092 --topic orders,users --exactly-once --exit-at-end",
 		Args:              cobra.ExactArgs(1),
@@ -148,10 +148,10 @@ func (a *app) mirrorRunCommand() *cobra.Command {
 	f.add(a, cmd, "topic to copy, as `SOURCE[=TARGET]`; may be repeated")
 	flags := cmd.Flags()
 	flags.BoolVar(&f.config.ExactlyOnce, "exactly-once", false, "copy in transactions, so that read_committed consumers see no duplicates")
-	flags.DurationVar(&f.config.DeleteAfter, "delete-after", 0, "delete source records this long after their copy")
-	flags.BoolVar(&f.config.IgnoreTargetRetention, "ignore-target-retention", false, "also copy records that the target will delete on arrival")
+	flags.DurationVar(&f.config.DeleteAfter, "delete-after", 0, "delete records from the source this long after they were copied")
+	flags.BoolVar(&f.config.IgnoreTargetRetention, "ignore-target-retention", false, "also copy records that the target's retention will delete at once")
 	flags.Var((*byteSize)(&f.config.BytesPerSecond), "bytes-per-second", "limit the rate of keys, values and headers, such as 500KiB")
-	flags.DurationVar(&f.config.PollInterval, "poll-interval", 0, "shortest time between periodic checks, up to 5m, for a metered link")
+	flags.DurationVar(&f.config.PollInterval, "poll-interval", 0, "shortest time between checks for new partitions and configs, up to 5m; saves traffic on a metered link")
 	flags.BoolVar(&exitAtEnd, "exit-at-end", false, "exit once the records that exist now are copied; exit with 1 if any is lost or rejected")
 	flags.StringVar(&metrics, "metrics", "", "serve Prometheus metrics at this `host:port`")
 	flags.BoolVar(&insecure, "insecure", false, "allow a --metrics address that is not loopback")

@@ -29,15 +29,16 @@ func (a *app) mirrorGroupsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "groups NAME GROUP...",
 		Short: "Translate the offsets of consumer groups, and commit them on the target",
-		Long: "Groups finds where each group continues in the topics that the mirror NAME has copied, and commits those\n" +
-			"offsets on the target. Stop the groups first. After --exactly-once the result is exact; otherwise records\n" +
-			"may repeat. Each topic needs the same partition count on both sides, and no other source.\n" +
-			"A group that is further ahead on the target keeps those offsets, and the command exits with 1.",
+		Long: "Groups moves consumer groups to the target of the mirror NAME. It translates their committed offsets to those\n" +
+			"of the copied records, and commits the result on the target. Stop the groups first. If the mirror ran with\n" +
+			"--exactly-once, the result is exact. Otherwise a group may read some records again.\n\n" +
+			"Each topic must have the same number of partitions on both sides, and the target topic must have no other source.\n" +
+			"If a group is already further ahead on the target, it keeps its offsets there, and the command exits with 1.",
 		Example: "  leat mirror groups migration billing --brokers kafka:9092 --target-brokers 127.0.0.1:9092",
 		Args:    cobra.MinimumNArgs(2),
 	}
 	f.add(a, cmd, "topic to translate, as `SOURCE[=TARGET]`; may be repeated (default all that the mirror has copied)")
-	cmd.Flags().BoolVar(&rewind, "rewind", false, "also move offsets on the target back, as after a rehearsal")
+	cmd.Flags().BoolVar(&rewind, "rewind", false, "commit the offsets even if that moves a group on the target back")
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) == 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp

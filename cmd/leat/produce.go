@@ -83,7 +83,7 @@ func (a *app) produceCommand() *cobra.Command {
 	f.StringVarP(&c.keySeparator, "key-separator", "K", "", "split each line into key and value at this `text`")
 	f.StringVarP(&c.key, "key", "k", "", "`key` for records that have none")
 	f.StringArrayVarP(&c.headers, "header", "H", nil, "add the header `name=value`; may be repeated")
-	f.Int32VarP(&c.partition, "partition", "p", -1, "produce to this `partition`, regardless of the key")
+	f.Int32VarP(&c.partition, "partition", "p", -1, "produce to this `partition` regardless of the key; -1 chooses by key")
 	f.BoolVar(&c.emptyNull, "empty-is-null", false, "produce an empty value as null (a tombstone in a compacted topic)")
 	f.Float64Var(&c.rate, "rate", 0, "maximum `records` per second")
 	f.Var(&c.maxRecordBytes, "max-record-bytes", "reject larger records")
@@ -279,7 +279,7 @@ func compressionNames() (names []string) {
 
 func (p *producerFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&p.compression, "compression", "z", "none", "compression `codec`: "+strings.Join(compressionNames(), ", "))
-	cmd.Flags().StringVar(&p.acks, "acks", "all", "wait for `all` in-sync replicas, for the leader (1), or not at all (0)")
+	cmd.Flags().StringVar(&p.acks, "acks", "all", "acknowledgement `level`: all waits for the in-sync replicas, 1 for the leader, and 0 for nothing")
 	completeWords(cmd, "compression", compressionNames()...)
 	completeWords(cmd, "acks", "all", "1", "0")
 }

@@ -121,8 +121,8 @@ func (a *app) queueDetachCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "detach QUEUE TOPIC...",
 		Short: "Delete a queue's progress and unfinished jobs in topics",
-		Long: "Delete a queue's progress and unfinished jobs in topics, whose retention then no longer waits for it.\n" +
-			"Stop its workers first. The records stay.",
+		Long: "Delete a queue's progress and unfinished jobs in the given topics. Their retention then no longer waits for the queue.\n" +
+			"Stop the queue's workers first. The records stay.",
 		Args:              cobra.MinimumNArgs(2),
 		ValidArgsFunction: a.completeQueues,
 	}

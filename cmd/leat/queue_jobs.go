@@ -24,6 +24,12 @@ import (
 // cellRunesMax is the length at which a table cuts a key or a value.
 const cellRunesMax = 48
 
+// listedJobs is the JSON output of queue jobs.
+type listedJobs struct {
+	Jobs []listedJob `json:"jobs"`
+	Next string      `json:"next"` // for --page; "" after the last page
+}
+
 // listedJob is a job in the JSON output of queue jobs. The times are RFC 3339, "never" or "".
 type listedJob struct {
 	Job       string      `json:"job"`
@@ -67,7 +73,7 @@ func (a *app) queueJobsCommand() *cobra.Command {
 		Use:   "jobs QUEUE",
 		Short: "List the unfinished jobs of a queue, with their attempts and last error",
 		Long: "List a page of the unfinished jobs and dead letters of a queue. The table shortens keys and values;\n" +
-			"--json has them whole.",
+			"--json prints them in full.",
 		Example:           "  leat queue jobs mailer --state retrying",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeQueues,
@@ -90,10 +96,7 @@ func (a *app) queueJobsCommand() *cobra.Command {
 		if failed = annotate(withQueueHint(failed, req.Group), "", "queue %q", req.Group); failed != nil && len(page.Jobs) == 0 && page.Next == "" {
 			return failed
 		}
-		out := struct {
-			Jobs []listedJob `json:"jobs"`
-			Next string      `json:"next"` // for --page; "" after the last page
-		}{[]listedJob{}, page.Next}
+		out := listedJobs{[]listedJob{}, page.Next}
 		for _, j := range page.Jobs {
 			r := jsonRecord(j.Key, j.Value, j.Headers)
 			r.Topic, r.Partition, r.Offset = j.Topic, &j.Partition, new(int64(j.Offset))
@@ -151,10 +154,10 @@ func (a *app) queueDiscardCommand() *cobra.Command {
 	}, &queueapi.Request{Op: queueapi.CancelJob}, "canceled", "discarded"), queueapi.CancelJobs, "canceled", "discarded")
 	// The command is "cancel --dead", and keeps the flags of that command.
 	cmd.Long = cmd.Short + ".\nA dead letter is named by its job, TOPIC:PARTITION:OFFSET, as \"leat queue jobs\" prints it.\n" +
-		"Or select any number of dead letters with --key, or with --all.\n" + selectionTimeoutHelp
+		"Instead of naming dead letters, you can select them with --key or --all.\n" + selectionTimeoutHelp
 	f := cmd.Flags()
 	f.Lookup("all").Usage, f.Lookup("key").Usage = "select all dead letters", "select the dead letters with this `key`"
-	f.Lookup("dead").Usage, f.Lookup("state").Usage = "always in effect for this command", "the only `state` that this command accepts is dead"
+	f.Lookup("dead").Usage, f.Lookup("state").Usage = "has no effect, because this command always acts on dead letters", "`state` to select; only dead is accepted"
 	return cmd
 }
 

@@ -33,7 +33,7 @@ func parseState(flag string) (queue.State, error) {
 	return state, nil
 }
 
-const selectionTimeoutHelp = "--timeout then applies to each step. After an error, run the command again to change the rest."
+const selectionTimeoutHelp = "A selection is changed in several requests, and --timeout applies to each. After an error, run the command again to change the rest."
 
 // withSelection lets a result of jobAction take flags that select jobs, in place of their names.
 func (a *app) withSelection(cmd *cobra.Command, op queueapi.Op, verb, deadVerb string) *cobra.Command {
@@ -47,7 +47,7 @@ func (a *app) withSelection(cmd *cobra.Command, op queueapi.Op, verb, deadVerb s
 	if op == queueapi.RunJobs {
 		f.BoolVar(&overwrite, "overwrite", false, "redrive the selected dead letters even if that replaces a newer value of their key")
 	}
-	cmd.Long += "\nOr select any number of jobs with --state, --key or both, or with --all. Without a state, that includes dead letters.\n" +
+	cmd.Long += "\nInstead of naming jobs, you can select them with --state, --key or --all. Without --state, the selection includes dead letters.\n" +
 		selectionTimeoutHelp
 	selects := func() bool { return f.Changed("state") || f.Changed("key") || all }
 	namedArgs, runNamed := cmd.Args, cmd.RunE

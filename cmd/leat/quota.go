@@ -43,12 +43,12 @@ type quotaEntity struct {
 
 func (e *quotaEntity) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&e.user, "of-user", "", "for this `user`")
-	f.StringVar(&e.client, "of-client", "", "for this client `id`")
-	f.BoolVar(&e.defaultUser, "default-user", false, "for each user without a specific quota")
-	f.BoolVar(&e.defaultClient, "default-client", false, "for each client id without a specific quota")
-	f.StringVar(&e.address, "of-address", "", "for connections from this IP `address`")
-	f.BoolVar(&e.defaultAddress, "default-address", false, "for each IP address without a specific quota")
+	f.StringVar(&e.user, "of-user", "", "select this `user`")
+	f.StringVar(&e.client, "of-client", "", "select this client `id`")
+	f.BoolVar(&e.defaultUser, "default-user", false, "select the default for users without a quota of their own")
+	f.BoolVar(&e.defaultClient, "default-client", false, "select the default for client ids without a quota of their own")
+	f.StringVar(&e.address, "of-address", "", "select the connections from this IP `address`")
+	f.BoolVar(&e.defaultAddress, "default-address", false, "select the default for IP addresses without a quota of their own")
 	cmd.MarkFlagsMutuallyExclusive("of-user", "default-user", "of-address", "default-address")
 	cmd.MarkFlagsMutuallyExclusive("of-client", "default-client", "of-address", "default-address")
 	cmd.MarkFlagsOneRequired("of-user", "default-user", "of-client", "default-client", "of-address", "default-address")
@@ -112,7 +112,7 @@ func (a *app) quotaSetCommand() *cobra.Command {
 	values := make([]string, len(quotaKeys))
 	cmd := &cobra.Command{
 		Use:   "set",
-		Short: "Set quotas; the entity's other quotas are unchanged",
+		Short: "Set quotas of a user, client or address; its other quotas stay",
 		Example: "  leat quota set --of-user alice --produce 10MiB --consume 50MiB\n" +
 			"  leat quota set --default-client --requests 50",
 		Args: cobra.NoArgs,

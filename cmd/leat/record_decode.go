@@ -22,7 +22,7 @@ type decodeConfig struct {
 }
 
 func (c *decodeConfig) addFlags(f *pflag.FlagSet) {
-	f.BoolVar(&c.enabled, "decode", false, "print keys and values in Confluent's framing as JSON; Avro and Protobuf need a schema registry")
+	f.BoolVar(&c.enabled, "decode", false, "decode keys and values that are in Confluent's schema format, and print them as JSON; Avro and Protobuf need a schema registry")
 	c.registry.addFlags(f, "which implies --decode")
 }
 

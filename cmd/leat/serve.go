@@ -41,6 +41,7 @@ func (a *app) serveCommand() *cobra.Command {
 	}
 	cmd.Flags().SortFlags = false
 	c.addFlags(cmd.Flags())
+	groupFlags(cmd, serveFlagGroups)
 	hideInherited(cmd, "json")
 	serve := a.runE(func(ctx context.Context, _ []string) error { return a.serve(ctx, &c) })
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -36,10 +36,10 @@ type serveAccess struct {
 const adminPasswordEnv = "LEAT_ADMIN_PASSWORD"
 
 func (a *serveAccess) addFlags(f *pflag.FlagSet) {
-	f.BoolVar(&a.authorize, "authorize", false, "require authentication and enforce ACLs (see \"leat acl\"); implied by the flags from here to --token-user-claim")
+	f.BoolVar(&a.authorize, "authorize", false, "require authentication and enforce ACLs (see \"leat acl\"); --admin and the other flags that set up authentication imply it")
 	f.StringVar(&a.admin, "admin", "", "`name` of a superuser to create if missing")
-	f.StringVar(&a.adminPasswordFile, "admin-password-file", "", "`file` with the initial password of --admin; or env "+adminPasswordEnv)
-	f.BoolVar(&a.resetAdmin, "reset-admin-password", false, "replace the stored password of --admin with the initial one, to recover a lost password")
+	f.StringVar(&a.adminPasswordFile, "admin-password-file", "", "`file` with the initial password of --admin; env "+adminPasswordEnv)
+	f.BoolVar(&a.resetAdmin, "reset-admin-password", false, "replace the stored password of --admin with the password given at this start, to recover from a lost password")
 	f.StringArrayVar(&a.superUsers, "super-user", nil, "`user` who bypasses ACLs, such as CN=ops for a certificate; may be repeated")
 	f.BoolVar(&a.anonymous, "allow-anonymous", false, "accept unauthenticated clients as user ANONYMOUS")
 	f.BoolVar(&a.withoutRule, "allow-without-rule", false, "allow access to resources that have no ACL")
@@ -47,11 +47,11 @@ func (a *serveAccess) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&a.certificateNames, "certificate-names", "", "`rules` that map certificate subjects to user names")
 	f.StringSliceVar(&a.mechanisms, "sasl-enabled-mechanisms", nil, "the only SASL `mechanisms` that clients may use (default all)")
 	f.BoolVar(&a.requireSASL, "require-sasl", false, "do not accept a client certificate in place of SASL, as on a SASL_SSL listener")
-	f.StringVar(&a.tokens.Keys, "token-keys", "", "`file` or https URL with the JWKS that verifies OAuth tokens")
-	f.StringVar(&a.tokens.Issuer, "token-issuer", "", "required token `issuer`")
-	f.StringVar(&a.tokens.Audience, "token-audience", "", "comma-separated `audiences`, of which a token must name one; without it, tokens with an audience are rejected")
+	f.StringVar(&a.tokens.Keys, "token-keys", "", "`file` or https URL with the key set (JWKS) that verifies OAuth tokens")
+	f.StringVar(&a.tokens.Issuer, "token-issuer", "", "`issuer` that an OAuth token must name")
+	f.StringVar(&a.tokens.Audience, "token-audience", "", "comma-separated `audiences`; an OAuth token must name one of them. If unset, tokens that name an audience are rejected")
 	f.StringVar(&a.tokens.UserClaim, "token-user-claim", "", "token `claim` that holds the user name (default sub)")
-	f.BoolVar(&a.off, "no-authentication", false, "withdraw this node's requirement that clients authenticate; authentication ends once every node has this flag")
+	f.BoolVar(&a.off, "no-authentication", false, "turn authentication off in a cluster that has required it; takes effect once every node has this flag")
 }
 
 // isOn reports whether the flags enable access control.

@@ -17,14 +17,14 @@ type serveBucket struct {
 }
 
 func (b *serveBucket) addFlags(f *pflag.FlagSet) {
-	f.StringVar(&b.url, "bucket", "", "`URL` for tiered storage and, if standalone, the continuous backup: "+bucketForms)
-	f.Var(&b.keys, keyFileFlag, "`file` with keys of 32 bytes in hex or base64, one per line; the first encrypts the bucket's objects, and all decrypt")
+	f.StringVar(&b.url, "bucket", "", "`URL` of the bucket for tiered storage, and for the continuous backup of a standalone server: "+bucketForms)
+	f.Var(&b.keys, keyFileFlag, "`file` with keys of 32 bytes in hex or base64, one per line. The first key encrypts new objects, and every key can decrypt")
 	f.DurationVar(&b.remote.Interval, "bucket-interval", 0, "longest `time` that a write waits for its upload; standalone only (default 1s)")
 	f.DurationVar(&b.remote.Retention, "bucket-retention", 0, "`time` for which earlier states can be restored; standalone only (default: as stored in the bucket, at first 24h)")
-	f.StringVar(&b.remote.Name, "bucket-name", "", "`name` of this deployment, which a replacement needs to resume the backup after a crash (default: the host name and --dir)")
-	f.BoolVar(&b.remote.ReadOnly, "bucket-read-only", false, "serve a copy that restores and reads from the bucket, but never writes to it; standalone only")
-	f.BoolVar(&b.remote.TakeOver, "bucket-take-over", false, "become the bucket's writer and fence any other; set it for one start only")
-	f.BoolVar(&b.endBackup, "end-backup", false, "confirm that the directory runs without its continuous backup, which clears the alert; set it for one start only")
+	f.StringVar(&b.remote.Name, "bucket-name", "", "`name` of this deployment. After a crash, a new server with the same name can continue the backup (default: the host name and --dir)")
+	f.BoolVar(&b.remote.ReadOnly, "bucket-read-only", false, "restore and read from the bucket, but never write to it, as for a test copy; standalone only")
+	f.BoolVar(&b.remote.TakeOver, "bucket-take-over", false, "become the bucket's writer, and lock out the previous writer; set it for one start only")
+	f.BoolVar(&b.endBackup, "end-backup", false, "confirm that you have removed --bucket on purpose, which clears the alert about the missing backup; set it for one start only")
 }
 
 // remoteConfig returns the config of the bucket, or nil if there is none. The caller must call release after the Log has

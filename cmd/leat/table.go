@@ -117,7 +117,7 @@ func (a *app) tableGetCommand() *cobra.Command {
 		Use:   "get TABLE KEY",
 		Short: "Print the value of a key",
 		Long: "Get prints the current value of a key. If the table has no such row, the exit status is 3.\n\n" +
-			"Verbs of --format: " + formatHelp,
+			"--format accepts these placeholders: " + formatHelp,
 		Example: "  leat table get accounts alice\n" +
 			"  leat table get accounts 000000000000002a --key-encoding hex --json\n" +
 			"  leat table get images logo --format %v > logo.png",
@@ -181,7 +181,7 @@ func (a *app) tableScanCommand() *cobra.Command {
 		Short: "Print rows in key order",
 		Long: "Scan prints the key and the value of each row, separated by a tab, in the order of the keys' bytes.\n" +
 			"It reads the rows in pages, each from a separate snapshot.\n\n" +
-			"Verbs of --format: " + formatHelp,
+			"--format accepts these placeholders: " + formatHelp,
 		Example: "  leat table scan accounts --limit 20\n" +
 			"  leat table scan orders --prefix alice/ --reverse --limit 1\n" +
 			"  leat table scan readings --from 2026-01 --to 2026-02 --json",

@@ -57,11 +57,11 @@ func (a *app) userSetCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set USER",
 		Short: "Create a user, or change a user's password",
-		Long: "The password is read from a prompt, from stdin or from --new-password-file. The brokers receive a\n" +
-			"salted hash, not the password, but the hash is enough to authenticate: use TLS. They store only a\n" +
-			"credential derived from it, which lets an attacker test guesses offline, impersonate a broker, and\n" +
-			"authenticate after observing one login. Clients that authenticated with the old password are\n" +
-			"disconnected.",
+		Long: "Set creates a user or changes a password. It reads the password from a prompt, from stdin or from\n" +
+			"--new-password-file. Clients that authenticated with the old password are disconnected.\n\n" +
+			"Use TLS: the command sends a salted hash of the password, and that hash is enough to authenticate.\n" +
+			"The brokers store only a credential derived from the hash. An attacker who steals that credential can test\n" +
+			"guesses offline, impersonate a broker, and authenticate after observing one login.",
 		Example: "  leat user set alice\n" +
 			"  leat user set alice --new-password-file alice.txt",
 		Args: cobra.ExactArgs(1),

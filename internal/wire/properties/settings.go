@@ -116,6 +116,7 @@ var Settings = []Setting{
 		Type: Int, Doc: "The time without a heartbeat after which a node is fenced."},
 	{Field: "Cluster.SnapshotBytesPerSecond", Flag: "snapshot-bytes-per-second", Name: LeaderRate, convert: negativeAs[int64](unlimited)}, // documented in Nodes
 	{Field: "Cluster.ReplaceAfter", Flag: "replace-after"},
+	{Field: "Cluster.DisableBalancing", Flag: "no-balancing"},
 	{Field: "Cluster.Insecure", Flag: "insecure"},
 
 	{Field: "KafkaLimits.Connections", Flag: "max-connections", Name: "max.connections", Joint: true,
@@ -138,8 +139,10 @@ var Settings = []Setting{
 	{Field: "KafkaLimits.RequestTimeout", Flag: "request-timeout"},
 
 	{Field: "KafkaAccess.Admin", Flag: "admin"},
+	{Field: "KafkaAccess.ResetAdmin", Flag: "reset-admin-password"},
 	{Field: "KafkaAccess.SuperUsers", Flag: "super-user", Name: "super.users", Joint: true, Sensitive: true,
 		Type: String, Doc: "The users who are authorized for all operations."},
+	{Field: "KafkaAccess.Anonymous", Flag: "allow-anonymous"},
 	{Field: "KafkaAccess.AllowWithoutRule", Flag: "allow-without-rule", Name: "allow.everyone.if.no.acl.found", Joint: true,
 		Type: Boolean, Doc: "Whether all users may access a resource that has no ACL."},
 	{Field: "KafkaAccess.Session", Flag: "session-lifetime", Name: "connections.max.reauth.ms", Unit: "ms", Joint: true,
@@ -148,6 +151,7 @@ var Settings = []Setting{
 		Type: String, Doc: "The rules that map the subjects of certificates to user names."},
 	{Field: "KafkaAccess.Mechanisms", Flag: "sasl-enabled-mechanisms", Name: "sasl.enabled.mechanisms", Joint: true,
 		Type: List, Doc: "The SASL mechanisms that the listener offers."},
+	{Field: "KafkaAccess.RequireSASL", Flag: "require-sasl"},
 	{Field: "KafkaAccess.Tokens.Keys", Flag: "token-keys", Name: "sasl.oauthbearer.jwks.endpoint.url", Joint: true, Sensitive: true,
 		Type: String, Doc: "The location of the keys that sign OAUTHBEARER tokens."},
 	{Field: "KafkaAccess.Tokens.Issuer", Flag: "token-issuer", Name: "sasl.oauthbearer.expected.issuer", Joint: true,
