@@ -46,41 +46,29 @@ func openWithBucket(t *testing.T, dir, url, keys string, takeOver bool) *leat.Lo
 	return l
 }
 
-func TestDocumentedRecoveryOfADeletedTopic(t *testing.T) {
+// The tests of examples/recovertopic cover the copy. This one runs the commands before and after it.
+func TestDocumentedCommandsForADeletedTopic(t *testing.T) {
 	t.Parallel()
 	url, _ := newDirBucket(t)
 	l := openWithBucket(t, t.TempDir(), url, "", false)
 	brokers := leattest.ServeKafka(t, l)
-	records := func() []string {
-		return strings.Fields(mustLeat(t, "", "consume", "orders", "--json", "--exit-at-end", "--brokers", brokers))
-	}
-	mustLeat(t, "", "topic", "create", "orders", "--partitions", "3", "--brokers", brokers)
-	mustLeat(t, "ada:lamp\nbob:desk\neve:sofa\nada:rug\n", "produce", "orders", "--key-separator", ":", "--brokers", brokers)
-	mustLeat(t, strings.Repeat("\xff", 800_000), "produce", "orders", "--encoding", "binary", "--brokers", brokers) // over 1 MiB as JSON
-	want := records()
-	require.Len(t, want, 5)
-	mustLeat(t, "", "group", "reset", "billing", "--topic", "orders", "--to-earliest", "--execute", "--brokers", brokers)
+	mustLeat(t, "lamp\n", "produce", "orders", "--create", "--brokers", brokers)
 	w, err := l.NewWorker(t.Context(), "mailer", []string{"orders"})
 	require.NoError(t, err)
 	require.NoError(t, w.Close())
 	require.NoError(t, l.WaitBackup(testContext(t)))
 	before := time.Now()
-	mustLeat(t, "newer\n", "produce", "t", "--create", "--brokers", brokers)
-	require.NoError(t, l.WaitBackup(testContext(t)))
 	require.NoError(t, l.DeleteTopic(t.Context(), "orders"))
+	mustLeat(t, "", "topic", "create", "orders", "--brokers", brokers)
 	require.NoError(t, l.WaitBackup(testContext(t)))
 
-	mustLeat(t, "", "topic", "create", "spare", "--brokers", brokers)
-	output := "" // only produce reads its input
+	restored := t.TempDir()
 	for _, args := range documentedCommands(t, "Recovering a deleted topic", map[string]string{
-		"s3://backups/orders": url, "restored": t.TempDir(), "2026-03-01T09:14:00Z": exactTime(before), "h1:9092": brokers, `"$n"`: "0",
+		"s3://backups/orders": url, "restored": restored, "2026-03-01T09:14:00Z": exactTime(before), "h1:9092": brokers,
 	}) {
-		if output = mustLeat(t, output, args...); args[0] == "queue" {
-			output = "" // jq would select no job
-		}
+		mustLeat(t, "", args...)
 	}
-	require.ElementsMatch(t, want, records())
-	require.Equal(t, []string{"newer"}, valuesIn(t, l))
+	require.Equal(t, "lamp\n", mustLeat(t, "", "consume", "orders", "--dir", restored))
 }
 
 func TestDocumentedRecoveryFromALostKey(t *testing.T) {

@@ -79,7 +79,7 @@ var owners = []struct {
 	},
 	{
 		dependency: module + "/leats3", // a program that does not use S3 must not build minio-go
-		from:       []string{"cmd/leat"},
+		from:       []string{"cmd/leat", "examples/recovertopic"},
 		inTests:    []string{"leats3", "internal/test/..."},
 	},
 	{
