@@ -54,6 +54,9 @@ func DirBucket(path string) Bucket { return bucket.Dir(path) }
 // EncryptedBucket returns a Bucket that encrypts the contents of b's objects with AES-256-GCM. Their names and sizes stay
 // visible. Each key has 32 random bytes. The first key encrypts and all decrypt, so a rotation puts the new key first.
 // Without the keys, nothing can be restored.
+//
+// If an old key is removed, the Log uploads the affected files again, but loses the earlier times and tiered records of that
+// key. [Open] fails without the bucket's first key, or the key of its last upload.
 func EncryptedBucket(b Bucket, keys ...[]byte) (Bucket, error) { return bucket.Encrypted(b, keys...) }
 
 // RemoteConfig connects a Log to a bucket, which must have no other use.
@@ -67,15 +70,18 @@ type RemoteConfig struct {
 	// Bucket is required.
 	Bucket Bucket
 	// Interval is how long a write waits at most for its upload to begin, up to an hour. Continuous writes cost one
-	// request per Interval, so a longer one makes a trickle cheap. Default 1 s.
+	// request per Interval, so a longer one is much cheaper. Default 1 s.
 	Interval time.Duration
 	// Retention is how far back [Restore] can go. The bucket stores it, and zero keeps the stored value. A new bucket gets
 	// that of the Log's previous bucket, or else 24 hours.
 	Retention time.Duration
-	// Name identifies this deployment. An empty directory takes over the bucket of a writer that has not closed only if both
-	// have the same Name, and it has not uploaded for three of its Intervals (at least 3 s, at most one and a minute). If Open sees
-	// an upload, it waits up to 45 s for the writer to close. The default is the host name and the
-	// directory. Set it where a replacement gets another host name, and never give two deployments the same one.
+	// Name identifies this deployment. The default is the host name and the directory. Set it where a replacement gets
+	// another host name, and never give two deployments the same Name.
+	//
+	// If the bucket's writer has closed, an empty directory takes over whatever its Name. Otherwise both must have the same
+	// Name, and the writer must have uploaded nothing for three of its Intervals (at least 3 s, at most one Interval and a
+	// minute). An outage of the bucket extends that wait by up to 48 s. If Open sees an upload, it waits up to 45 s for the
+	// writer to close.
 	Name string
 	// ReadOnly opens a copy: the Log restores an empty directory and reads tiered records, but never writes to the
 	// bucket. Its own writes are not backed up.

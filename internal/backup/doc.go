@@ -71,5 +71,12 @@
 // # Caveats
 //
 // If transactions or updates commit continuously and cannot be paused, the backup still completes,
-// with a warning in Result.Warnings.
+// with a warning in Result.Warnings. It also warns if queues keep being created, reset or deleted.
+//
+// A topic leaves the backup only when all brokers agree that it is deleted. Only a restore checks the
+// indexes of a backup that is larger than one Run's scrub.
+//
+// A leader's pinned snapshot delays freeing disk space until it has gone unread for five minutes. A queue
+// that is restored from a backup over the Kafka protocol does not remember a topic that did not exist
+// during the backup, until a worker attaches it again.
 package backup

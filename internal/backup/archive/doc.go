@@ -15,6 +15,15 @@
 // Headers and a cluster's claim repeat the bucket's identity. If that object is lost, readers use the copy, and the next
 // writer creates it again.
 //
+// A restore replaces an unreadable snapshot by an older one only if no start or gap lies between them. It cannot detect the
+// loss of the log objects after the beginning of the newest snapshot, unless a later object remains. Once it has found the
+// backup, it retries during an outage until its context ends. If the bucket serves other requests, it gives up on a denied
+// object at once, and on a failing one after 5 minutes.
+//
+// An idle Log takes one last snapshot, deletes the older ones after the retention, and from then on only verifies. The
+// interval counts from the previous upload, so the first write after an idle period waits for at most idleDelay. Pending
+// commits that keep deleted files on a disk that needs the space are given up, which leaves a gap.
+//
 // # Fencing
 //
 // A writer owns an epoch of the log, and has one conditional create in flight. A successor creates a seal under the
@@ -23,16 +32,29 @@
 // deleted, so that writer's next create fails, however late. No clock is involved. In case a seal is gone nevertheless, a
 // writer also looks for a later epoch after a pause, and before it deletes or tiers.
 //
+// A copy of a directory is recognized by its inode on Linux's local file systems, and elsewhere by its path. A clone of the
+// whole disk therefore passes for the original, unless it has another name and has continued in a copy of the bucket. After
+// a crash, a copy of the bucket that lacks only the last log object may pass for the current one.
+//
 // # Verification
 //
 // After each snapshot, and hourly, the writer checks that the objects of the newest state can be read; see package audit.
 // A new snapshot replaces any of them but a segment. Until then, no write counts as restorable.
+//
+// A verification makes at most 157 requests, and one more for each 1,000 listed objects; a small Log needs about 20. While a
+// snapshot is postponed, it also downloads each new log object and a sample of the older ones. The samples bound how soon
+// damage is found. A fault of many objects is found within an hour. One archived object can take an hour for each 128
+// objects, and one corrupt object an hour for each allowance or 16 objects. A Log that runs for less than an hour downloads
+// no sample. Earlier snapshots are not read, nor the commits of a log that the next hourly snapshot replaces.
 //
 // # Collection
 //
 // A collection follows a successful verification. It uses the retention and the confirmed time that the bucket stores.
 // The writer deletes expired manifests, and then appends a log object. If that succeeds, no successor has read those
 // manifests, and it deletes what only they needed. Snapshots and collections do not overlap.
+//
+// Segments that a restore of an earlier time has abandoned stay until their partition's log start offset passes them, or
+// their topic is deleted.
 //
 // A full bucket accepts no log object. So while uploads fail, a reclaimer verifies and collects with reads and deletions
 // alone. A successor creates a log object before it reads a manifest, so a listing of the log rules it out too. A snapshot

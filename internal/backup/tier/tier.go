@@ -2,6 +2,10 @@
 //
 // Each node tiers its own replicas, as it compacts them. store.Partition.Tier does the moving, and package segments
 // the requests.
+//
+// Replicas that cut the same segments share their objects. A replica is rebuilt without the bucket, but may then cut
+// different segments, which cost up to one more copy. So may replicas on a link that breaks often, because segments shrink
+// there. A segment that was stored but not confirmed can remain until its records expire.
 package tier
 
 import (
