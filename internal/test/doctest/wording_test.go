@@ -46,6 +46,7 @@ func discouragedPhrase(path, line string) string {
 		_, line, _ = strings.Cut(line, "` | ")
 	}
 	line, _, _ = strings.Cut(line, "`json:")
+	line = strings.NewReplacer("| `anew` |", "", `"Report.anew"`, "").Replace(line) // that field in the list of commands
 	return discouraged.FindString(line)
 }
 
