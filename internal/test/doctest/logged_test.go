@@ -5,6 +5,7 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"log/slog"
 	"maps"
 	"path"
 	"path/filepath"
@@ -23,9 +24,11 @@ var notProduct = regexp.MustCompile(`^(bench|clients|examples|powertest|tools)/|
 
 // program indexes Go source by name. It has no type information, which would take minutes to load.
 type program struct {
-	fset   *token.FileSet
-	calls  map[string][]site // by the name of the function or method
-	values map[string][]site // by the name of the constant, variable or field that gets the value
+	fset     *token.FileSet
+	calls    map[string][]site // by the name of the function or method
+	values   map[string][]site // by the name of the constant, variable or field that gets the value
+	fields   map[string][]site // the keys of composite literals, by the name of their value
+	literals []string          // the values of all string literals
 }
 
 // site is an expression and its place. fn is nil outside functions, and for the value of a field.
@@ -38,7 +41,12 @@ type site struct {
 func (s site) with(e ast.Expr) site { return site{e, s.dir, s.fn} }
 
 func newProgram() *program {
-	return &program{token.NewFileSet(), make(map[string][]site), make(map[string][]site)}
+	return &program{
+		fset:   token.NewFileSet(),
+		calls:  make(map[string][]site),
+		values: make(map[string][]site),
+		fields: make(map[string][]site),
+	}
 }
 
 func parseProduct(t *testing.T) *program {
@@ -62,10 +70,15 @@ func (p *program) add(t *testing.T, file string, source any) {
 		}
 		for n := range ast.Preorder(decl) {
 			switch n := n.(type) {
+			case *ast.BasicLit:
+				if text, err := strconv.Unquote(n.Value); err == nil {
+					p.literals = append(p.literals, text)
+				}
 			case *ast.CallExpr:
 				index(p.calls, n.Fun, n, fn)
 			case *ast.KeyValueExpr:
 				index(p.values, n.Key, n.Value, nil)
+				index(p.fields, n.Value, n.Key, nil)
 			case *ast.ValueSpec:
 				for i, v := range n.Values {
 					index(p.values, n.Names[i], v, fn)
@@ -92,34 +105,72 @@ func lastName(e ast.Expr) string {
 
 // logMethods has the positions of the arguments of slog's and statelog's methods. level is -1 if the name implies it.
 var logMethods = map[string]struct{ level, message int }{
-	"Warn": {-1, 0}, "Error": {-1, 0}, "WarnContext": {-1, 1}, "ErrorContext": {-1, 1},
+	"Debug": {-1, 0}, "Info": {-1, 0}, "Warn": {-1, 0}, "Error": {-1, 0},
+	"DebugContext": {-1, 1}, "InfoContext": {-1, 1}, "WarnContext": {-1, 1}, "ErrorContext": {-1, 1},
 	"Log": {1, 2}, "LogAttrs": {1, 2}, "Begin": {0, 4}, "Repeated": {0, 3},
 }
 
-var (
-	warningLevel = regexp.MustCompile(`^(LevelWarn|LevelError|level)$`)
-	notLogger    = regexp.MustCompile(`\b(http|Host)\.Error$`)
-)
+var notLogger = regexp.MustCompile(`\b(http|Host)\.Error$`)
 
-// warnings returns the messages that are logged as a warning or an error, each with one of its positions.
-func (p *program) warnings() map[string]string {
-	found := make(map[string]string)
+// unlisted has the functions whose messages cannot be listed, with the reason.
+var unlisted = map[string]string{
+	"store.Errorf":      "forwards Pebble's messages",
+	"replication.log":   "forwards dragonboat's messages",
+	"statelog.Begin":    "logs the message of its caller, which is checked",
+	"statelog.Repeated": "logs the message of its caller, which is checked",
+}
+
+// logCall is a call that can log a message at a level.
+type logCall struct {
+	level    slog.Level
+	position string
+}
+
+// logged returns the calls that can log each message.
+func (p *program) logged() map[string][]logCall {
+	found := make(map[string][]logCall)
 	for method, arg := range logMethods {
 		for _, s := range p.calls[method] {
 			call := s.expr.(*ast.CallExpr)
-			switch {
-			case len(call.Args) <= arg.message, notLogger.MatchString(types.ExprString(call.Fun)):
-			case arg.level >= 0 && !warningLevel.MatchString(lastName(call.Args[arg.level])):
-			case s.fn != nil && unlisted[path.Base(s.dir)+"."+s.fn.Name.Name] != "":
-			default:
-				for _, text := range p.texts(s.with(call.Args[arg.message]), nil) {
-					found[text] = p.fset.Position(call.Pos()).String()
+			isLogCall := len(call.Args) > arg.message && !notLogger.MatchString(types.ExprString(call.Fun))
+			isUnlisted := s.fn != nil && unlisted[path.Base(s.dir)+"."+s.fn.Name.Name] != ""
+			if !isLogCall || isUnlisted {
+				continue
+			}
+			levels := levelNamed(strings.TrimSuffix(method, "Context"))
+			if arg.level >= 0 {
+				levels = p.levels(s.with(call.Args[arg.level]))
+			}
+			for _, text := range p.texts(s.with(call.Args[arg.message]), nil) {
+				for _, level := range levels {
+					found[text] = append(found[text], logCall{level, p.fset.Position(call.Pos()).String()})
 				}
 			}
 		}
 	}
 	delete(found, "") // passed with a nil error, which logs nothing
 	return found
+}
+
+// levels returns the levels that an argument can have: a constant of slog, or a variable that is assigned such
+// constants. Any other argument counts as a warning, so that its message needs an entry in the catalog.
+func (p *program) levels(s site) (out []slog.Level) {
+	for _, origin := range append(p.origins(s), s) {
+		out = append(out, levelNamed(strings.TrimPrefix(lastName(origin.expr), "Level"))...)
+	}
+	if len(out) == 0 {
+		return []slog.Level{slog.LevelWarn}
+	}
+	return out
+}
+
+// levelNamed returns the level with a name such as "Warn", or nothing.
+func levelNamed(name string) []slog.Level {
+	var level slog.Level
+	if level.UnmarshalText([]byte(name)) != nil {
+		return nil
+	}
+	return []slog.Level{level}
 }
 
 // texts returns the strings that an expression can yield. visiting has the expressions that led to it.
@@ -188,31 +239,61 @@ func (p *program) arguments(s site, parameter string) (out []site) {
 		_, variadic = field.Type.(*ast.Ellipsis)
 	}
 	i := slices.IndexFunc(names, func(n *ast.Ident) bool { return n.Name == parameter })
-	for _, c := range p.calls[s.fn.Name.Name] {
+	for _, c := range p.callers(s) {
 		args := c.expr.(*ast.CallExpr).Args
-		if i >= 0 && i < len(args) && (variadic || len(args) == len(names)) && (c.dir == s.dir || s.fn.Name.IsExported()) {
+		if i >= 0 && i < len(args) && (variadic || len(args) == len(names)) {
 			out = append(out, c.with(args[i]))
 		}
 	}
 	return out
 }
 
-func TestWarningsOfSource(t *testing.T) {
+// callers returns the calls of s.fn, by its name or through a field in which its package stores it.
+func (p *program) callers(s site) (out []site) {
+	names := []string{s.fn.Name.Name}
+	for _, field := range p.fields[s.fn.Name.Name] {
+		if field.dir == s.dir {
+			names = append(names, lastName(field.expr))
+		}
+	}
+	for _, name := range names {
+		for _, c := range p.calls[name] {
+			if c.dir == s.dir || ast.IsExported(name) {
+				out = append(out, c)
+			}
+		}
+	}
+	return out
+}
+
+func TestMessagesOfSource(t *testing.T) {
 	p := newProgram()
-	p.add(t, "b/b.go", `package b; const Text = "constant"`)
+	p.add(t, "b/b.go", `package b; const Text = "constant"; func g(o Options) { o.Report("indirect") }`)
 	p.add(t, "a/a.go", `package a
 		var list = []string{"element"}
 		func warn(text string) { l.Warn(text) }
+		var options = b.Options{Report: warn}
 		func f() {
 			local, r := "local", report{field: "field"}
 			warn(local); warn(r.field); warn(list[i]); warn(b.Text)
 			l.Error(name() + " failed", "err", err.Error())
 			faults.Begin(slog.LevelWarn, "key", "", err, "state")
 			faults.Repeated(slog.LevelInfo, "key", err, "routine")
-			l.Info("routine")
+			l.DebugContext(ctx, "detail")
+			level := slog.LevelWarn
+			if fatal { level = slog.LevelError }
+			l.Log(ctx, level, "either")
+			l.Log(ctx, levelOf(err), "computed")
 		}`)
-	got := strings.Join(slices.Sorted(maps.Keys(p.warnings())), ",")
-	if want := "... failed,constant,element,field,local,state"; got != want {
+	got := make(map[string]string)
+	for message, calls := range p.logged() {
+		got[message] = levelsOf(calls)
+	}
+	want := map[string]string{
+		"constant": "WARN", "element": "WARN", "field": "WARN", "local": "WARN", "indirect": "WARN", "... failed": "ERROR",
+		"state": "WARN", "routine": "INFO", "detail": "DEBUG", "either": "WARN or ERROR", "computed": "WARN",
+	}
+	if !maps.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
