@@ -53,9 +53,9 @@ func latencyChart(s *samples) string {
 }
 
 func drawAxes(b *strings.Builder) {
-	for power := lowestPower; power <= lowestPower+decades; power++ {
-		ms := math.Pow10(power)
-		fmt.Fprintf(b, `<path d="M0 %dh%d" stroke="#d1d9e0"/><text x="-8" y="%d" text-anchor="end">%s</text>`+"\n", plotY(ms), plotWidth, plotY(ms)+4, figure(ms))
+	for i, tick := range [decades + 1]string{"0.1", "1", "10", "100", "1,000"} {
+		ms := math.Pow10(lowestPower + i)
+		fmt.Fprintf(b, `<path d="M0 %dh%d" stroke="#d1d9e0"/><text x="-8" y="%d" text-anchor="end">%s</text>`+"\n", plotY(ms), plotWidth, plotY(ms)+4, tick)
 	}
 	for n, rate := range latencyRates {
 		fmt.Fprintf(b, `<text x="%d" y="%d" text-anchor="middle">%s</text>`+"\n", plotX(n), plotHeight+20, figure(float64(rate)))

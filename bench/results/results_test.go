@@ -25,25 +25,83 @@ BenchmarkA/system=kafka-flush	1	7000 records/s
 BenchmarkA/system=kafka-flush	1	9000 records/s
 BenchmarkA/system=disk	1	15000 records/s
 BenchmarkB/system=leat-2 4 1500000 ns/op 0 errors
+BenchmarkB/system=kafka 4 6000000 ns/op 2 errors
 `)
 	all := table{name: "t", rows: []row{
 		newRow("a", "A", "records/s", "kafka-flush", "disk", "kafka"),
-		newRow("b", "B", "ns/op").dividedBy(1e6),
-		newRow("c", "B", "errors"),
+		newRow("b", "B", "ns/op", "kafka").dividedBy(1e6),
+		newRow("c", "B", "errors", "kafka"),
+		newRow("d", "B", "errors"),
 	}}
-	want := `| Workload | leat | Compared with | Ratio |
+	want := `| Workload | leat | Compared with | Ratio (higher is better for leat) |
 |---|---|---|---|
-| a | 30k (10k to 2.5M) | Kafka with fsync: 8,000 (7,000 to 9,000) | 3.75 |
-|  |  | raw disk: 15k | 2, inconclusive |
+| a | 30k (10k to 2.5M) | Kafka with fsync: 8,000 (7,000 to 9,000) | 3.8 |
+|  |  | raw disk: 15k | 2.0, inconclusive |
 |  |  | Kafka: **failed** |  |
-| b | 1.5 | | |
-| c | 0 | | |
+| b | 1.5 | Kafka: 6.0 | 4.0 |
+| c | 0 | Kafka: 2.0 |  |
+| d | 0 | | |
 `
 	if got := all.markdown(s); got != want {
 		t.Errorf("got\n%s", got)
 	}
 	if err := s.missing([]table{all}); err == nil || err.Error() != "table t: no records/s for A/system=kafka" {
 		t.Errorf("missing: %v", err)
+	}
+}
+
+func TestHeadlineMarkdown(t *testing.T) {
+	s := &samples{values: make(map[series][]float64)}
+	s.parse(`BenchmarkA/system=leat 1 400000 records/s 300 p50-us
+BenchmarkA/system=kafka 1 560000 records/s 150 p50-us
+BenchmarkA/system=kafka-flush 1 200000 records/s 450 p50-us
+BenchmarkA/system=jetstream 1 390000 records/s 200 p50-us
+BenchmarkA/system=jetstream 1 392000 records/s 800 p50-us
+`)
+	headline := table{headline: true}
+	for _, system := range []string{"kafka", "kafka-flush", "jetstream"} {
+		headline.rows = append(headline.rows, throughputHeadline("a", "A", system), latencyHeadline("b", "A", system))
+	}
+	headline.rows = append(headline.rows, throughputHeadline("c", "A", "jetstream-fsync"))
+	want := `| Workload | Peer | leat | Peer's result | leat is |
+|---|---|--:|--:|---|
+| a | Kafka, no fsync | 400k/s | 560k/s | 1.4 times **slower** |
+| b | Kafka, no fsync | 0.30 ms | 0.15 ms | 2.0 times **slower** |
+| a | Kafka with fsync | 400k/s | 200k/s | 2.0 times faster |
+| b | Kafka with fsync | 0.30 ms | 0.45 ms | 1.5 times faster |
+| a | JetStream, no fsync | 400k/s | 390k/s | about as fast |
+| b | JetStream, no fsync | 0.30 ms | 0.50 ms | about as fast |
+| c | JetStream with fsync | 400k/s | **failed**/s |  |
+`
+	if got := headline.markdown(s); got != want {
+		t.Errorf("got\n%s", got)
+	}
+}
+
+// TestTablesComparable checks that no ratio divides a rate by a time, and that each headline says whether its one peer fsyncs.
+func TestTablesComparable(t *testing.T) {
+	for _, table := range tables() {
+		for _, r := range table.rows {
+			for _, p := range r.peers {
+				if p.isRate() != r.leat.isRate() {
+					t.Errorf("%s compares %s with %s", r.label, r.leat.unit, p.unit)
+				}
+			}
+			if table.headline && (len(r.peers) != 1 || !strings.Contains(r.peers[0].label, "fsync")) {
+				t.Errorf("the headline %s has the peers %v", r.label, r.peers)
+			}
+		}
+	}
+}
+
+func TestFigure(t *testing.T) {
+	for v, want := range map[float64]string{
+		0: "0", 0.00337: "0.0034", 0.1: "0.10", 0.996: "1.0", 2: "2.0", 9.96: "10", 43.6: "44", 116: "120", 996: "1,000",
+		8273: "8,300", 9960: "10k", 782_000: "780k", 996_000: "1.0M", 6_210_000: "6.2M", 38_100_000: "38M",
+	} {
+		if got := figure(v); got != want {
+			t.Errorf("figure(%v) = %q, want %q", v, got, want)
+		}
 	}
 }
 

@@ -25,6 +25,9 @@ func samplePath(dir, job string) string { return filepath.Join(dir, strings.Repl
 // series names one metric of one benchmark.
 type series struct{ benchmark, unit string }
 
+// isRate reports whether more is better. Every other unit is a time, a size or a count of errors.
+func (s series) isRate() bool { return strings.HasSuffix(s.unit, "/s") }
+
 // samples holds the saved measurements.
 type samples struct {
 	values map[series][]float64

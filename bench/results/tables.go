@@ -8,7 +8,7 @@ import (
 // table is a generated block of a page.
 type table struct {
 	name     string // as in the page's marker
-	headline bool   // omit the ranges
+	headline bool   // in the README's form
 	rows     []row
 }
 
@@ -18,6 +18,7 @@ type row struct {
 	leat    series
 	peers   []peer
 	divisor float64 // converts the series' unit to the label's
+	suffix  string  // follows each figure of a headline
 }
 
 type peer struct {
@@ -67,6 +68,26 @@ func (r row) dividedBy(divisor float64) row {
 	return r
 }
 
+// headlineLabels holds the README's names for the systems. Each says whether the system fsyncs, as leat does.
+var headlineLabels = map[string]string{
+	"jetstream": "JetStream, no fsync", "jetstream-tuned": "JetStream, tuned, no fsync", "jetstream-fsync": "JetStream with fsync",
+	"kafka": "Kafka, no fsync", "kafka-flush": "Kafka with fsync",
+}
+
+// throughputHeadline returns a row of the README that compares leat's records per second with one system's.
+func throughputHeadline(label, benchmark, system string) row {
+	r := newRow(label, benchmark, rate, system)
+	r.peers[0].label, r.suffix = headlineLabels[system], "/s"
+	return r
+}
+
+// latencyHeadline returns a row of the README that compares leat's median latency with one system's.
+func latencyHeadline(label, benchmark, system string) row {
+	r := newRow(label, benchmark, "p50-us", system).dividedBy(1e3)
+	r.peers[0].label, r.suffix = headlineLabels[system], " ms"
+	return r
+}
+
 // aclRow returns a row that compares leat with and without authentication and ACLs.
 func aclRow(label, benchmark, unit string) row {
 	return newRow(label, benchmark, unit).against("no authentication", benchmark, unit).on("leat-rights")
@@ -77,10 +98,10 @@ func latencyRows() (rows []row) {
 	for _, rate := range latencyRates {
 		rows = append(rows,
 			newRow(figure(float64(rate))+" records/s: p50, ms", endToEnd(rate), "p50-us", latencySystems...).dividedBy(1e3),
-			newRow("the same: p99, ms", endToEnd(rate), "p99-us", latencySystems...).dividedBy(1e3))
+			newRow(figure(float64(rate))+" records/s: p99, ms", endToEnd(rate), "p99-us", latencySystems...).dividedBy(1e3))
 	}
 	highest := endToEnd(latencyRates[len(latencyRates)-1])
-	return append(rows, newRow("the same after a burst: p50, ms", afterBurst, "p50-us").against("no burst", highest, "p50-us").dividedBy(1e3))
+	return append(rows, newRow("highest rate after a burst: p50, ms", afterBurst, "p50-us").against("no burst", highest, "p50-us").dividedBy(1e3))
 }
 
 // standaloneRow returns a row that compares a benchmark's variant on three nodes with the benchmark.
@@ -92,7 +113,7 @@ func standaloneRow(label, benchmark, unit string) row {
 func mirrorRows() []row {
 	modes := func(label, benchmark, unit string, systems ...string) []row {
 		return []row{newRow(label, benchmark, unit, systems...),
-			newRow("the same with `ExactlyOnce`", benchmark, unit, systems...).on("leat-exactly-once")}
+			newRow("… with `ExactlyOnce`", benchmark, unit, systems...).on("leat-exactly-once")}
 	}
 	const heap = "MirrorHeap/to=kafka/backlog=1GiB"
 	return slices.Concat(
@@ -129,14 +150,13 @@ func tables() []table {
 	plainJobs := newRow("", queuePlain, rate, "jetstream-tuned", "goqite")
 	return []table{
 		{name: "headline", headline: true, rows: []row{
-			newRow("Embedded: produce 1 KiB, records/s", produce1KiB, rate, "jetstream-tuned"),
-			newRow("Embedded: produce 100 B, records/s", produce100B, rate, "jetstream-tuned"),
-			newRow("Embedded: open 1 GiB, ms", open1GiB, "ns/op", "jetstream").dividedBy(1e6),
-			newRow("Kafka protocol: produce 1 KiB, records/s", wireProduce1KiB, rate, "kafka", "kafka-flush"),
-			newRow("Kafka protocol: one synchronous producer, p50, ms", wireSync1, "p50-us", "kafka", "kafka-flush").dividedBy(1e3),
-			newRow("Kafka protocol: idle broker memory, MiB", "KafkaMemory/load=none", "RSS-MiB", "kafka"),
-			newRow("Three embedded nodes: one synchronous producer, p50, ms", clusterSync1, "p50-us", "jetstream", "jetstream-fsync").dividedBy(1e3),
-			newRow("Three nodes: write pause after a leader's process is killed, s", wire3Failover, "pause-ms", "kafka", "kafka-tuned").dividedBy(1e3),
+			throughputHeadline("Embedded: throughput", produce1KiB, "jetstream-tuned"),
+			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "kafka-flush"),
+			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "kafka"),
+			latencyHeadline("Kafka protocol: latency", wireSync1, "kafka-flush"),
+			latencyHeadline("Kafka protocol: latency", wireSync1, "kafka"),
+			latencyHeadline("Three embedded nodes: latency", clusterSync1, "jetstream-fsync"),
+			latencyHeadline("Three embedded nodes: latency", clusterSync1, "jetstream"),
 		}},
 		{name: "embedded", rows: []row{
 			newRow("produce 1 KiB, 6 partitions, records/s", produce1KiB, rate, "jetstream", "jetstream-tuned", "kfake-fsync", "disk"),
@@ -159,16 +179,16 @@ func tables() []table {
 			newRow("`Update` of four batches and a row, one caller, p50, us", update1, "p50-us").against("`ProduceSync`", sync1, "p50-us"),
 			newRow("`Update`, 64 callers, updates/s", update64, "updates/s"),
 			newRow("`Process`: read and write a row and produce a record, records/s", process, rate),
-			newRow("the same: CPU, us per record", process, "cpu-ns/op").dividedBy(1e3),
+			newRow("`Process`: CPU, us per record", process, "cpu-ns/op").dividedBy(1e3),
 			newRow("`Table.Get`, one million rows, in memory, rows/s", getWarm, "rows/s"),
-			newRow("the same, starting with a cold page cache", getCold, "rows/s"),
+			newRow("`Table.Get`, starting with a cold page cache, rows/s", getCold, "rows/s"),
 		}},
 		{name: "tables-three-nodes", rows: []row{
 			standaloneRow("`Update` of four batches and a row, one caller, p50, us", update1, "p50-us").against("`ProduceSync`", clusterSync1, "p50-us"),
 			standaloneRow("`Update`, 64 callers, updates/s", update64, "updates/s"),
 			standaloneRow("jobs with `Tx.Ack` and a row, jobs/s", queueInTx, rate),
 			standaloneRow("`Process`, records/s", process, rate),
-			standaloneRow("the same: CPU of all nodes, us per record", process, "cpu-ns/op").dividedBy(1e3),
+			standaloneRow("`Process`: CPU of all nodes, us per record", process, "cpu-ns/op").dividedBy(1e3),
 			standaloneRow("`Table.Get`, one caller, rows/s", kvGet, operations),
 			newRow("`Table.Get`, 64 callers, rows/s", "Cluster"+kvGet64, operations),
 			standaloneRow("increment one row, one caller, updates/s", kvIncrement1, operations),
@@ -183,15 +203,15 @@ func tables() []table {
 			newRow("put, 64 callers, rows/s", kvPut64, operations, "jetstream", "jetstream-fsync", "bbolt-batch"),
 			newRow("increment one row, one caller, updates/s", kvIncrement1, operations, "jetstream", "jetstream-fsync", "bbolt"),
 			newRow("increment one row, 64 callers, updates/s", kvIncrement64, operations, "jetstream", "jetstream-fsync", "bbolt", "bbolt-batch"),
-			newRow("the same: p99, ms", kvIncrement64, "p99-us", "jetstream", "jetstream-fsync", "bbolt", "bbolt-batch").dividedBy(1e3),
+			newRow("increment one row, 64 callers, p99, ms", kvIncrement64, "p99-us", "jetstream", "jetstream-fsync", "bbolt", "bbolt-batch").dividedBy(1e3),
 		}},
 		{name: "queues", rows: []row{
 			newRow("`Work`, jobs/s", queuePlain, rate, "jetstream", "jetstream-tuned", "jetstream-fsync", "goqite"),
-			newRow("the same: CPU, us per job", queuePlain, "cpu-ns/op", "jetstream-tuned").dividedBy(1e3),
+			newRow("`Work`: CPU, us per job", queuePlain, "cpu-ns/op", "jetstream-tuned").dividedBy(1e3),
 			newRow("with order by key, 100,000 keys, jobs/s", queueOrdered, rate).withPeersOf(plainJobs),
 			newRow("with `Tx.Ack` and a row, jobs/s", queueInTx, rate).withPeersOf(plainJobs),
 			newRow("with 10 million delayed records waiting, jobs/s", manyDelayed, rate).against("none", noneDelayed, rate),
-			newRow("the same: resident memory, MiB", manyDelayed, "RSS-MiB").against("none", noneDelayed, "RSS-MiB"),
+			newRow("with the delayed records: resident memory, MiB", manyDelayed, "RSS-MiB").against("none", noneDelayed, "RSS-MiB"),
 		}},
 		{name: "kafka", rows: []row{
 			newRow("produce 1 KiB, acks=all, records/s", wireProduce1KiB, rate, "kafka", "kafka-flush", "kfake"),
@@ -199,21 +219,21 @@ func tables() []table {
 			newRow("consume 1 KiB, records/s", wireConsume1KiB, rate, "kafka", "kfake"),
 			newRow("consume 100 B, records/s", wireConsume100B, rate, "kafka", "kfake"),
 			newRow("broker CPU to produce and consume 1 KiB, us per record", "KafkaProduceConsume/size=1KiB/partitions=6", serverCPU, "kafka").dividedBy(1e3),
-			newRow("the same with 100 B, us per record", "KafkaProduceConsume/size=100B/partitions=6", serverCPU, "kafka").dividedBy(1e3),
+			newRow("broker CPU with 100 B, us per record", "KafkaProduceConsume/size=100B/partitions=6", serverCPU, "kafka").dividedBy(1e3),
 			newRow("one sync client, 1 KiB, p50, us", wireSync1, "p50-us", "kafka", "kafka-flush", "kfake"),
 			newRow("64 sync clients, 1 KiB, acks/s", "KafkaProduceSync/clients=64/size=1KiB/partitions=6", rate, "kafka", "kafka-flush"),
 			newRow("transactions of 100 records of 1 KiB, records/s", "KafkaTransactions/records=100/size=1KiB/partitions=6", rate, "kafka", "kafka-tuned"),
 			newRow("Kafka Streams with `exactly_once_v2`, one row and one output per record, records/s", "KafkaStreams/size=200B", rate, "kafka", "kafka-tuned"),
 			newRow("a share consumer, one partition, 200 B, records/s", wireShare, rate, "kafka"),
-			newRow("the same, both tuned", wireShare, rate, "kafka-tuned").on("leat-tuned"),
-			newRow("the same: broker CPU, us per record", wireShare, serverCPU, "kafka-tuned").on("leat-tuned").dividedBy(1e3),
+			newRow("a tuned share consumer, records/s", wireShare, rate, "kafka-tuned").on("leat-tuned"),
+			newRow("a tuned share consumer: broker CPU, us per record", wireShare, serverCPU, "kafka-tuned").on("leat-tuned").dividedBy(1e3),
 			newRow("resident memory, idle, MiB", "KafkaMemory/load=none", "RSS-MiB", "kafka"),
 			newRow("resident memory, producing and consuming 1 KiB, MiB", "KafkaMemory/load=1KiB", "RSS-MiB", "kafka"),
-			newRow("the same with 100 B, MiB", "KafkaMemory/load=100B", "RSS-MiB", "kafka"),
+			newRow("resident memory with 100 B, MiB", "KafkaMemory/load=100B", "RSS-MiB", "kafka"),
 			newRow("start to the first acknowledged record, new directory, ms", "KafkaStart/dir=fresh", "ms", "kafka"),
-			newRow("the same, existing directory, ms", "KafkaStart/dir=existing", "ms", "kafka"),
+			newRow("start with an existing directory, ms", "KafkaStart/dir=existing", "ms", "kafka"),
 			newRow("1,000 idle consumers in 100 groups, % of a core", wireIdle, "core-%"),
-			newRow("the same: memory per consumer, KiB", wireIdle, "KiB/consumer"),
+			newRow("memory per idle consumer, KiB", wireIdle, "KiB/consumer"),
 		}},
 		{name: "acls", rows: []row{
 			aclRow("produce 100 B, records/s", wireProduce100B, rate),
@@ -225,36 +245,36 @@ func tables() []table {
 		}},
 		{name: "three-nodes", rows: []row{
 			newRow("produce 1 KiB, records/s", wire3Produce, rate, "kafka"),
-			newRow("the same: CPU of all nodes, us per record", wire3Produce, serverCPU, "kafka").dividedBy(1e3),
+			newRow("produce: CPU of all nodes, us per record", wire3Produce, serverCPU, "kafka").dividedBy(1e3),
 			newRow("consume 1 KiB, records/s", "KafkaConsume/nodes=3/size=1KiB/partitions=6", rate, "kafka"),
 			newRow("one sync client, p50, us", "KafkaProduceSync/nodes=3/clients=1/size=1KiB/partitions=6", "p50-us", "kafka"),
 			newRow("128 sync clients on 128 partitions, acks/s", wire3Sync128, rate, "kafka"),
-			newRow("the same: CPU of all nodes, us per record", wire3Sync128, serverCPU, "kafka").dividedBy(1e3),
+			newRow("128 sync clients: CPU of all nodes, us per record", wire3Sync128, serverCPU, "kafka").dividedBy(1e3),
 			newRow("a leader killed: longest time without an ack, ms", wire3Failover, "pause-ms", "kafka", "kafka-tuned"),
 			newRow("resident memory of all three, idle, MiB", "KafkaMemory/nodes=3/load=none", "RSS-MiB", "kafka"),
-			newRow("the same under load, MiB", "KafkaMemory/nodes=3/load=1KiB", "RSS-MiB", "kafka"),
+			newRow("resident memory under load, MiB", "KafkaMemory/nodes=3/load=1KiB", "RSS-MiB", "kafka"),
 		}},
 		{name: "mirror", rows: mirrorRows()},
 		{name: "cluster", rows: []row{
 			newRow("produce 1 KiB, 6 partitions, records/s", clusterProduce, rate, "jetstream", "jetstream-tuned"),
-			newRow("the same: CPU of all nodes and the client, us per record", clusterProduce, "cpu-ns/op", "jetstream", "jetstream-tuned").dividedBy(1e3),
-			newRow("the same: write amplification per replica", clusterProduce, "disk-B/B"),
+			newRow("produce: CPU of all nodes and the client, us per record", clusterProduce, "cpu-ns/op", "jetstream", "jetstream-tuned").dividedBy(1e3),
+			newRow("produce: write amplification per replica", clusterProduce, "disk-B/B"),
 			newRow("128 partitions, 128 sync producers, 1 KiB, records/s", clusterSync128, rate, "jetstream"),
 			newRow("one sync producer, p50, us", clusterSync1, "p50-us", "jetstream", "jetstream-fsync"),
-			newRow("the same: allocated by all nodes, KiB per record", clusterSync1, "B/op").dividedBy(1 << 10),
+			newRow("one sync producer: allocated by all nodes, KiB per record", clusterSync1, "B/op").dividedBy(1 << 10),
 			newRow("a node killed under load: longest time without an ack, median of three, ms", "ClusterFailover", "median-pause-ms"),
 			newRow("rolling restart, three restarts: failed calls", "ClusterRestart", "errors"),
-			newRow("the same: median pause, ms", "ClusterRestart", "median-pause-ms"),
-			newRow("the same: longest pause, ms", "ClusterRestart", "longest-pause-ms"),
+			newRow("rolling restart: median pause, ms", "ClusterRestart", "median-pause-ms"),
+			newRow("rolling restart: longest pause, ms", "ClusterRestart", "longest-pause-ms"),
 			newRow("10,000 partitions, idle: % of a core, three nodes", clusterIdle, "core-%"),
-			newRow("the same: resident memory of the largest node, MiB", clusterIdle, "RSS-MiB"),
+			newRow("10,000 partitions: resident memory of the largest node, MiB", clusterIdle, "RSS-MiB"),
 			newRow("1,000 partitions, 100,000 keys, records/s", "Cluster"+manyKeyed, rate).against("6 partitions", "Cluster"+fewKeyed, rate),
 			newRow("a new replica of "+replicaMiB+" MiB, MiB/s", newReplica, "MiB/s"),
-			newRow("the same: p99 of concurrent appends, ms", newReplica, "during-p99-ms").against("before", newReplica, "before-p99-ms"),
+			newRow("p99 of appends while the replica is built, ms", newReplica, "during-p99-ms").against("before", newReplica, "before-p99-ms"),
 		}},
 		{name: "backup", rows: []row{
 			newRow("a backup of "+replicaMiB+" MiB to the nodes' disk, MiB/s", backup, "MiB/s").against("plain file", backup, "disk-MiB/s"),
-			newRow("the same: p99 of concurrent appends, ms", backup, "during-p99-ms").
+			newRow("p99 of appends during the backup, ms", backup, "during-p99-ms").
 				against("before", backup, "before-p99-ms").against("writing the plain file", backup, "file-p99-ms"),
 		}},
 	}
