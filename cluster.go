@@ -398,7 +398,7 @@ type RemainingPartition struct {
 // reconfiguration onto the surviving nodes. Records held only by the lost nodes are lost, even if
 // they were acknowledged, and those nodes get [ErrNodeRemoved] from then on. Run it only on an
 // operator's decision: a program cannot distinguish lost nodes from unreachable ones. See
-// docs/how-to/disaster-recovery.md for the procedure.
+// [the procedure].
 //
 // cfg is the Open config of a surviving node, which must not be open. Call Recover without Execute
 // first to inspect the state.
@@ -406,6 +406,8 @@ type RemainingPartition struct {
 // Recover fails if a lost node still responds, or if no shard on this node needs the lost nodes for
 // its quorum. It returns a [*ConfigError], a [*DirectoryError], [ErrLocked] or a descriptive error,
 // and then leaves the directory unchanged.
+//
+// [the procedure]: https://github.com/leatlog/leat/blob/main/docs/how-to/disaster-recovery.md
 func Recover(ctx context.Context, cfg Config, what RecoverConfig) (Recovery, error) {
 	if err := cmp.Or(contextError(ctx), cfg.validate()); err != nil {
 		return Recovery{}, err
