@@ -132,7 +132,7 @@ STOPPED ?= 30s
 torture-stopped:
 	$(SOAK_TEST) ./internal/test/torture -run 'TestStoppedProcesses$$' -leat.stopped=$(STOPPED)
 
-# make scale SCALE='-size 1TiB'; make scale SCALE='-real -size 30GiB -dir /data'; see docs/reference/capacity.md.
+# make scale SCALE='-size 1TiB'; make scale SCALE='-real -size 30GiB -dir /data'; see bench/README.md.
 SCALE ?=
 scale:
 	go run ./internal/test/scale $(SCALE)
@@ -149,7 +149,7 @@ BENCHTIME ?= 1s
 bench:
 	cd bench && go test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -timeout 0 ./...
 
-# Measures leat and its peers, and rewrites the tables of bench/RESULTS.md, docs/reference/comparison.md and README.md.
+# Measures leat and its peers, and rewrites the tables of bench/RESULTS.md and README.md.
 # make results RESULTS='-only ^kafka/'; see bench/README.md.
 RESULTS ?=
 results:

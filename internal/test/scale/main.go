@@ -1,8 +1,8 @@
 //go:build unix
 
 // Command scale measures what grows with the amount that a store holds, and exits with status 1 if a
-// counted target is missed. Times are printed, but never checked. docs/reference/capacity.md explains the model
-// and its figures.
+// counted target is missed. Times are printed, but never checked. bench/README.md explains the model,
+// and bench/RESULTS.md has its figures.
 //
 //	scale                      as if 1 and 10 TiB, with shrunk units
 //	scale -size 1TiB           as if 0.1 and 1 TiB

@@ -336,7 +336,7 @@ func TestSelectionNeedsACLsAndObeysQuota(t *testing.T) {
 	})
 }
 
-// The soak's output has the figures of docs/reference/capacity.md.
+// The soak's output has the figures of bench/RESULTS.md.
 func TestSelectionsAtScale(t *testing.T) {
 	testenv.SkipUnderRace(t, "measures memory")
 	n := testenv.Size(5000, 1_000_000)
