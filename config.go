@@ -63,7 +63,7 @@ type Config struct {
 	//
 	// [redeploying]: https://github.com/leatlog/leat/blob/main/docs/how-to/redeploy.md
 	WaitForLock bool
-	// Socket, if set to [UnixSocket](), lets the command line and its console reach the running Log through Dir.
+	// Socket, if set to [UnixSocket](), lets [Dial], the command line and its console reach the running Log through Dir.
 	Socket Socket
 	// ReadOnly opens the existing directory of a stopped standalone Log, a checkpoint or a backup, and changes nothing in it or
 	// in the bucket. It works after a crash, on a read-only mount and on a full disk. Calls that write, including
