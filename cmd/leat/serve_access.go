@@ -46,7 +46,7 @@ func (a *serveAccess) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&a.session, "session-lifetime", 0, "`time` after which clients must reauthenticate (default never)")
 	f.StringVar(&a.certificateNames, "certificate-names", "", "`rules` that map certificate subjects to user names")
 	f.StringSliceVar(&a.mechanisms, "sasl-enabled-mechanisms", nil, "the only SASL `mechanisms` that clients may use (default all)")
-	f.BoolVar(&a.requireSASL, "require-sasl", false, "do not accept a client certificate in place of SASL, as on a SASL_SSL listener")
+	f.BoolVar(&a.requireSASL, "require-sasl", false, "require SASL even from clients that have a certificate, like Kafka's SASL_SSL listener")
 	f.StringVar(&a.tokens.Keys, "token-keys", "", "`file` or https URL with the key set (JWKS) that verifies OAuth tokens")
 	f.StringVar(&a.tokens.Issuer, "token-issuer", "", "`issuer` that an OAuth token must name")
 	f.StringVar(&a.tokens.Audience, "token-audience", "", "comma-separated `audiences`; an OAuth token must name one of them. If unset, tokens that name an audience are rejected")

@@ -19,11 +19,11 @@ type serveBucket struct {
 func (b *serveBucket) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&b.url, "bucket", "", "`URL` of the bucket for tiered storage, and for the continuous backup of a standalone server: "+bucketForms)
 	f.Var(&b.keys, keyFileFlag, "`file` with keys of 32 bytes in hex or base64, one per line. The first key encrypts new objects, and every key can decrypt")
-	f.DurationVar(&b.remote.Interval, "bucket-interval", 0, "longest `time` that a write waits for its upload; standalone only (default 1s)")
-	f.DurationVar(&b.remote.Retention, "bucket-retention", 0, "`time` for which earlier states can be restored; standalone only (default: as stored in the bucket, at first 24h)")
-	f.StringVar(&b.remote.Name, "bucket-name", "", "`name` of this deployment. After a crash, a new server with the same name can continue the backup (default: the host name and --dir)")
+	f.DurationVar(&b.remote.Interval, "bucket-interval", 0, "longest `time` between a write and the start of its upload to the bucket; standalone only (default 1s)")
+	f.DurationVar(&b.remote.Retention, "bucket-retention", 0, "`time` that a point-in-time restore can go back; standalone only (default: the value last used with this bucket, or 24h for a new bucket)")
+	f.StringVar(&b.remote.Name, "bucket-name", "", "`name` that identifies this server in the bucket. If the server crashes, a replacement with the same name can take the bucket over automatically (default: the host name and --dir)")
 	f.BoolVar(&b.remote.ReadOnly, "bucket-read-only", false, "restore and read from the bucket, but never write to it, as for a test copy; standalone only")
-	f.BoolVar(&b.remote.TakeOver, "bucket-take-over", false, "become the bucket's writer, and lock out the previous writer; set it for one start only")
+	f.BoolVar(&b.remote.TakeOver, "bucket-take-over", false, "make this server the one that writes to the bucket, and lock out the server that wrote to it before; set it for one start only")
 	f.BoolVar(&b.endBackup, "end-backup", false, "confirm that you have removed --bucket on purpose, which clears the alert about the missing backup; set it for one start only")
 }
 

@@ -44,19 +44,19 @@ type serveCluster struct {
 }
 
 func (c *serveCluster) addFlags(f *pflag.FlagSet) {
-	f.Uint64Var(&c.nodeID, "node-id", 0, "`id` of this node, from 1; enables cluster mode. \""+nodeIDFromHost+"\" derives the id from the name of a StatefulSet's pod: leat-0 is node 1, or node 1001 if node 1 was removed")
+	f.Uint64Var(&c.nodeID, "node-id", 0, "`id` of this node, from 1; enables cluster mode. \""+nodeIDFromHost+"\" derives the id from the name of a StatefulSet's pod: leat-0 is node 1. If node 1 was removed from the cluster, leat-0 rejoins as node 1001")
 	id := f.Lookup("node-id")
 	id.Value = nodeIDFlag{id.Value, &c.nodeIDFromHost}
 	f.StringVar(&c.clusterID, "cluster-id", "", "cluster `id` (default generated at the cluster's first start)")
 	f.StringVar(&c.raftListen, "raft-listen", "", "`host:port` to listen on for Raft traffic (default --raft-advertise)")
 	f.StringVar(&c.raftAdvertise, "raft-advertise", "", "Raft `host:port` that other nodes connect to (default --raft-listen)")
-	f.StringVar(&c.movedFrom, "moved-from", "", "this node's former Raft `host:port`, where it must never run again. Needed to change the address while other nodes are down, or with an empty directory")
+	f.StringVar(&c.movedFrom, "moved-from", "", "this node's former Raft `host:port`; confirms that the node will never run there again. Needed to move a node while other nodes are down, or to move it without its data")
 	f.StringSliceVar(&c.seeds, "seeds", nil, "Raft addresses of the cluster's first nodes, including this node, as `node=host:port,...`. With --join, list "+
 		"existing members")
 	f.BoolVar(&c.join, "join", false, "join an existing cluster")
 	f.StringVar(&c.rack, "rack", "", "`rack` of this node; replicas are spread over racks")
 	f.IntVar(&c.replicationFactor, "replication-factor", 0, "default number of `replicas`, set at the cluster's first start (default 3, or the number of seeds if smaller)")
-	f.IntVar(&c.shardsPerFactor, "shards-per-factor", 0, "fixed number of `shards` (Raft groups) for each replication factor, set at the cluster's first start (default 4 per node, at least 12)")
+	f.IntVar(&c.shardsPerFactor, "shards-per-factor", 0, "fixed number of `shards` (Raft groups) shared by all partitions with the same replication factor, set at the cluster's first start (default 4 per node, at least 12)")
 	f.StringVar(&c.tlsCA, "raft-tls-ca", "", "PEM `file` with the CA that signs the nodes' certificates (--tls-cert), for mTLS between nodes")
 	f.DurationVar(&c.heartbeatInterval, "node-heartbeat-interval", 0, "`interval` between node heartbeats (default 2s)")
 	f.DurationVar(&c.sessionTimeout, "node-session-timeout", 0, "`time` without a heartbeat after which a node is declared down (default 9s)")

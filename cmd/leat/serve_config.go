@@ -93,18 +93,18 @@ type serveMaintenance struct {
 }
 
 func (u *serveMaintenance) addFlags(f *pflag.FlagSet) {
-	f.BoolVar(&u.resetPolicy, "reset-deletion-policy", false, "forget the retention and compaction settings stored by earlier starts, and use the flags or the defaults; may delete records")
+	f.BoolVar(&u.resetPolicy, "reset-deletion-policy", false, "forget the retention and compaction settings stored by earlier starts, so that omitted flags return to their defaults; may delete records")
 	f.DurationVar(&u.retentionInterval, "retention-check-interval", 0, "`interval` between retention checks (default 5m)")
 	f.DurationVar(&u.compactionInterval, "compaction-interval", 0, "`interval` between compaction checks (default 15s)")
 	f.Var(&u.compactionRate, "compaction-bytes-per-second", "rate limit for compaction reads and writes (default 64MiB)")
-	f.Var(&u.scrubRate, "scrub-bytes-per-second", "read rate of the weekly scrub that detects corruption (default: enough for the stored size, at least 4MiB)")
+	f.Var(&u.scrubRate, "scrub-bytes-per-second", "read rate of the weekly scrub that detects corruption (default: fast enough to read all data in a week, at least 4MiB)")
 	f.DurationVar(&u.producerIDExpiration, "producer-id-expiration", 0, "`time` for which an idle producer's sequence numbers are kept (default 24h)")
 }
 
 func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.dir, "dir", "", "data `directory`; created if missing")
 	f.BoolVar(&c.inMemory, "in-memory", false, "keep everything in memory only, instead of --dir")
-	f.BoolVar(&c.waitForLock, "wait-for-lock", false, "if another process holds --dir or an address to listen on, wait for it instead of failing")
+	f.BoolVar(&c.waitForLock, "wait-for-lock", false, "if another process is using --dir or a port that this server needs, wait until it is free instead of failing")
 	f.BoolVar(&c.socket, "socket", false, "serve a Unix socket in --dir, which gives full access to commands that run as the same system user")
 	f.StringVar(&c.listen, "listen", "127.0.0.1:9092", "`host:port` of the Kafka listener; port 0 picks a free port")
 	listen := f.Lookup("listen")
@@ -113,7 +113,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.tls.cert, "tls-cert", "", "PEM `file` with the server certificate; enables TLS")
 	f.StringVar(&c.tls.key, "tls-key", "", "PEM `file` with the key of --tls-cert")
 	f.StringVar(&c.tls.clientCA, "tls-client-ca", "", "PEM `file` with the CA that signs client certificates; enables mTLS. A cluster also trusts --raft-tls-ca")
-	f.BoolVar(&c.insecure, "insecure", false, "allow non-loopback addresses without TLS")
+	f.BoolVar(&c.insecure, "insecure", false, "allow listening on non-loopback addresses without TLS")
 	f.BoolVar(&c.allowDial, "allow-dial", false, "let Go programs connect with leat.Dial, under the same TLS, authentication and ACLs")
 	f.StringArrayVar(&c.listeners, "listener", nil, "`name.setting=value` for an additional Kafka listener, such as outside.listen=:9094; may be repeated. "+
 		"Its TLS, authentication and connection limits default to those of --listen")
@@ -134,7 +134,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.Var((*retentionFlag)(&c.groups.OffsetsRetention), "offsets-retention", "`time` for which the offsets of an empty group are kept; also accepts \"forever\" (default 168h)")
 	f.DurationVar(&c.transactionTimeout, "max-transaction-timeout", 0, "longest transaction timeout that a producer may request (default 1h)")
 	c.maintenance.addFlags(f)
-	f.Var(&c.memoryBudget, "memory-budget", "memory that is divided among buffers and caches, at least 16MiB; not a limit on the process (default a quarter of GOMEMLIMIT or of the cgroup's limit, at most 256MiB)")
+	f.Var(&c.memoryBudget, "memory-budget", "memory that is divided among buffers and caches, at least 16MiB; not a limit on the process (default 256MiB, or a quarter of GOMEMLIMIT or of the cgroup's limit if that is less)")
 	f.Var(&c.cacheBytes, "cache-bytes", "size of the block cache (default 32MiB)")
 	f.Var(&c.tailCacheBytes, "tail-cache-bytes", "size of the cache of the newest batches, for consumers that keep up (default 16MiB)")
 	f.Var(&c.memTableBytes, "memtable-bytes", "size of one in-memory write buffer (memtable); up to four exist at a time (default 16MiB)")
@@ -142,12 +142,12 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.IntVar(&c.limits.ConnectionsPerAddr, "max-connections-per-address", 0, "maximum number of connections from one address (default 5000)")
 	f.IntVar(&c.limits.InFlight, "max-in-flight", 0, "maximum in-flight requests per connection (default 16)")
 	f.IntVar(&c.limits.FetchSessions, "max-fetch-sessions", 0, "maximum cached fetch sessions (default 1000)")
-	f.IntVar(&c.limits.ShareSessions, "max-share-sessions", 0, "maximum members of share groups that fetch from the node (default 2000)")
+	f.IntVar(&c.limits.ShareSessions, "max-share-sessions", 0, "maximum number of share consumers that fetch from this server (default 2000)")
 	f.Var(&c.requestBytes, "max-request-bytes", "maximum size of a request (default 100MiB)")
 	f.Var(&c.fetchBytes, "max-fetch-bytes", "maximum size of the records in a Fetch response (default 16MiB)")
 	f.Var(&c.memoryBytes, "max-memory-bytes", "memory limit for all requests, and separately for all responses (default 256MiB)")
 	f.DurationVar(&c.limits.IdleTimeout, "idle-timeout", 0, "close connections that are idle for this long (default 10m)")
-	f.DurationVar(&c.limits.RequestTimeout, "request-timeout", 0, "close connections that take longer to send or receive a chunk of data (default 30s)")
+	f.DurationVar(&c.limits.RequestTimeout, "request-timeout", 0, "close a connection that stalls for this long in the middle of a request or response (default 30s)")
 	f.StringVar(&c.metrics, "metrics", "", "`host:port` for Prometheus /metrics, /healthz and /readyz, such as 127.0.0.1:9308")
 	f.StringVar(&c.probes, "probes", "", "`host:port` that serves only /healthz and /readyz, such as :9309; always plain HTTP, and needs no --insecure")
 	f.BoolVar(&c.pprof, "pprof", false, "serve Go profiles under /debug/pprof/ on the --metrics address")
