@@ -184,17 +184,18 @@ func TestJoinedNodeKnowsController(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.Open(t, 1)
 		i := c.Add()
-		knows := func() {
+		controller := func() base.NodeID {
 			t.Helper()
 			v, err := c.Nodes[i].View()
 			require.NoError(t, err)
 			node, _ := v.Leader(raftmeta.MetadataShard)
-			require.Equal(t, base.NodeID(1), node)
+			return node
 		}
-		knows()
+		require.Equal(t, base.NodeID(1), controller())
 		c.Stop(i)
 		require.NoError(t, c.Start(i))
-		knows()
+		// If the second node already had a vote, its restart has ended the quorum, and either node can win the election.
+		require.Contains(t, []base.NodeID{1, 2}, controller())
 	})
 }
 
