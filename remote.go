@@ -49,6 +49,8 @@ type Bucket interface {
 
 // DirBucket returns a Bucket in a directory, usually on another disk or a network file system. The directory must
 // exist, so that a volume that is not mounted is not mistaken for an empty bucket.
+//
+// A hung mount blocks [Log.Close].
 func DirBucket(path string) Bucket { return bucket.Dir(path) }
 
 // EncryptedBucket returns a Bucket that encrypts the contents of b's objects with AES-256-GCM. Their names and sizes stay

@@ -25,6 +25,8 @@ import (
 // Each request is attempted once, and blocks until it ends or its context is done. A denied request, and one with
 // invalid credentials, fails with an error that matches [fs.ErrPermission]. If the bucket does not exist, the error
 // does not match [fs.ErrNotExist].
+//
+// It uses no multipart uploads, copies, tags or versions.
 type Bucket struct {
 	location location
 	region   string

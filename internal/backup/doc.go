@@ -79,4 +79,11 @@
 // A leader's pinned snapshot delays freeing disk space until it has gone unread for five minutes. A queue
 // that is restored from a backup over the Kafka protocol does not remember a topic that did not exist
 // during the backup, until a worker attaches it again.
+//
+// A job that is acknowledged with Tx.Ack during the backup is delivered again after a restore if the transaction committed
+// too late for the backup. A job that is acknowledged without a transaction during the backup may be delivered again.
+//
+// A broken upload to a bucket starts over. To back up tiered topics, "leat cluster backup" needs a link that can carry 4
+// MiB without a break. It uploads batches under 8 KiB again in later runs, which can multiply traffic by ten. Larger
+// batches avoid that.
 package backup

@@ -3,4 +3,10 @@
 // A Source implements backup.Source for one backup, of leat or of any Kafka that reports topic ids. One broker's
 // response may be stale, so it merges the topics of all brokers, and reads configs twice. Data that the user may not
 // read, or that leat cannot store, is either an error or is named by Source.LeftOut.
+//
+// On a cluster with TLS but no authentication, pausing commits requires a client certificate from the cluster's CA.
+//
+// leat rejects some Kafka retention settings, such as an empty cleanup.policy. The backup then warns, and gives the topic
+// unlimited retention. A Log restored from Apache Kafka inherits Kafka's offsets.retention.minutes. A value below 7 days
+// becomes 7 days.
 package backupsource

@@ -59,4 +59,19 @@
 // A full bucket accepts no log object. So while uploads fail, a reclaimer verifies and collects with reads and deletions
 // alone. A successor creates a log object before it reads a manifest, so a listing of the log rules it out too. A snapshot
 // may be in progress meanwhile, and keeps its objects.
+//
+// Snapshots expire oldest first, and only after the newest snapshot is verified. No snapshot expires while an unreadable
+// object awaits repair.
+//
+// # Limits
+//
+// If the clock was set back, a time such as 09:00 can occur twice. A restore to 09:00 then uses the first 09:00. Restoring
+// the newest state never depends on a clock. A restore that follows an interrupted one reuses the downloaded files, unless
+// the disk had filled up.
+//
+// The backup uploads writes over one connection. If the Log keeps writing faster than that, the backup pauses until the
+// next snapshot. A time within that pause cannot be restored. On a file system without hard links, a snapshot needs disk
+// space for a copy of the Log.
+//
+// Each month, verification downloads up to 180 MiB for an idle Log, or 3 GiB for a busy Log.
 package archive

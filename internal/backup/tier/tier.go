@@ -6,6 +6,15 @@
 // Replicas that cut the same segments share their objects. A replica is rebuilt without the bucket, but may then cut
 // different segments, which cost up to one more copy. So may replicas on a link that breaks often, because segments shrink
 // there. A segment that was stored but not confirmed can remain until its records expire.
+//
+// In a cluster, records can stay on disk about 20 minutes longer than local.retention.ms. A lagging replica extends that
+// time. Each tiered batch still uses local disk: 37 bytes and a few index entries. All consumers share a cache of about 16
+// segments. Looking for expired tiered records takes 1 LIST an hour per 1,000 segments, which is $0.94 a month per TiB at
+// $5 per million.
+//
+// A cluster node whose directory was copied or moved raises an alert, and deletes nothing from the bucket. To resume
+// deletions, start the node once with TakeOver. If a clone of a cluster has already used the original's bucket, shut the
+// clone down, and start one original node once with TakeOver.
 package tier
 
 import (
