@@ -30,9 +30,24 @@
 // A search that was stopped, failed or skipped a partition has no next page. Browsing without a
 // search keeps each partition in offset order, and merges the partitions by timestamp.
 //
+// An oldest-first search rereads the rest of the topic for each page of matches. On a large topic, search newest first.
+// Searches include records that have moved to a bucket. If their download times out, reload the page to retry.
+//
 // A key or value that starts with a zero byte is taken to have a schema id. If it cannot be decoded, and
 // has exactly 8 bytes or an id above 16,777,215, it is shown as plain bytes. The console uses its own
 // credentials for the schema registry, also with [Login].
+//
+// # Tables
+//
+// You can link to a row with an address such as table?topic=accounts&key=alice. Add &match=prefix for all keys that
+// start with alice. A [leat.TupleCodec] key starts with the first field of its struct, so a prefix can search that
+// field. Type a string as text. Type other fields as their stored bytes in hex, such as 0007 for the uint16 7.
+//
+// # Stale data
+//
+// An open page refreshes every few seconds, but under heavy load its data can be 30 s old. If the cluster has no
+// controller, the console shows the last known nodes, leaders and replicas, with a warning. A node that does not respond
+// within 3 s is shown as unreachable.
 //
 // # Forms and names
 //
@@ -47,4 +62,7 @@
 // Records are decoded one at a time and searched in place, so memory does not depend on the number of
 // records in a batch. Each page that reads records holds a Fetch response and a decompression buffer of
 // 4 MiB each. Larger batches and pages of a table's rows take up to 64 MiB, two at a time.
+//
+// At most 8 concurrent page loads read records. Further loads wait. A decompressed batch is limited to 64 MiB, or 8 MiB
+// in Kafka's old formats 0 and 1, and a submitted form to 24 MiB.
 package console

@@ -46,5 +46,45 @@
 // the mirror rejoins with a timeout of about twice the delay. A takeover after a crash then takes that long, until ten
 // minutes after the last such delay.
 //
+// On a slow link, small requests can time out behind a large batch, so the mirror may report a false outage. The mirror
+// replaces a stalled connection after about 10 s without data.
+//
+// With ExactlyOnce, a transaction times out after 10 s. If a record needs longer to cross the link, the mirror retries
+// with a longer timeout, up to the target's transaction.max.timeout.ms (15 minutes).
+//
+// The quota consumer_byte_rate on a Kafka source or target must be high enough to fetch the largest batch in 10 s, such
+// as 110 KB/s for batches of 1 MiB.
+//
+// # Topics and partitions
+//
+// If mirrors copy topic A to C both directly and through B, each record arrives in C twice.
+//
+// If both topics have the same partition count and you add partitions only to the target, records keep their partition
+// number for an hour. If the counts still differ then, the mirror partitions records by key. With ExactlyOnce, the
+// source topic can have at most 16 times as many partitions as the target topic.
+//
+// A new target topic gets the source's retention or the target's default, whichever keeps more records. If the source
+// limits only size and the target's defaults limit only age, this rule would remove both limits. The new topic then gets
+// the source's retention.bytes.
+//
+// # Deleting source records
+//
+// A record can stay longer than [Config.DeleteAfter] by up to an eighth of it, plus a few minutes. If you reset the
+// mirror's position, records that are already copied stay for a whole DeleteAfter again. After a restart, the mirror
+// waits an hour before it counts the downtime, so that a wrong system clock can be corrected first.
+//
+// If the target keeps less than the source, copies deleted before the target's retention.ms count as lost. If a second
+// mirror deletes from the target, give the target topic unlimited retention.
+//
+// # Faults
+//
+// A record's timestamp must be in the years 1678 to 2261, unless the target uses LogAppendTime.
+//
+// A fault in one partition delays the other partitions by up to about a minute. With ExactlyOnce, the delay can be
+// longer, because all partitions share one transaction.
+//
+// If a transaction hangs on a Kafka target (KAFKA-20734), a mirror with ExactlyOnce reports UNSTABLE_OFFSET_COMMIT until
+// you abort the transaction with kafka-transactions.sh.
+//
 // See docs/how-to/mirror.md for tasks, and docs/reference/mirror.md for faults, ACLs and limits.
 package mirror

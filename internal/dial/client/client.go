@@ -15,6 +15,25 @@
 // After a rollback of the server, only the high watermark is compared if no batch was fetched, or if the batch is deleted
 // or only in the bucket. If a new session reports lower offsets, the Client asks the partition's leader, so that it
 // follows a rollback but not a node that lags.
+//
+// # Differences from Open
+//
+// Consumer.Lag returns the last known lag while the server is unreachable. Internal topics cannot be altered. Timestamps
+// and row expiry use the clock of the client's process, or the server's if the two differ by over a second. Reading an
+// expired row in Update also needs the ACL write, because Update deletes the row.
+//
+// While no server is reachable, any call to which you pass a job handler's context waits without a limit. When the
+// connection closes or the server restarts, a job of a queue with OrderByKey moves to another worker only after the
+// queue's LockDuration, because the old worker may still be running it.
+//
+// # Limits
+//
+// A dialed Log has at most 512 requests and 16 MiB in flight, and the same again for workers. Further calls wait. It can
+// have 8,192 workers, group members, open transactions and consumers in total. Each consumer counts twice. Prefetched
+// records take up to an eighth of MemoryBudget, at most 32 MiB.
+//
+// An unresponsive dialed Log can hold old versions of rows, which take disk space, for up to 5 minutes, and server
+// memory for requests and responses for up to 30 s.
 package client
 
 import (
