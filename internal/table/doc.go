@@ -9,4 +9,12 @@
 //
 // The iterations of Changes share one memory budget for their initial rows (read_ahead.go), and the budget of package
 // watch for later changes.
+//
+// After you delete many rows, the first scan of their range is slow. Later scans skip the deleted rows.
+//
+// While a Kafka client's transaction is open, Changes holds back later changes in the partitions that the transaction has
+// written.
+//
+// A record batch for a table may hold 64 MiB after decompression. On a standalone Log, one Kafka Produce request may write
+// 256 MiB of rows. One Kafka transaction may write 256 MiB of rows. In a cluster, this limit applies to each partition.
 package table

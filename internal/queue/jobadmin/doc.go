@@ -8,4 +8,7 @@
 //
 // A selection visits the partitions in order, and the dead letter topic last. Each step is atomic and durable. The totals lack
 // a step whose response was lost, if 64 other actions change its partition before the step is repeated.
+//
+// In a queue that has never had a worker, CancelJobs and RunJobs fail with ErrUnknownGroup, unless they select the state
+// dead. To cancel jobs before any has run, pause the queue, start a worker, and then call CancelJobs.
 package jobadmin

@@ -9,4 +9,6 @@
 // and connects them to retention. [Admin.FollowTopics] attaches recreated topics and added partitions.
 //
 // Its goroutines end before the call that has started them.
+//
+// A queue watches at most 256 of its topics for recreation and added partitions.
 package queueadmin

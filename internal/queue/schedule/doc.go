@@ -6,4 +6,10 @@
 //
 // The node that leads the table's partition watches it, and has one goroutine for each schedule (run.go). A schedule
 // that fails therefore delays no other.
+//
+// If the clock jumps ahead, a schedule without CatchUp skips ticks. If you correct the clock before those ticks are due,
+// they are produced on time.
+//
+// If the clock jumps ahead by over a day, a schedule with CatchUp waits an hour before it produces the missed ticks, in
+// case the clock is wrong.
 package schedule

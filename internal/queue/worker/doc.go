@@ -20,4 +20,15 @@
 // for the lock duration. A job that is canceled while it is ready is not started, unless it was just being delivered or its
 // node is unreachable; its context then ends at the next renewal. If a process dies during a two-phase commit that
 // acknowledges a job, the job stays in flight until that transaction times out, however short its lock is.
+//
+// Jobs that two crashes have interrupted run one at a time, to find the faulty job.
+//
+// With MaxAttempts set to 1, a job becomes a dead letter at its first failure, timeout or crash. Snooze, a graceful
+// shutdown or a change of the partition's leader can still make the job run again, so keep your function safe to repeat.
+//
+// Work fetches up to 1,024 jobs in advance. These jobs count as in_flight, and return to the queue if they do not start
+// within 3 s.
+//
+// If the job function returns ErrDiskFull, or ErrStorageFailed in a cluster, the attempt does not count. After
+// ErrDiskFull, the job runs again in 10 s. After ErrStorageFailed, it runs again in 1 s.
 package worker

@@ -7,4 +7,7 @@
 // A tombstone normally follows its deadline within a second. It is late while the partition has no quorum, while an open
 // Kafka transaction or a turn holds the row, and while a new leader is still reading the log. It is also late in a large
 // table with many different TTLs, because the leader rereads at most 8 MiB/s of each table.
+//
+// After downtime or a forward jump of the clock, leat waits about an hour before it deletes the rows that now look
+// expired, in case the clock is wrong. Reads do not return those rows during that hour.
 package expiry

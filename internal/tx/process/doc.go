@@ -10,6 +10,12 @@
 // The function always runs on the goroutine of Run. Each commit and each backoff has a goroutine, which Run
 // waits for.
 //
+// While earlier records are uncommitted, any scan can fail. So can GetRecord or ExpectRow on a row that was written for
+// one of those records. Return the error from your function: Process then commits the earlier records and runs the
+// function again. For throughput, prefer GetTx.
+//
+// Process returns ErrInCallback if it is called from a callback or hook of the Log, such as a producer's callback.
+//
 // # Chunks
 //
 // A chunk collects records for chunkTime, or until no record is left. While the previous chunk commits, it may grow to

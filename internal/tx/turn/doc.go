@@ -6,4 +6,6 @@
 //
 // Turns are advisory: they make a conflict unlikely, and only the validation of a commit makes it
 // safe. A turn may therefore expire, or be lost with a leader, at any time.
+//
+// A turn expires after 2 to 30 s, so a hung function or a dead node delays other transactions no longer than that.
 package turn

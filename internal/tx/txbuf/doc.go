@@ -10,4 +10,7 @@
 // Buffer.Behind lets that Buffer fill while the previous one commits.
 //
 // A Buffer copies the records that it is given. Only Factory is safe for concurrent use.
+//
+// leat tracks up to 10,000 single-row reads and 10,000 scans per transaction. Beyond that, leat tracks whole partitions,
+// so a write to any of their rows can cause a conflict.
 package txbuf

@@ -22,4 +22,21 @@
 // In a cluster, a function's error is returned only after its reads have been validated, unless a method of its Tx has
 // failed. If the reads cannot be validated, the call returns that cause instead. After a cancellation or Close, a one-phase
 // commit in flight waits up to 250 ms for its outcome. A deadline ends it at once, except in a commit group.
+//
+// If a Kafka client's open transaction has written a row that your transaction uses, yours waits for it to end. On a
+// standalone Log, a transaction that reads no rows does not wait.
+//
+// Partition.DeleteRecords causes no conflict, so a transaction that read a removed row still commits. Remove rows with
+// Tx.Delete instead.
+//
+// A commit group runs up to 256 functions in order, and commits them together. A function gets a separate, slower commit
+// if it scans, checks an expected offset, or calls GetRecord, Tx.Mark or Tx.Ack.
+//
+// In a cluster, Update waits up to 5 s for its writes to become visible on its own node.
+//
+// A one-phase commit that has a conflict stores nothing. A two-phase commit that has a conflict can leave aborted records,
+// which read_committed consumers skip.
+//
+// Without a leader, a commit retries for up to 2 minutes, and then fails with context.DeadlineExceeded. The error also
+// matches ErrOutcomeUnknown if a leader may have received the commit.
 package update

@@ -11,4 +11,7 @@
 // The commit ends with the first context of its callers, so the engine treats that caller as if it were alone: it
 // returns in time, and its transaction cannot overtake a later one. If the outcome is then unknown, the other callers
 // wait for it.
+//
+// Only transactions of up to 16 KiB and 32 rows are merged. A transaction is not merged if it scans a table, calls Tx.Mark
+// or Tx.ExpectPartition, or spans several shards of a cluster.
 package merge
