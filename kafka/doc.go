@@ -67,6 +67,46 @@
 //   - A late request goes undetected if its connection stays open through the wait of Arrivals. A
 //     client that pipelines 4 KiB or more behind the waiting request is disconnected.
 //   - Decoded arrays and tagged fields may take 64 MiB, and at most [Limits].MemoryBytesPerAddr.
+//   - ApiVersions reports these feature levels, which are fixed: metadata.version 27, group.version
+//     1, transaction.version 2, share.version 1.
+//   - In InitProducerId, a producer without a transactional ID always gets a new producer ID.
+//   - After UNSUPPORTED_SASL_MECHANISM, the connection stays open and the client may try another
+//     mechanism. While a client still has to finish SASL, each request is limited to 512 KiB.
+//   - A KIP-848 member gets GROUP_ID_NOT_FOUND if it joins a group of non-consumers, such as
+//     Connect workers. A group can have at most 100 subscription patterns of up to 1,024 bytes
+//     each.
+//   - If a share group member acknowledges a record whose lock it does not hold, all
+//     acknowledgements for that partition in the request fail with INVALID_RECORD_STATE.
+//   - A new group or transaction coordinator may be unable to tell whether a request is late. The
+//     coordinator then rejects one request per connection with COORDINATOR_NOT_AVAILABLE. Retry the
+//     request.
+//
+// # Leaders in a cluster
+//
+//   - Just after a leader becomes unreachable, leat delays Metadata and FindCoordinator responses
+//     by up to 2 s, so that they can name the new leader.
+//   - Some clients fail on a partition without a leader. So during an election, Metadata responses
+//     still name the previous leader. If the previous leader is down, the responses report
+//     LEADER_NOT_AVAILABLE instead, and clients retry.
+//   - A partition's leader epoch counts the Raft elections of its shard. Do not expect a new
+//     partition to have epoch 0.
+//   - A sick (slow) follower sends consumers back to the leader.
+//
+// # Tiered topics
+//
+//   - A fetch that has no other records to return waits up to 2 s for a download, or MaxWaitMs if
+//     that is longer. If the download takes more time, the fetch returns without those records.
+//   - For Kafka's special timestamp -4 (earliest local), ListOffsets returns the first offset that
+//     is still on the leader's disk. For -5 (latest tiered), ListOffsets returns the last offset
+//     that is only in the bucket.
+//
+// # Logins
+//
+//   - Failed logins are throttled. A SCRAM client that keeps retrying an old password therefore
+//     slows the same user's other clients at that address.
+//   - Logins over the limit wait their turn. If the wait would exceed 10 s, leat closes the
+//     connection.
+//   - If the same password is set again, the user's connections stay open.
 //
 // # Extensions
 //

@@ -20,4 +20,15 @@
 //
 // All other output is informational. Programs in other languages follow the same rules and use the
 // same records.
+//
+// # Rare issues of clients
+//
+//   - franz-go: if the old leader's connections hang, a request must time out before the client
+//     finds the new leader.
+//   - confluent-kafka: assign reports no error for a missing topic, whereas subscribe does.
+//   - kafkajs: requests for one topic can fail while a partition of another topic has no leader.
+//   - @platformatic/kafka: just after a leader change, close may fail to leave the group. Nobody
+//     then reads the consumer's partitions until its session times out.
+//   - kafka-python: after a change of coordinator, delete_group_offsets can raise
+//     CoordinatorNotAvailableError once per connection. Repeat the call.
 package scenario

@@ -6,5 +6,8 @@
 // node fails to open; if the node is already running, the listener logs an error and, where the
 // declaration is an access policy, admits only other nodes.
 //
+// If several nodes have their own authentication settings, the node that started last is the
+// source. When a running node inherits settings, it closes its client connections.
+//
 // Serve runs one goroutine, and waits for it before it returns.
 package clientauth
