@@ -128,6 +128,9 @@ type TopicConfig struct {
 	// round. Set it for a busy topic that takes no part in updates, so that it can get another leader. It is
 	// used only when the topic is created, and is not stored. Topics that Kafka clients create are always
 	// spread. In Config.TopicDefaults it applies to all topics, and to the offsets of groups.
+	//
+	// Without Spread, all partitions of __consumer_offsets share one shard, and the placement of a topic skips
+	// unavailable or unusually full shards. leat serve sets TopicDefaults.Spread.
 	Spread bool `json:"spread,omitempty"`
 
 	// Table materializes the topic as a [Table]: the latest record of each key is a row that

@@ -8,4 +8,6 @@
 //   - [Reserved] is the number of descriptors that listeners leave for storage and the rest of the
 //     program. [HasCapacity] reports whether a new connection respects that reserve.
 //   - A [Waiter] holds spare descriptors, and retries operations if descriptors run out anyway.
+//
+// Once a read has waited for a descriptor for 2.5 s, Log.Ready returns ErrNotReady and leat raises an alert.
 package openfiles

@@ -4,4 +4,7 @@
 //
 // The control loop and the usage survey run in separate goroutines, so that a slow node does not delay
 // fencing.
+//
+// If a dead node returns after it was replaced, and stays up for five minutes, the cluster places replicas on it
+// again.
 package controller

@@ -4,4 +4,7 @@
 //
 // Its goroutines load and unload partitions as leaderships change, watch groups for local members, and
 // send the queued markers of each node.
+//
+// If the node that coordinates a consumer group fails, the group's offset commits wait for an election. Reads
+// continue.
 package coordinators

@@ -4,4 +4,6 @@
 //
 // Its goroutines send heartbeats and disk reports, announce new leaderships, and probe peers whose
 // connection has ended.
+//
+// After a partition has been offline for 4.5 s, nodes log "partitions are offline".
 package health

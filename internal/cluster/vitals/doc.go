@@ -24,6 +24,30 @@
 // them, and moves to it are redirected after one SessionTimeout. After three SessionTimeouts the controller ignores
 // its heartbeats, and so fences it, unless the metadata quorum needs it.
 //
+// If a hang lasts about 36 s, the node is declared down until its disk responds.
+//
+// # Recovery
+//
+// A node gets its work back after 10 s without a symptom. For a node that gets sick repeatedly, this wait grows to at
+// most 10 minutes.
+//
+// # Slow links
+//
+// If nodes A and B both reach C, and the link between A and B is cut, is very slow or keeps failing, C takes over the
+// partitions that A and B lead.
+//
+// On an overloaded link below about 1 Mbit/s, packets can queue for over 2 s. That delay causes repeated elections and
+// ErrDeliveryTimeout. Shorten the link's packet queue, for example with Linux's fq_codel.
+//
+// # Slow disks on all nodes
+//
+// A node counts as sick only if most nodes are healthy, so never in a cluster of two.
+//
+// If fsyncs take 250 ms or more on at least half of the nodes, the election and replication timeouts are extended.
+// Replication timeouts grow to at most 32 times their normal length. The longer election timeout delays the
+// replacement of an unreachable leader. A change to the metadata, such as creating a topic, still fails after one
+// minute, and must be retried.
+//
 // # Caveats
 //
 // A process that keeps being suspended can be reported as a slow disk or a cut link.

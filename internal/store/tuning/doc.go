@@ -9,4 +9,7 @@
 //
 // The store forwards Pebble's events to the BlobMerger and the Scheduler. Those methods may be called
 // under Pebble's locks. A Scheduler runs one goroutine from pebble.Open until Unregister.
+//
+// Only large stores merge blob files: with 500 partitions, from roughly 15 GiB. The old copies of small batches that
+// merges leave take up to 15% of the space of the small batches.
 package tuning
