@@ -26,4 +26,14 @@
 // A message's UUID and metadata are stored as record headers, in the default format of Watermill's
 // Kafka Pub/Sub. Programs that use that Pub/Sub through the Log's Kafka listener interoperate with
 // this package. [RecordOf] returns a message's underlying record.
+//
+// # Commits
+//
+// Acks are committed every 5 s. A crash redelivers messages with uncommitted acks. To commit more
+// often, put [leat.WithAutoCommit] in [SubscriberConfig].Options.
+//
+// # Tracing
+//
+// To trace messages, call your propagator's Inject with propagation.MapCarrier(msg.Metadata) before
+// you publish msg. In the handler, call leatotel's Tracer.Process with the record from [RecordOf].
 package leatwatermill

@@ -99,4 +99,8 @@
 // be modified. All methods are safe for concurrent use. There is one goroutine for each loaded
 // partition that has ids, and one for each transaction whose markers are being written separately.
 // Unload and Close wait for them.
+//
+// # Expiry
+//
+// An idle transactional id does not expire while its producer has an open transaction.
 package txn

@@ -70,4 +70,9 @@
 //	  uvarint  size
 //	  4 bytes  CRC-32C, big-endian
 //	the rest           entry data, opaque to the store
+//
+// # Cleanup at Open
+//
+// leat.Open deletes unused files, and partitions that the node no longer hosts. If a data file is missing, it skips this
+// cleanup.
 package layout

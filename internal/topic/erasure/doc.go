@@ -29,4 +29,14 @@
 // A requested run compacts every compacted topic that has new records, and rewrites the files that have garbage. An sstable
 // of records that no compaction has rewritten yet is rewritten once. Beside heavy writes, the run also copies all values
 // of the sstables that reference a blob file with garbage.
+//
+// # Special cases
+//
+// If MinCompactionLag keeps the value of a deleted key, Erase fails. Lower the lag, or retry later.
+//
+// Deletions take priority over slow readers. Erase always compacts a partition up to its last tombstone, so any reader can
+// miss overwritten values in that range.
+//
+// With scheduled runs, a deleted key stays in its tombstone for about DeleteRetention plus twice MaxCompactionLag. A
+// negative Config.CompactionInterval disables scheduled erasures.
 package erasure
