@@ -65,6 +65,9 @@ func (f *clientFile) problem(name, format string, args ...any) error {
 
 // applyFile applies --command-config. Explicit flags take precedence. Only the first call reads the
 // file, which may be a pipe.
+//
+// Without security.protocol, the command rejects the file's TLS or SASL properties unless a flag turns
+// their protocol on.
 func (c *connection) applyFile() error {
 	if c.file == "" && c.flags != nil && c.flags.Changed("command-config") && !c.flags.Changed("brokers") {
 		return usagef("--command-config must name a file")

@@ -10,6 +10,19 @@ import (
 // This file classifies the Kafka broker properties that affect access. The rule is to fail closed:
 // such a property is applied, or is known to restrict nothing, or startup fails and names it. An
 // unknown property whose name suggests security also fails startup.
+//
+// Special cases:
+//   - The prefix listener.name.LISTENER.MECHANISM. applies to one SASL mechanism of a listener, and has
+//     the highest priority.
+//   - In ssl.cipher.suites, the three cipher suites of TLS 1.3 cannot be disabled individually, so list
+//     all three or none.
+//   - In sasl.enabled.mechanisms, leat skips unsupported mechanisms with a warning. The start fails if
+//     you list only unsupported mechanisms.
+//   - For connections.max.reauth.ms, if you set different times for different SASL mechanisms, the
+//     shortest applies to all.
+//   - For max.connections and max.connections.per.ip, if you set both a general limit and a listener's
+//     own limit, the smaller applies to that listener. A limit of 0 fails the start.
+//   - In sasl.jaas.config, custom modules and unknown options are errors.
 
 // securityUse says what leat does with a property.
 type securityUse uint8

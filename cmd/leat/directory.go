@@ -54,6 +54,9 @@ func (d *directory) addFlags(f *pflag.FlagSet) {
 
 // attach points the client to --dir, if that is set. It chooses between the socket and the files only once: a command that
 // took the lock while its service restarts would keep that service from starting.
+//
+// On a stopped Log, consume exits after the last record, and rejects --group and --follow. The
+// environment variable LEAT_DIR does not replace --dir for client commands.
 func (a *app) attach(ctx context.Context) error {
 	d, c := &a.dir, &a.client
 	if err := d.validate(c.flags); err != nil || d.path == "" || c.local != nil {

@@ -6,4 +6,14 @@
 // --json, in the formats documented in docs/reference/commands.md, which a test generates from the help
 // texts and the output types. Everything else goes to stderr. The exit status is 0 on success, 1 on
 // failure, 2 on a usage error or an invalid setting, and 3 if "table get" finds no row.
+//
+// Special cases:
+//   - A value that a command does not know appears as - in text, and as null or -1 in JSON.
+//   - Save config and password files as UTF-8, or as UTF-16 with a byte-order mark.
+//   - In "group describe", if the group has committed no offset for a partition, all records of that
+//     partition count as lag.
+//   - With brokers other than leat, "cluster drain" and "cluster replicate" are unavailable, and
+//     "cluster remove" only unregisters a stopped broker.
+//   - If you lose the local directory of "cluster backup --bucket", the next backup copies all of the
+//     cluster's data again.
 package main

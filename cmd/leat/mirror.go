@@ -130,6 +130,10 @@ type mirrorResult struct {
 	Seconds          float64 `json:"seconds"`
 }
 
+// mirrorRunCommand returns the command "leat mirror run".
+//
+// With --exit-at-end, the command exits with 1 if two copies of one data directory use the same mirror
+// name. Give each mirror its own name.
 func (a *app) mirrorRunCommand() *cobra.Command {
 	var f mirrorFlags
 	var exitAtEnd, insecure bool

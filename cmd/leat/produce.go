@@ -60,6 +60,11 @@ type produced struct {
 	Bytes   int64  `json:"bytes"` // of keys, values and headers
 }
 
+// produceCommand returns the command "leat produce".
+//
+// If you interrupt the command, it finishes sending what it has read, and reports how many records were
+// stored. produce limits each JSON line to --max-record-bytes (1 MiB). Base64 enlarges binary records,
+// so raise the limit for records above 750 KB.
 func (a *app) produceCommand() *cobra.Command {
 	c := produceConfig{maxRecordBytes: defaultRecordBytesMax}
 	cmd := &cobra.Command{

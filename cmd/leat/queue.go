@@ -16,6 +16,10 @@ import (
 	"github.com/leatlog/leat/internal/admin"
 )
 
+// queueCommand returns the command "leat queue".
+//
+// On other Kafka brokers, a queue is a share group. There, use "queue config" for settings, and "queue
+// list" or "queue describe" for job counts.
 func (a *app) queueCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "queue",

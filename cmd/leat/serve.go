@@ -19,6 +19,18 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
+// serveCommand returns the command "leat serve".
+//
+// Special cases:
+//   - A cluster node prints the "ready" line only after joining the cluster.
+//   - With GOTRACEBACK=crash, as in leat.service, a Go panic ends the process with SIGABRT, and systemd
+//     restarts it after 5 s. Without that variable, a panic exits with status 2, which prevents the
+//     restart.
+//   - Under systemd with Type=notify, the server notifies systemd once its readiness check (/readyz)
+//     passes.
+//   - "leat cluster join", which starts a new node, also reads the environment variables of serve.
+//   - If controller.quorum.voters lists one node, leat starts a standalone Log. If it lists several,
+//     leat starts a cluster node.
 func (a *app) serveCommand() *cobra.Command {
 	var c serveConfig
 	cmd := &cobra.Command{

@@ -174,6 +174,12 @@ type scanConfig struct {
 	limit            int64
 }
 
+// tableScanCommand returns the command "leat table scan".
+//
+// scan prints a key or value as a quoted Go string if it has control characters or is not UTF-8. A row
+// that exists throughout the scan is printed exactly once. To resume a failed scan, pass the last
+// printed key as --from, which prints that row again. To resume a --reverse scan, pass the last printed
+// key as --to instead.
 func (a *app) tableScanCommand() *cobra.Command {
 	var c scanConfig
 	cmd := &cobra.Command{

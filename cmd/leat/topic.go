@@ -20,6 +20,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
+// topicCommand returns the command "leat topic".
+//
+// If a command fails for one of several topics, it prints the other results and exits with 1.
 func (a *app) topicCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "topic",
