@@ -8,6 +8,9 @@
 // PARTITION is the store's id and END the offset after the last batch, both as 20 decimal digits. HASH is the
 // XXH64 of the contents, as 16 hexadecimal digits. The name determines the contents, so any number of nodes may
 // create the same segment.
+//
+// Before leat deletes tiered records from the local disk, it reads the uploaded copy back, and checks that no other Log
+// owns the bucket.
 package segments
 
 import (
