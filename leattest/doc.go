@@ -55,5 +55,7 @@
 //
 //	kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
 //
+// On a 32-bit platform, tests that call leattest.NewCluster are skipped.
+//
 // [testing guide]: https://github.com/leatlog/leat/blob/main/docs/how-to/testing.md
 package leattest

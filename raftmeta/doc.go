@@ -20,6 +20,12 @@
 // The package starts no goroutines, reads no clock and uses no network. The caller hosts the
 // Machine in a Raft group, proposes commands, exchanges heartbeats, and acts on the Image.
 //
+// Metadata changes, such as new topics, are voted on by up to five nodes. A change is acknowledged once a majority of
+// these voters has stored it, and reaches the other nodes shortly afterwards.
+//
+// If a node's Raft snapshot of the metadata is corrupt, truncated or missing, the node replaces all its data with
+// copies from other nodes. leat.Open fails instead if a shard would lose its majority.
+//
 // # Planning and applying commands
 //
 // The node that receives a request plans it on its latest Image, performing all validation and

@@ -8,6 +8,8 @@
 // byte, except that the store sets the base offset and leader epoch, which the checksum does not
 // cover.
 //
+// Offsets and file sizes always have 64 bits, even on a 32-bit platform.
+//
 // # Guarantees
 //
 //   - Append returns once the batches are fsynced to the write-ahead log or, for large batches, the
@@ -35,6 +37,18 @@
 //     This affects other partitions in a large store, or in one written by a version that did not
 //     split sstables by partition; see tableSpan.
 //   - Close blocks on a hung fsync.
+//
+// # Corruption and the scrub
+//
+// One corrupt sstable can affect several partitions. On a standalone Log, a restart clears the alert about corruption,
+// until a read or the scrub finds the corruption again. The scrub may read a copy cached in memory, and so miss
+// corruption on disk. After a read error, the scrub runs up to once a day. A pass without read errors clears the alert
+// about the read error and restores the weekly schedule.
+//
+// # Read-only stores
+//
+// A read-only Log keeps recovered writes and rebuilt tables in memory. If its Open or a table read returns
+// ErrStorageFailed, raise MemoryBudget. Except on Linux, a reader cannot lock a backup that has no lock file.
 //
 // # Compaction
 //

@@ -6,6 +6,8 @@
 //
 // A client of the relay sends a node's client address and a newline. The relay responds with an empty line and then
 // forwards bytes in both directions, or responds with a line of error text and closes the connection.
+//
+// On Windows, a socket path of more than 103 bytes requires the privilege to create symbolic links.
 package dirsocket
 
 const (

@@ -13,4 +13,6 @@
 //
 // Each member runs one goroutine, which sends heartbeats, commits automatically and checks the poll interval. Close
 // waits for it. Callbacks run on the goroutine that polls or closes the member.
+//
+// A partition that is created after a member joined is read from its first record, even with StartAt(Latest).
 package member

@@ -11,4 +11,13 @@
 // Neither reads the data in sstables, blob files or the value log. Reads and the scrub verify those checksums.
 // [BlobFS] turns the corruption on which Pebble would panic into errors.
 // See docs/internals/decisions/0061-verify-before-opening.md.
+//
+// # Delays
+//
+// If the data directory is deleted, moved or replaced, leat stops acknowledging records about a second after the next
+// write, plus 1 s per 1,000 files in the directory.
+//
+// If the end of the WAL is corrupt after a crash, Open can mistake the corruption for an incomplete write. Only writes
+// made shortly before the crash are at risk. The period is 1 s, plus 1 s per 1,000 files in the directory: 3 s with
+// 2,000 files. A power loss on Linux adds about 30 s.
 package integrity

@@ -9,4 +9,7 @@
 //     as if a crash had preceded the removal.
 //   - It creates a new file instead of recycling one.
 //   - It retries any other operation for a limited time.
+//
+// leat waits up to 2 minutes for an exclusively locked file or a Raft snapshot's file, and can then report an I/O
+// error.
 package inuse

@@ -21,4 +21,6 @@
 // A delta is a uvarint, relative to the previous entry of the block. The checksum covers the rest of
 // the block. Its initial value is the block's number plus a random number of the file, so that a stale
 // or misplaced block is rejected too. Only the Map that wrote a file reads it, so it has no version.
+//
+// With too little free space for the files, compaction is slower and logs a warning.
 package keymap

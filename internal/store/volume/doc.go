@@ -17,4 +17,13 @@
 // limits the space of Pebble's write-ahead log. RemoveObsolete frees space before Pebble opens.
 //
 // The package starts no goroutines. A probe runs on the goroutine of the call that needs it.
+//
+// # Limits of the reserve
+//
+// The reserve's size is 1 MiB plus twice the size of the stored data other than large batches, but at most the
+// headroom. If a file system does not report its size, leat keeps neither a reserve nor headroom.
+//
+// Delaying or retrying a queue's jobs, or returning them to the queue, continues until a quarter of the reserve is
+// used. Writes can fail if one transaction's table rows exceed the free space plus the reserve. So can a cluster
+// follower's writes, if it receives that much at once in uncompressed rows or delayed jobs.
 package volume

@@ -1,5 +1,7 @@
 // Command platform runs leat's main features on the real file system and sockets of the platform that it is built
 // for. It is one small program, so that it is quick under an emulator; see tools/platforms.sh.
+//
+// The scenarios cover restarts, backups, a Kafka client, queues, tables, a full disk, and the rebuild of a replica.
 package main
 
 import (

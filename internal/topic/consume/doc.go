@@ -10,4 +10,7 @@
 //
 // The package has no goroutines. Fetching and decoding run in the calls that return records, and a call that finds
 // none sleeps until one of its partitions gains records or one of its topics changes.
+//
+// In a cluster, Partition.Info, Consumer.Lag and a consumer that starts at Earliest use the node's own replica, which
+// may lag. The offsets that these calls see never decrease while the node runs.
 package consume

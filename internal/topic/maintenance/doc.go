@@ -23,4 +23,18 @@
 //   - Large batches that were deleted before a crash. Each retention check searches 16 GiB of the value log for them, or
 //     all of it on a full disk.
 //   - A quarter of a memtable in the write-ahead log. The rest is freed within 15 minutes of the last write.
+//
+// # Delays
+//
+// The space of a transaction's commit or abort marker is free after DeleteRetention plus 3 hours, once the
+// transaction's records are gone. Large Logs take longer to free space: add an hour for each GiB of partitions to
+// compact, or of keys to search for deleted data. RetentionBytes never deletes a partition's newest batch. With tiered
+// storage, a cluster must run for over an hour without interruption to delete expired records from its bucket.
+//
+// # Timestamps
+//
+// If a timestamp is more than an hour in the future, retention and compaction use the age of the partition's next
+// record instead. A finite MessageTimestampAfterMax replaces this one-hour limit. With LogAppendTime, if the clock is
+// set back by up to that limit, leat repeats the partition's last timestamp until the clock catches up. After a larger
+// correction, new records get the corrected time immediately.
 package maintenance

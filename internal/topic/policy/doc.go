@@ -22,4 +22,7 @@
 //
 // If a change of the record cannot be stored, as on a full disk, it still applies to the process. The Keeper raises an
 // alert and retries.
+//
+// In a cluster, changes of CleanupPolicy, TimestampType and MessageTimestampAfterMax take effect only when all nodes
+// agree.
 package policy
