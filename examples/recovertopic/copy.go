@@ -2,25 +2,31 @@ package main
 
 import (
 	"context"
+	"errors"
 	"iter"
 
 	"github.com/leatlog/leat"
 )
 
 const (
-	// messageBytesMax is the highest TopicConfig.MaxMessageBytes.
-	messageBytesMax = 256 << 20
+	// These are the highest TopicConfig.MaxMessageBytes of a standalone Log and of a cluster.
+	messageBytesMax, clusterMessageBytesMax = 256 << 20, 16<<20 - 4<<10
 	// write waits for an acknowledgement after this many records or bytes.
 	chunkRecords, chunkBytes = 10_000, 8 << 20
 )
 
-// acceptingAll returns cfg, changed so that the topic stores every copied record with its timestamp, and expires none.
+// createAcceptingAll creates a topic with cfg, changed so that it stores every copied record with its timestamp, and expires none.
 // The size limit is raised because a record may have met it only in compressed form.
-func acceptingAll(cfg leat.TopicConfig) leat.TopicConfig {
+func createAcceptingAll(ctx context.Context, log *leat.Log, topic string, cfg leat.TopicConfig) error {
 	cfg.Retention, cfg.RetentionBytes = leat.Forever, leat.Unlimited
 	cfg.MaxMessageBytes, cfg.TimestampType = messageBytesMax, leat.CreateTime
 	cfg.MessageTimestampBeforeMax, cfg.MessageTimestampAfterMax = leat.Forever, leat.Forever
-	return cfg
+	_, err := log.CreateTopic(ctx, topic, cfg)
+	if errors.Is(err, leat.ErrInvalidConfig) { // the Log may be a cluster
+		cfg.MaxMessageBytes = clusterMessageBytesMax
+		_, err = log.CreateTopic(ctx, topic, cfg)
+	}
+	return err
 }
 
 // read yields the committed records of a topic.

@@ -56,8 +56,8 @@ func (r *recovery) moveAside(ctx context.Context, topic *leat.Topic) error {
 	if err := r.live.DeleteTopic(ctx, newer); err != nil && !errors.Is(err, leat.ErrUnknownTopic) { // left by a failed attempt
 		return err
 	}
-	cfg := acceptingAll(leat.TopicConfig{Partitions: topic.NumPartitions(), CleanupPolicy: leat.Delete})
-	if _, err := r.live.CreateTopic(ctx, newer, cfg); err != nil {
+	cfg := leat.TopicConfig{Partitions: topic.NumPartitions(), CleanupPolicy: leat.Delete}
+	if err := createAcceptingAll(ctx, r.live, newer, cfg); err != nil {
 		return err
 	}
 	// For a consumer, the latest offset is that of the first open transaction.
@@ -92,8 +92,8 @@ func (r *recovery) divertSchedules(ctx context.Context) error {
 	if err != nil || len(schedules) == 0 {
 		return err
 	}
-	cfg := acceptingAll(leat.TopicConfig{Partitions: 1, CleanupPolicy: leat.Delete})
-	if _, err := r.live.CreateTopic(ctx, r.ticksTopic(), cfg); err != nil && !errors.Is(err, leat.ErrTopicExists) {
+	cfg := leat.TopicConfig{Partitions: 1, CleanupPolicy: leat.Delete}
+	if err := createAcceptingAll(ctx, r.live, r.ticksTopic(), cfg); err != nil && !errors.Is(err, leat.ErrTopicExists) {
 		return err
 	}
 	return r.setTopic(ctx, schedules, r.ticksTopic())

@@ -178,9 +178,9 @@ func (r *recovery) fill(ctx context.Context) error {
 			return err
 		}
 	}
-	cfg := acceptingAll(r.config)
+	cfg := r.config
 	cfg.ReplicationFactor = 0 // a restored directory is standalone, so it always reports 1
-	if _, err := r.live.CreateTopic(ctx, r.topic, cfg); err != nil {
+	if err := createAcceptingAll(ctx, r.live, r.topic, cfg); err != nil {
 		return err
 	}
 	// A queue that starts at the latest offset, as those of Kafka clients do, would skip all copied jobs.
