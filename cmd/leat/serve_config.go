@@ -109,7 +109,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.listen, "listen", "127.0.0.1:9092", "`host:port` of the Kafka listener; port 0 picks a free port")
 	listen := f.Lookup("listen")
 	listen.Value = lastWinsFlag{listen.Value, &listen.Changed, &c.overriddenListen}
-	f.StringVar(&c.advertise, "advertise", "", "`host:port` that clients are told to connect to (default --listen)")
+	f.StringVar(&c.advertise, "advertise", "", "`host:port` that the server advertises to clients (default --listen)")
 	f.StringVar(&c.tls.cert, "tls-cert", "", "PEM `file` with the server certificate; enables TLS")
 	f.StringVar(&c.tls.key, "tls-key", "", "PEM `file` with the key of --tls-cert")
 	f.StringVar(&c.tls.clientCA, "tls-client-ca", "", "PEM `file` with the CA that signs client certificates; enables mTLS. A cluster also trusts --raft-tls-ca")
