@@ -33,6 +33,8 @@ type Disk struct {
 	// atSync is called before the fsync that brings syncs to 0.
 	atSync func()
 	syncs  int
+
+	sectors sectors
 }
 
 // boot is the state of the disk from one power-on to the next power loss.
@@ -56,10 +58,11 @@ func New(seed uint64) *Disk {
 func (d *Disk) FS() vfs.FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	var files vfs.FS = d.current.mem
 	if q := d.current.quota; q != nil {
-		return faultyFS{errorfs.Wrap(quotaFS{d.current.mem, q}, d.current), d.current}
+		files = quotaFS{d.current.mem, q}
 	}
-	return faultyFS{errorfs.Wrap(d.current.mem, d.current), d.current}
+	return faultyFS{errorfs.Wrap(sectorFS{files, &d.sectors}, d.current), d.current}
 }
 
 // faultyFS also injects faults into recycled write-ahead logs, which errorfs does not wrap.
@@ -309,17 +312,32 @@ func (d *Disk) Rot(dir string, held []byte, spared ...string) (rotten []string, 
 	return rotten, nil
 }
 
-// overwrite changes one byte of a file in place.
-func overwrite(on vfs.FS, path string, at int64, b byte) error {
+// FlipAt flips a bit of the byte at an offset. Programs that have the file open see the change immediately.
+func (d *Disk) FlipAt(path string, offset int64) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	data, err := readFile(d.current.mem.MemFS, path)
+	if err != nil {
+		return err
+	}
+	if offset >= int64(len(data)) {
+		return fmt.Errorf("faultdisk: %s has no byte at offset %d", path, offset)
+	}
+	return overwrite(d.current.mem.MemFS, path, offset, data[offset]^1)
+}
+
+// overwrite changes bytes of a file in place.
+func overwrite(on vfs.FS, path string, at int64, b ...byte) error {
 	f, err := on.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt([]byte{b}, at)
+	_, err = f.WriteAt(b, at)
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// Truncate truncates a file to length. Call it between boots.
+// Truncate truncates a file to length. A program that has the file open reads up to the new end, but its later writes
+// to the file are lost.
 func (d *Disk) Truncate(path string, length int64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -330,6 +348,7 @@ func (d *Disk) Truncate(path string, length int64) error {
 	if length < 0 || length > int64(len(data)) {
 		return fmt.Errorf("faultdisk: %s has %d bytes, not %d", path, len(data), length)
 	}
+	d.sectors.cut(path, length)
 	return writeFile(d.current.mem.MemFS, path, data[:length])
 }
 

@@ -1,6 +1,7 @@
 // Package faultdisk provides an in-memory disk with fault injection for tests. It simulates loss of
 // unsynced data on power failure, a full disk, failing or hanging fsyncs, file descriptor
-// exhaustion, bit flips, and rollback to an earlier state. It has Windows' rules for open files; see [Mem].
+// exhaustion, bit flips, bad sectors, and rollback to an earlier state. It has Windows' rules for
+// open files; see [Mem].
 //
 //	d := faultdisk.New(seed)
 //	... // a program uses d.FS()
