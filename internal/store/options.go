@@ -56,6 +56,9 @@ type Options struct {
 	// DelaySync lets tests model a slow disk. If set, SaveLog and ProbeSync call it before an fsync, without
 	// locks. A delay in FS would stop the clock of a synctest bubble, because Pebble holds mutexes during some fsyncs.
 	DelaySync func()
+	// HoldCompactions lets tests keep sstables in L0. Pebble starts no compaction while it returns true. Call Flush
+	// once it returns false.
+	HoldCompactions func() bool
 	// Shrink lets tests model a large store.
 	Shrink tuning.Shrink
 	// GuardSpace makes the store reserve disk space and reject writes before its volume is full; see

@@ -195,6 +195,9 @@ func (s *Store) measureBlobs() error {
 // is open. A failing pebble.Open does not wait for compactions that it started, and they crash the
 // process. Compactions before groupTables would also mix partitions in one sstable.
 func (s *Store) compactionsHeld() bool {
+	if hold := s.opts.HoldCompactions; hold != nil && hold() {
+		return true
+	}
 	return s.opts.ReadOnly || !s.damages.opened.Load() || s.damages.compactionsIn() > 0
 }
 

@@ -19,9 +19,10 @@ import (
 type Machine struct {
 	// FS is the file system of the Log's directory.
 	FS store.FS
-	// ApartBytes and DelaySync are passed to store.Options.
-	ApartBytes int
-	DelaySync  func()
+	// ApartBytes, DelaySync and HoldCompactions are passed to store.Options.
+	ApartBytes      int
+	DelaySync       func()
+	HoldCompactions func() bool
 	// ScrubDelay is passed to store.ScrubOptions.
 	ScrubDelay time.Duration
 	// CompactionLaneBytes is passed to maintenance.Options.
