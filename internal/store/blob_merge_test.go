@@ -1,11 +1,9 @@
 package store
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,7 +31,7 @@ func (s *spread) open(fs FS, fragmented int64) {
 	if s.Store != nil {
 		require.NoError(s.t, s.Close())
 	}
-	opened, err := Open(Options{Dir: "log", FS: fs, TailCacheBytes: 1, Shrink: tuning.Shrink{Tables: 768, Share: 4}, fragmentedReferences: fragmented, blobMinAge: 1})
+	opened, err := Open(Options{Dir: "log", FS: fs, TailCacheBytes: 1, Shrink: tuning.Shrink{Tables: 768, Share: 4}, fragmentedReferences: fragmented})
 	require.NoError(s.t, err)
 	s.t.Cleanup(func() { require.NoError(s.t, opened.Close()) })
 	s.Store = opened
@@ -125,31 +123,6 @@ func TestBlobReferencesStayBounded(t *testing.T) {
 				require.Equal(t, spreadValue(i, offset), v)
 			}
 		}
-	})
-}
-
-func TestCompactionContinuesAfterMergeOfCorruptBlobFile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		fs, s := NewMemFS(), &spread{t: t}
-		s.open(fs, 1)
-		s.grow(8)
-		level0 := func() int64 { return s.db.Metrics().Levels[0].TablesCount }
-		require.Positive(t, level0(), "the memtables wait for a pass")
-		names, err := fs.List("log")
-		require.NoError(t, err)
-		for _, name := range names {
-			if strings.HasSuffix(name, ".blob") {
-				f, err := fs.OpenReadWrite("log/"+name, "")
-				require.NoError(t, err)
-				_, err = f.WriteAt([]byte("corrupt"), 100)
-				require.NoError(t, errors.Join(err, f.Close()))
-			}
-		}
-		time.Sleep(tuning.MergePause / 2)
-		s.settle()
-		require.Positive(t, s.db.Metrics().Compact.FailedCount, "a merge has read the files")
-		require.Zero(t, level0())
-		s.grow(9)
 	})
 }
 

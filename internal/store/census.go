@@ -13,7 +13,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -51,14 +50,14 @@ type census struct {
 	unchanged atomic.Uint64
 	// batchBytes is the measured garbage of the batches and their index, and otherBytes that of the rest.
 	batchBytes, otherBytes atomic.Int64
+	// wroteWAL records a write for the sake of a compaction since the write-ahead log was emptied. Each such write is
+	// flushed, and so takes a whole file.
+	wroteWAL atomic.Bool
 
 	mu     sync.Mutex // held during a sweep
 	kinds  [keys.Kinds]kindCensus
 	logged int64 // volume.logged at the last sweep
 	files  int64 // the fewest sstables and blob files since mergeSmallFiles last looked at them
-	// wroteWAL records that overlap has written since the write-ahead log was emptied. Each such write is
-	// flushed, and so takes a whole file.
-	wroteWAL bool
 	// times has the last measurement of each large key kind, and storedTimes what censusSetting has. Both are nil before
 	// the first sweep.
 	times, storedTimes map[int]time.Time
@@ -118,8 +117,8 @@ func (c *census) publish() {
 }
 
 // Sweep measures the garbage of the key kinds that have changed, as often as Pace allows, and frees it once
-// there is as much as ReclaimDue waits for. It also merges small files, and in a quiet store empties the
-// write-ahead log. It reads keys, which takes long in a large store, and does nothing during another call.
+// there is as much as ReclaimDue waits for. It also merges partly used blob files and small files, and in a quiet
+// store empties the write-ahead log. It reads keys, which takes long in a large store, and does nothing during another call.
 func (s *Store) Sweep(ctx context.Context) (err error) {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -136,12 +135,12 @@ func (s *Store) Sweep(ctx context.Context) (err error) {
 		return err
 	}
 	logged := s.wal.Written()
-	if logged-c.logged < s.opts.MemTableBytes/quietShare && (c.wroteWAL || s.wal.Shrinkable() >= s.opts.MemTableBytes/4) &&
+	if logged-c.logged < s.opts.MemTableBytes/quietShare && (c.wroteWAL.Load() || s.wal.Shrinkable() >= s.opts.MemTableBytes/4) &&
 		!s.volume.Full() { // ReclaimPromptly decides then
 		if err := s.shrinkWAL(); err != nil {
 			return err
 		}
-		c.wroteWAL = false
+		c.wroteWAL.Store(false)
 	}
 	c.logged = logged
 	if err := s.takeCensus(ctx); err != nil {
@@ -158,7 +157,7 @@ func (s *Store) Sweep(ctx context.Context) (err error) {
 	if err == nil {
 		err = s.storeCensusTimes()
 	}
-	return errors.Join(err, s.mergeSmallFiles(ctx), s.diskErr())
+	return errors.Join(err, s.reclaimBlobs(ctx), s.mergeSmallFiles(ctx), s.diskErr())
 }
 
 // takeCensus measures the key kinds that are due.
@@ -302,9 +301,6 @@ func (s *Store) compactStale(ctx context.Context) (err error) {
 		var left []tableRun
 		for _, r := range k.stale {
 			freed, failed := s.compactRun(ctx, &r)
-			if integrity.IsCorruption(failed) {
-				continue
-			}
 			if failed != nil && err == nil {
 				err = fmt.Errorf("reclaiming space of keys %x to %x: %w", r.from, r.to, failed)
 			}
@@ -355,6 +351,6 @@ func (s *Store) compactRun(ctx context.Context, r *tableRun) (freed bool, err er
 // overlap makes the next compaction of the keys in [from, to) rewrite their sstables. It writes a deletion of range
 // keys, of which the store has none, and so does not affect other keys.
 func (s *Store) overlap(from, to []byte) error {
-	s.census.wroteWAL = true
+	s.census.wroteWAL.Store(true)
 	return s.writeDirectly(false, func(b *pebble.Batch) error { return b.RangeKeyDelete(from, to, nil) })
 }

@@ -155,8 +155,8 @@
 // modify the files. Reclaim deletes files with no live data, and moves the live batches out of
 // files that are mostly garbage. A batch may therefore be in either place; dataIter reads both.
 //
-// Other values under 0x07 go to Pebble's blob files, which compactions rewrite only in a large store
-// with many partitions; see tuning.BlobMerger.
+// Other values under 0x07 go to Pebble's blob files, which compactions rewrite only to free their
+// garbage (see package purge), and in a large store with many partitions (see tuning.BlobMerger).
 //
 // # Read sets
 //

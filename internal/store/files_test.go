@@ -17,9 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/integrity"
-	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
@@ -162,32 +160,6 @@ func TestCorruptWALWithoutSyncedFile(t *testing.T) {
 	_, err := Open(Options{Dir: "log", FS: killed.mem(t)})
 	require.ErrorIs(t, err, ErrCorrupt)
 	require.ErrorContains(t, err, wal)
-}
-
-func TestRewriteOfCorruptBlobFile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewMem()
-		s, p := openPartition(t, Options{FS: fs})
-		for range 40 {
-			require.NoError(t, appendSized(t, p, 5000))
-		}
-		require.NoError(t, s.Close())
-		for name, data := range readFiles(t, fs, "log") {
-			if path.Ext(name) == ".blob" {
-				replaceFile(t, fs, path.Join("log", name), flipped(data, len(data)*9/10))
-			}
-		}
-		s, p = openPartition(t, Options{FS: fs})
-		defer s.Close()
-		time.Sleep(time.Minute)
-		for _, to := range []base.Offset{30, 40} { // most of the file, and then the rest
-			require.NoError(t, errors.Join(p.TrimTo(to), s.Flush()))
-			require.NoError(t, s.compactions.Compact(t.Context(), s.db, []byte{keys.KindData}, []byte{keys.KindData + 1}))
-			time.Sleep(time.Minute) // returns only if the rewrite is not retried without a pause
-			require.Equal(t, to == 30, s.blobFS.RewritesStuck())
-			require.Len(t, s.Damages(), 1)
-		}
-	})
 }
 
 func TestShrinkWALKeepsForeignLogs(t *testing.T) {

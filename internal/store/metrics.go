@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/purge"
 )
 
 type counters struct {
@@ -62,7 +63,7 @@ type Metrics struct {
 	TailBytes  int64
 	TailHits   int64
 	TailMisses int64
-	// GarbageBytes is the size of removed data that awaits Reclaim, Sweep or the rewrite of a blob file.
+	// GarbageBytes is the size of removed data that awaits Reclaim or Sweep.
 	GarbageBytes int64
 	// ScrubbedBytes were read by Scrub. Damages is the number of corruptions found by any means.
 	ScrubbedBytes int64
@@ -107,7 +108,7 @@ func (s *Store) Metrics() Metrics {
 	m.CompactedBytes -= min(blobsFlushed, m.CompactedBytes)
 	m.FlushedBytes += s.values.WrittenBytes()
 	m.DiskBytes = s.wal.DatabaseBytes(pm) + uint64(s.values.Files.Total())
-	m.GarbageBytes += int64(unusedBlobBytes(pm))
+	m.GarbageBytes += purge.UnusedBlobBytes(pm)
 	m.MemTableBytes = pm.MemTable.Size
 	m.CacheBytes = pm.BlockCache.Size
 	m.CacheHits = pm.BlockCache.Hits

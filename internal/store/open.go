@@ -64,7 +64,7 @@ func Open(opts Options) (_ *Store, err error) {
 		volume:     space,
 		files:      files,
 		inUse:      inUse,
-		garbage:    garbage{passing: make(chan struct{}, 1), files: make(map[uint64]fileGarbage), untiered: make(map[base.ShardID]map[base.PartitionID]logPin)},
+		garbage:    garbage{passing: make(chan struct{}, 1), merging: make(chan struct{}, 1), files: make(map[uint64]fileGarbage), untiered: make(map[base.ShardID]map[base.PartitionID]logPin)},
 		partitions: make(map[base.PartitionID]*Partition),
 		tail:       tailCache{limitBytes: opts.TailCacheBytes},
 		damages:    corruptionTracker{closing: make(chan struct{})},

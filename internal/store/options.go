@@ -79,9 +79,6 @@ type Options struct {
 	OnFail func(error)
 
 	keepCache bool // CacheBytes is not a default
-	// blobMinAge is the minimum age for rewriting a blob file. The default is one second, so that
-	// deleting a topic frees the files that it shares with other topics.
-	blobMinAge time.Duration
 	// fragmentedReferences is tuning.BlobOptions.FragmentedReferences.
 	fragmentedReferences int64
 }
@@ -114,9 +111,6 @@ func (o Options) withDefaults() Options {
 	}
 	if o.ProducerIDExpiration == 0 {
 		o.ProducerIDExpiration = DefaultProducerIDExpiration
-	}
-	if o.blobMinAge == 0 {
-		o.blobMinAge = time.Second
 	}
 	return o
 }

@@ -21,10 +21,6 @@ import (
 	"github.com/leatlog/leat/internal/store/tuning"
 )
 
-// blobGarbageRatio is the fraction of all values that must be garbage before partially used files
-// are rewritten.
-const blobGarbageRatio = 0.5
-
 // pebbleOptions returns Pebble's options.
 func (s *Store) pebbleOptions() *pebble.Options {
 	o := &pebble.Options{
@@ -38,8 +34,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 			Enabled:               true,
 			MinimumSize:           256,
 			MaxBlobReferenceDepth: s.blobs.ReferenceDepth(),
-			TargetGarbageRatio:    s.blobRewriteRatio(),
-			RewriteMinimumAge:     s.opts.blobMinAge,
+			TargetGarbageRatio:    1, // Pebble never rewrites a blob file: a failed read in that ends the process
 		}
 	}
 	o.Experimental.SpanPolicyFunc = s.tableSpan
@@ -75,12 +70,6 @@ func (s *Store) events() *pebble.EventListener {
 			s.blobs.Flushed(f)
 			s.compactions.FlushEnded()
 			s.census.wrote(f.Output)
-		},
-		BlobFileRewriteBegin: s.blobFS.RewriteBegan,
-		BlobFileRewriteEnd: func(r pebble.BlobFileRewriteInfo) {
-			if s.blobFS.RewriteEnded(r); r.Err != nil { // Pebble reports it nowhere else, and retries at once
-				s.backgroundError(r.Err)
-			}
 		},
 		TableIngested:   func(pebble.TableIngestInfo) { s.compactions.Flushed() },
 		CompactionBegin: s.blobs.CompactionBegan,
@@ -284,5 +273,5 @@ func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err
 	if bytes.Compare(to, from) <= 0 {
 		return policy, nil, nil
 	}
-	return policy, s.bulkShares.spanEnd(from, to), nil
+	return policy, s.blobs.SpanEnd(from, s.bulkShares.spanEnd(from, to)), nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/purge"
@@ -38,7 +39,7 @@ type PurgeOptions struct {
 
 // Purge returns once no file of the directory holds a key or a value that was deleted from the database before the call.
 // Unlike Reclaim, it rewrites a file for any amount of garbage. Writes continue meanwhile. A corrupt file, or one that stays
-// in use, is an error, but Purge continues with other files until several have failed.
+// in use, is an error, but Purge continues with the other kinds of file.
 func (s *Store) Purge(ctx context.Context, o PurgeOptions) (err error) {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -46,23 +47,19 @@ func (s *Store) Purge(ctx context.Context, o PurgeOptions) (err error) {
 	defer s.endRead()
 	defer s.recoverPanic("erasing deleted data", &err)
 	o.Partitions = slices.Sorted(slices.Values(o.Partitions))
-	// Package purge writes only through Apply. It needs DebugCurrentVersion, whose result no wrapper can name.
-	d := &purge.DB{Pebble: s.db.uncaptured, FS: s.opts.FS, Dir: s.opts.Dir, Report: o.Report, Apply: s.applyNoChange,
-		Compact: func(ctx context.Context, from, to []byte) error { return s.compactions.Compact(ctx, s.db, from, to) },
-		Merge: func(ctx context.Context, from, to []byte) error {
-			s.census.mu.Lock()
-			defer s.census.mu.Unlock()
-			return s.compactions.Merge(ctx, s.db, from, to)
-		},
-		Unreadable: s.unreadableInput,
-		SpareBytes: func() int64 { return s.volume.Usage().Spare },
-		Tidy:       func() error { return cmp.Or(s.usable(), s.diskErr(), s.closeOldViews(s.opts.Clock.Now(), false)) },
+	// A merge that was planned before a deletion could write the deleted key as a bound, after the purge has passed it.
+	select {
+	case s.garbage.merging <- struct{}{}:
+		defer s.garbage.endMerging()
+	case <-ctx.Done():
+		return ctx.Err()
 	}
+	d := s.purgeDB(o.Report)
 	var lastValues, manifest uint64
 	for _, do := range []func() error{
 		func() (err error) { lastValues, err = s.purgeValues(ctx, &o); return err },
 		func() error { return s.purgeTables(ctx, d, o.Partitions) },
-		func() error { return s.purgeBlobs(ctx, d) },
+		func() error { return d.RewriteBlobs(ctx) },
 		func() (err error) { manifest, err = d.ReplaceManifest(ctx); return err },
 		func() error { return s.purgeWAL(ctx, &o) },
 		func() error { return s.awaitRemoval(ctx, d, manifest, lastValues) },
@@ -75,11 +72,28 @@ func (s *Store) Purge(ctx context.Context, o PurgeOptions) (err error) {
 	if integrity.IsCorruption(err) && !errors.Is(err, ErrCorrupt) {
 		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
+	if errors.Is(err, purge.ErrNoSpace) || errors.Is(err, diskfs.ErrNoSpaceForTable) {
+		err = fmt.Errorf("%w: %w", ErrDiskFull, err)
+	}
 	return cmp.Or(s.diskErr(), err)
+}
+
+// purgeDB returns the database for package purge. The caller must hold garbage.merging while it uses the result.
+func (s *Store) purgeDB(report step.Reporter) *purge.DB {
+	// Package purge writes only through Apply. It needs DebugCurrentVersion, whose result no wrapper can name.
+	return &purge.DB{Pebble: s.db.uncaptured, FS: s.opts.FS, Dir: s.opts.Dir, Report: report, Apply: s.applyNoChange,
+		Compact:        func(ctx context.Context, from, to []byte) error { return s.compactions.Compact(ctx, s.db, from, to) },
+		Merge:          func(ctx context.Context, from, to []byte) error { return s.compactions.Merge(ctx, s.db, from, to) },
+		Cut:            s.blobs.Cut,
+		SmallFileBytes: s.opts.MemTableBytes / smallFileShare,
+		SpareBytes:     func() int64 { return s.volume.Probe().Spare },
+		Tidy:           func() error { return cmp.Or(s.usable(), s.diskErr(), s.closeOldViews(s.opts.Clock.Now(), false)) },
+	}
 }
 
 // applyNoChange writes a batch that changes no key, and that a backup therefore does not need.
 func (s *Store) applyNoChange(build func(*pebble.Batch) error) error {
+	s.census.wroteWAL.Store(true)
 	return s.writing("writing to the database", func() error {
 		b := s.db.NewBatch()
 		return errors.Join(build(b), s.db.applyUncaptured(b, false), b.Close())
@@ -95,21 +109,6 @@ func (s *Store) purgeTables(ctx context.Context, d *purge.DB, partitions []base.
 		return err
 	}
 	return d.RewriteTables(ctx, purge.Spans(partitions), last)
-}
-
-func (s *Store) purgeBlobs(ctx context.Context, d *purge.DB) error {
-	defer s.blobs.TolerateNoGarbage()()
-	return d.RewriteBlobs(ctx, func() error {
-		switch {
-		case s.blobFS.RewritesStuck():
-			return fmt.Errorf("%w: a blob file cannot be read", ErrCorrupt)
-		case s.blobRewriteRatio() > 0:
-			return fmt.Errorf("%w: a rewrite needs %d bytes", ErrDiskFull, s.opts.MemTableBytes)
-		case s.compactions.Running():
-			return nil
-		}
-		return s.flush() // makes Pebble check for compactions
-	})
 }
 
 func (s *Store) purgeWAL(ctx context.Context, o *PurgeOptions) error {

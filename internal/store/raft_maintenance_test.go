@@ -11,7 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -25,7 +24,7 @@ import (
 // its space is reclaimed.
 func TestReclaimOfReplicatedPartitions(t *testing.T) {
 	t.Parallel()
-	s := openSmall(t, time.Hour)
+	s := openSmall(t)
 	r := newReplica(t, s, 16)
 	r.create(1, 2)
 	value := make([]byte, 16<<10)

@@ -8,13 +8,11 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/diskfs"
-	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -51,9 +49,9 @@ type garbage struct {
 	searchFrom uint64
 	// counting waits for countRemovals.
 	counting sync.WaitGroup
-	// unreadable is the first partition of the last range that could not be read. Each failure pauses all
-	// compactions, so it ends the pass, and the next pass begins after that range.
-	unreadable atomic.Uint64
+	// merging is held during Purge, reclaimBlobs and mergeSmallFiles, because merges must not overlap.
+	// Lock order: census.mu, merging, passing.
+	merging chan struct{}
 
 	mu    sync.Mutex // lock order: mu, vlog.Files.mu
 	spans map[base.PartitionID]garbageSpan
@@ -110,6 +108,18 @@ func (g *garbage) keep(id base.PartitionID, bytes int64, upTo base.Offset, live 
 	g.bytes += bytes
 }
 
+// tryMerging takes merging if it is free, and reports whether it did.
+func (g *garbage) tryMerging() bool {
+	select {
+	case g.merging <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+func (g *garbage) endMerging() { <-g.merging }
+
 func (g *garbage) hasScanned() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -147,8 +157,8 @@ func (g *garbage) total() int64 {
 }
 
 // Reclaim frees the disk space of removed data, and returns when files that hold only garbage are
-// deleted or about to be. A value file that is more than half live is left unchanged. Pebble
-// rewrites partially used blob files in the background once they are a second old.
+// deleted or about to be. A value file that is more than half live is left unchanged, and so are
+// the blob files while they are more than half live in total.
 //
 // Freeing data in Pebble rewrites the adjacent keys, at worst all of them, but not their values.
 // A large store therefore leaves that to Pebble's own compactions until as much was removed as
@@ -161,6 +171,11 @@ func (s *Store) Reclaim(ctx context.Context) error {
 		return err
 	}
 	defer s.endRead()
+	return errors.Join(s.reclaimRemoved(ctx), s.reclaimBlobs(ctx))
+}
+
+// reclaimRemoved is Reclaim without the blob files that are partly in use.
+func (s *Store) reclaimRemoved(ctx context.Context) error {
 	if err := s.diskErr(); err != nil {
 		return err
 	}
@@ -181,11 +196,9 @@ func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int
 	g := &s.garbage
 	spans := g.take(keyBytesMin)
 	err = g.awaitRemovals(ctx) // their Pebble snapshots would keep the data from being compacted away
-	for _, r := range rotateRanges(reclaimRanges(spans), base.PartitionID(g.unreadable.Load())) {
+	for _, r := range reclaimRanges(spans) {
 		if err == nil {
-			if err = s.reclaim(ctx, r); s.unreadableInput(err) {
-				g.unreadable.Store(uint64(r.ids[0]))
-			}
+			err = s.reclaim(ctx, r)
 		}
 		if err != nil {
 			for _, id := range r.ids {
@@ -193,7 +206,7 @@ func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int
 			}
 		}
 	}
-	if err != nil && !errors.Is(err, diskfs.ErrNoSpaceForTable) && !s.unreadableInput(err) { // the value log can still free space
+	if err != nil && !errors.Is(err, diskfs.ErrNoSpaceForTable) { // the value log can still free space
 		return errors.Join(err, s.diskErr())
 	}
 	if len(spans) > 0 || !g.hasScanned() && s.values.Files.Total() > 0 || s.reclaimableValueBytes() >= valueBytesMin {
@@ -217,9 +230,6 @@ func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
 		if err := s.compactions.Compact(ctx, s.db, from, to); err != nil {
 			if errors.Is(err, pebble.ErrClosed) {
 				return ErrClosed
-			}
-			if integrity.IsCorruption(err) {
-				continue // other ranges are unaffected
 			}
 			return fmt.Errorf("reclaiming space of partitions %d to %d: %w", first, last, err)
 		}
@@ -249,8 +259,8 @@ func (s *Store) dueBytes(m *pebble.Metrics) int64 {
 }
 
 // ReclaimDue is like Reclaim, but waits until there is dueBytes of garbage, or until the value log
-// can free dueValueFiles files. It also triggers a check for blob files that have become old enough
-// to rewrite, which Pebble does not do in an idle store.
+// can free dueValueFiles files. It leaves the blob files that are partly in use to Sweep, because
+// copying their values takes long in a large store.
 func (s *Store) ReclaimDue(ctx context.Context) error {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -263,24 +273,22 @@ func (s *Store) ReclaimDue(ctx context.Context) error {
 	}
 	s.volume.SetDatabaseBytes(int64(s.wal.DatabaseBytes(m)))
 	due := s.dueBytes(m)
-	if err := s.reclaimAbove(ctx, due, min(due, dueValueFiles*s.values.FileBytes())); err != nil {
-		return err
-	}
-	return s.rewriteBlobs(s.db.Metrics(), reclaimDueBytes)
+	return s.reclaimAbove(ctx, due, min(due, dueValueFiles*s.values.FileBytes()))
 }
 
-// rewriteBlobs has Pebble rewrite blob files if enough of their values, and at least bytesMin, are unused.
-func (s *Store) rewriteBlobs(m *pebble.Metrics, bytesMin int64) error {
-	unused := unusedBlobBytes(m)
-	if unused >= uint64(bytesMin) && float64(unused) > s.blobRewriteRatio()*float64(m.BlobFiles.ValueSize) {
-		return s.Flush() // a flush makes Pebble check for compactions
+// reclaimBlobs removes blob files that are partly in use, if enough of all values are unused. It does nothing
+// during another merge.
+func (s *Store) reclaimBlobs(ctx context.Context) (err error) {
+	defer s.recoverPanic("reclaiming space", &err)
+	if s.opts.ReadOnly || s.diskErr() != nil || !s.garbage.tryMerging() {
+		return nil
+	}
+	defer s.garbage.endMerging()
+	ratio := func() float64 { return min(s.garbageRatio(), s.blobs.GarbageRatio()) }
+	if err := s.purgeDB(func(string, int, int) {}).ReclaimBlobs(ctx, ratio, s.PromptBytes()); err != nil {
+		return fmt.Errorf("reclaiming space of blob files: %w", cmp.Or(s.diskErr(), err))
 	}
 	return nil
-}
-
-// unusedBlobBytes returns the size of the values in blob files that no sstable references.
-func unusedBlobBytes(m *pebble.Metrics) uint64 {
-	return m.BlobFiles.ValueSize - min(m.BlobFiles.ValueSize, m.BlobFiles.ReferencedValueSize)
 }
 
 // reclaimRange covers partitions with consecutive IDs, from the start of the first to offset upTo
@@ -308,14 +316,9 @@ func reclaimRanges(spans map[base.PartitionID]garbageSpan) []reclaimRange {
 	return out
 }
 
-// rotateRanges moves the ranges that begin after a partition to the front.
-func rotateRanges(ranges []reclaimRange, after base.PartitionID) []reclaimRange {
-	i := max(0, slices.IndexFunc(ranges, func(r reclaimRange) bool { return r.ids[0] > after }))
-	return slices.Concat(ranges[i:], ranges[:i])
-}
-
-// fullGarbageRatio replaces blobGarbageRatio while the disk is full.
-const fullGarbageRatio = 0.1
+// usualGarbageRatio is the share of values that must be unused before partly used files are rewritten.
+// fullGarbageRatio replaces it while the disk is full.
+const usualGarbageRatio, fullGarbageRatio = 0.5, 0.1
 
 // SpaceNews returns a channel that is signaled when ReclaimPromptly may have work: a partition was
 // dropped or emptied, or the disk became full. It supports one receiver.
@@ -349,15 +352,7 @@ func (s *Store) garbageRatio() float64 {
 	if s.volume.Full() {
 		return fullGarbageRatio
 	}
-	return blobGarbageRatio
-}
-
-// blobRewriteRatio is garbageRatio for Pebble, which cannot abandon a rewrite that runs out of space.
-func (s *Store) blobRewriteRatio() float64 {
-	if s.volume.Usage().Spare < s.opts.MemTableBytes || s.blobFS.RewritesStuck() {
-		return 1 // never
-	}
-	return min(s.garbageRatio(), s.blobs.GarbageRatio())
+	return usualGarbageRatio
 }
 
 // ReclaimPromptly is Reclaim for a caller that is waiting for the space. It also shrinks the
@@ -381,7 +376,7 @@ func (s *Store) ReclaimPromptly(ctx context.Context) (err error) {
 	}
 	due := search || g.total() >= s.PromptBytes()
 	if due {
-		err = errors.Join(s.closeOldViews(s.opts.Clock.Now(), false), s.Reclaim(ctx))
+		err = errors.Join(s.closeOldViews(s.opts.Clock.Now(), false), s.reclaimRemoved(ctx))
 	}
 	if full != nil {
 		err = errors.Join(err, s.Sweep(ctx))
@@ -390,7 +385,7 @@ func (s *Store) ReclaimPromptly(ctx context.Context) (err error) {
 	if logged >= s.PromptBytes() && (due && !search || full != nil && s.volume.Usage().Depleted) {
 		err = errors.Join(err, s.shrinkWAL())
 	}
-	m := s.db.Metrics()
-	s.volume.SetDatabaseBytes(int64(s.wal.DatabaseBytes(m)))
-	return errors.Join(err, s.rewriteBlobs(m, s.PromptBytes()))
+	err = errors.Join(err, s.reclaimBlobs(ctx))
+	s.volume.SetDatabaseBytes(int64(s.wal.DatabaseBytes(s.db.Metrics())))
+	return err
 }

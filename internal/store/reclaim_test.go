@@ -49,16 +49,16 @@ func awaitDisk(t *testing.T, s *Store, limit uint64) {
 	}
 }
 
-func openSmall(t *testing.T, blobMinAge time.Duration) *Store {
+func openSmall(t *testing.T) *Store {
 	t.Helper()
-	s, err := Open(Options{Dir: "log", FS: NewMemFS(), MemTableBytes: 1 << 20, TailCacheBytes: 1 << 20, blobMinAge: blobMinAge})
+	s, err := Open(Options{Dir: "log", FS: NewMemFS(), MemTableBytes: 1 << 20, TailCacheBytes: 1 << 20})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	return s
 }
 
 func TestReclaimAfterTrim(t *testing.T) {
-	s := openSmall(t, time.Hour)
+	s := openSmall(t)
 	ps := fillStore(t, s)
 	for _, p := range ps {
 		require.NoError(t, p.TrimTo(p.HighWatermark()))
@@ -72,7 +72,7 @@ func TestReclaimAfterTrim(t *testing.T) {
 // TestReclaimRewritesPartiallyUsedFiles drops three of four partitions, which leaves every file a
 // quarter live.
 func TestReclaimRewritesPartiallyUsedFiles(t *testing.T) {
-	s := openSmall(t, time.Nanosecond)
+	s := openSmall(t)
 	ps := fillStore(t, s)
 	before := values(t, ps[3], 0)
 	require.NoError(t, s.Update(func(tx *Tx) error {
@@ -87,7 +87,7 @@ func TestReclaimRewritesPartiallyUsedFiles(t *testing.T) {
 }
 
 func TestReclaimCanceled(t *testing.T) {
-	s := openSmall(t, time.Hour)
+	s := openSmall(t)
 	ps := fillStore(t, s)
 	require.NoError(t, ps[0].TrimTo(ps[0].HighWatermark()))
 	garbage := s.GarbageBytes()

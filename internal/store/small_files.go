@@ -5,8 +5,6 @@ import (
 	"context"
 	"fmt"
 	"time"
-
-	"github.com/leatlog/leat/internal/store/integrity"
 )
 
 const (
@@ -28,9 +26,10 @@ func (s *Store) mergeSmallFiles(ctx context.Context) error {
 	if c.files = min(c.files, s.countFiles()); s.countFiles() < c.files+smallFilesMin {
 		return nil
 	}
-	if s.volume.Full() || s.compactionsHeld() || len(s.Damages()) > 0 {
+	if s.volume.Full() || s.compactionsHeld() || len(s.Damages()) > 0 || !s.garbage.tryMerging() {
 		return nil
 	}
+	defer s.garbage.endMerging()
 	defer func() { c.files = s.countFiles() }()
 	all, err := s.tableRuns()
 	if err != nil {
@@ -48,9 +47,7 @@ func (s *Store) mergeSmallFiles(ctx context.Context) error {
 			if err == nil {
 				err = s.compactions.Merge(ctx, s.db, r.from, r.to)
 			}
-			if integrity.IsCorruption(err) {
-				return nil // listed by Damages
-			} else if err != nil {
+			if err != nil {
 				return fmt.Errorf("merging the files of keys %x to %x: %w", r.from, r.to, err)
 			}
 		}

@@ -2,11 +2,9 @@ package integrity
 
 import (
 	"bytes"
-	"errors"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -30,13 +28,13 @@ func (f *categoryFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 }
 
 // withBlobFile calls test with a database that has flushed the keys "a" to "z", with their values in one blob file.
-func withBlobFile(t *testing.T, test func(t *testing.T, db *pebble.DB, fs *categoryFS, names []string)) {
+func withBlobFile(t *testing.T, test func(t *testing.T, fs *categoryFS, names []string)) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := &categoryFS{FS: vfs.NewMem()}
 		o := &pebble.Options{FS: fs, FormatMajorVersion: pebble.FormatNewest}
 		o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 		o.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
-			return pebble.ValueSeparationPolicy{Enabled: true, MinimumSize: 256, MaxBlobReferenceDepth: 100, TargetGarbageRatio: 0.1}
+			return pebble.ValueSeparationPolicy{Enabled: true, MinimumSize: 256, MaxBlobReferenceDepth: 100, TargetGarbageRatio: 1}
 		}
 		db, err := pebble.Open("db", o)
 		require.NoError(t, err)
@@ -48,12 +46,12 @@ func withBlobFile(t *testing.T, test func(t *testing.T, db *pebble.DB, fs *categ
 		synctest.Wait()
 		names, err := fs.List("db")
 		require.NoError(t, err)
-		test(t, db, fs, names)
+		test(t, fs, names)
 	})
 }
 
 func TestPebbleFileNames(t *testing.T) {
-	withBlobFile(t, func(t *testing.T, _ *pebble.DB, _ *categoryFS, names []string) {
+	withBlobFile(t, func(t *testing.T, _ *categoryFS, names []string) {
 		for _, name := range names {
 			id, _ := parseName(name)
 			require.True(t, id.kind != kindOther || name == "LOCK", "Pebble writes %s, which the file checks, backups and erasures do not know", name)
@@ -62,20 +60,13 @@ func TestPebbleFileNames(t *testing.T) {
 }
 
 func TestPebbleWriteCategories(t *testing.T) {
-	withBlobFile(t, func(t *testing.T, db *pebble.DB, fs *categoryFS, _ []string) {
+	withBlobFile(t, func(t *testing.T, fs *categoryFS, _ []string) {
 		require.Equal(t, diskfs.FlushCategory, fs.last[kindTable].Load(), "update diskfs.FlushCategory, or a flush cannot use the disk reserve")
-		time.Sleep(time.Minute) // a blob file must age before its rewrite
-		for key := byte('a'); key < 'z'; key++ {
-			require.NoError(t, db.Delete([]byte{key}, nil))
-		}
-		require.NoError(t, errors.Join(db.Compact(t.Context(), []byte("a"), []byte("z"), false), db.Flush()))
-		time.Sleep(time.Minute)
-		require.Equal(t, rewriteCategory, fs.last[kindBlob].Load(), "update rewriteCategory, or the rewrite of a corrupt blob file ends the process")
 	})
 }
 
 func TestPebbleBlobIndex(t *testing.T) {
-	withBlobFile(t, func(t *testing.T, _ *pebble.DB, fs *categoryFS, names []string) {
+	withBlobFile(t, func(t *testing.T, fs *categoryFS, names []string) {
 		var file []byte
 		for _, name := range names {
 			if id, _ := parseName(name); id.kind == kindBlob {
@@ -84,11 +75,11 @@ func TestPebbleBlobIndex(t *testing.T) {
 				file = bytes.Clone(data)
 			}
 		}
-		const changed = "verifyBlob no longer finds the blocks in the index of Pebble's blob files"
-		require.NotPanics(t, func() { require.NoError(t, verifyBlob(vfs.NewMemFile(file), true), changed) }, changed)
+		const changed = "VerifyBlob no longer finds the blocks in the index of Pebble's blob files"
+		require.NotPanics(t, func() { require.NoError(t, VerifyBlob(vfs.NewMemFile(file)), changed) }, changed)
 		for _, value := range []string{"aaaa", "zzzz"} { // in the first block, and in the last
 			corrupt := bytes.Replace(file, []byte(value), []byte("????"), 1)
-			require.True(t, IsCorruption(verifyBlob(vfs.NewMemFile(corrupt), true)), changed)
+			require.True(t, IsCorruption(VerifyBlob(vfs.NewMemFile(corrupt))), changed)
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 // patience is how long a step may make no progress. It exceeds the lifetime of a table's snapshot.
 const patience = 10 * time.Minute
 
-// DB is a database during one purge. All fields are required.
+// DB is a database during one purge, or one call of ReclaimBlobs. Two of those must not overlap. All fields are required.
 type DB struct {
 	Pebble *pebble.DB
 	FS     vfs.FS
@@ -25,9 +25,11 @@ type DB struct {
 	Compact func(ctx context.Context, from, to []byte) error
 	// Merge is Compact, but also copies the values to new blob files.
 	Merge func(ctx context.Context, from, to []byte) error
-	// Unreadable reports whether an error of Compact concerns only the files of its range.
-	Unreadable func(error) bool
-	// SpareBytes returns how much of the disk a merge may use.
+	// Cut makes flushes and compactions end their sstables before each of the sorted keys, until the next call.
+	Cut func(keys [][]byte)
+	// SmallFileBytes is the size below which values are copied rather than left in an sstable of their own.
+	SmallFileBytes int64
+	// SpareBytes returns the disk space that internal writes may use.
 	SpareBytes func() int64
 	// Tidy is called before each check of a wait. It releases what has expired, and its error ends the purge.
 	Tidy func() error

@@ -10,4 +10,15 @@
 //
 // Each method checks its result against Pebble's list of files, and may run beside any writes. None changes a key, so a
 // crash or an error leaves nothing to repair.
+//
+// # Blob files
+//
+// Pebble's own rewrite of a blob file is switched off, because a failed read in it ends the process. A blob file is
+// instead removed by merges: compactions that copy the values of their sstables to new blob files. [DB.ReclaimBlobs]
+// frees space in the same way, but only where there is enough garbage.
+//
+// A blob file may be referenced by one sstable of each partition, and each of those sstables by many other blob files.
+// Merging whole sstables would copy far more than the file holds, and would not fit on a full disk. So a compaction that
+// rewrites only keys first cuts out the pieces that reference the chosen files, and only the pieces are merged.
+// The rows of a table are in no order of age, so their pieces are usually the whole table.
 package purge

@@ -10,118 +10,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/store/keys"
-	"github.com/leatlog/leat/internal/store/tuning"
 )
-
-// blob describes a blob file. A rewrite changes its name, but not its id.
-type blob struct {
-	name string
-	// size is that of its values, and used that of those which sstables reference.
-	size, used uint64
-}
-
-// files returns the names of the live sstables, and the live blob files by id.
-func (d *DB) files() (tables map[string]bool, blobs map[uint64]blob, err error) {
-	version, pin, err := tuning.PinVersion(d.Pebble, d.Pebble.DebugCurrentVersion)
-	if err != nil {
-		return nil, nil, err
-	}
-	tables, blobs = make(map[string]bool), make(map[uint64]blob)
-	used := make(map[uint64]uint64)
-	for _, level := range version.Levels {
-		for t := range level.All() {
-			tables[fmt.Sprintf("%s.sst", t.TableBacking.DiskFileNum)] = true
-			for _, ref := range t.BlobReferences {
-				used[uint64(ref.FileID)] += ref.ValueSize
-			}
-		}
-	}
-	for b := range version.BlobFiles.All() {
-		blobs[uint64(b.FileID)] = blob{fmt.Sprintf("%s.blob", b.Physical.FileNum), b.Physical.ValueSize, used[uint64(b.FileID)]}
-	}
-	return tables, blobs, pin.Close()
-}
-
-// Pebble rewrites a blob file only when no other compaction is due, and that with the most garbage first. Under load a file may
-// thus never have its turn. RewriteBlobs assumes so after this long, and this many compactions, without progress.
-const starvedTime, starvedCompactions = 3 * time.Second, 4
-
-// RewriteBlobs waits until Pebble has rewritten the blob files that have unused values. The caller must have made it
-// rewrite all of those. start has Pebble look for work, or returns why it rewrites nothing.
-func (d *DB) RewriteBlobs(ctx context.Context, start func() error) error {
-	_, waiting, err := d.files()
-	if err != nil {
-		return err
-	}
-	// A rewrite that was in progress may have copied values that are unused now. Pebble runs one at a time.
-	rewrites := make(map[uint64]int)
-	progress, compactions, starved := time.Now(), d.Pebble.Metrics().Compact.Count, false
-	var neededBytes int64 // for the last merge, if none fitted
-	err = d.await(ctx, "rewriting blob files", func() (left []string, err error) {
-		_, now, err := d.files()
-		if err != nil {
-			return nil, err
-		}
-		before := len(waiting)
-		for id, b := range waiting {
-			if now[id].name != b.name {
-				waiting[id] = now[id]
-				rewrites[id]++
-			}
-			if b = now[id]; b.used >= b.size || rewrites[id] == 2 {
-				delete(waiting, id)
-			} else {
-				left = append(left, fmt.Sprintf("%s with %d live bytes", b.name, b.used))
-			}
-		}
-		if len(left) == 0 {
-			return nil, nil
-		}
-		if count := d.Pebble.Metrics().Compact.Count; len(waiting) < before {
-			progress, compactions = time.Now(), count
-		} else if time.Since(progress) >= starvedTime && count-compactions >= starvedCompactions {
-			starved = true
-		}
-		if err = start(); err == nil && starved {
-			neededBytes, err = d.mergeReferrer(ctx, waiting)
-		}
-		return left, err
-	})
-	if err != nil && neededBytes > 0 {
-		return fmt.Errorf("%w; a merge needs %d bytes of free space", err, neededBytes)
-	}
-	return err
-}
-
-// mergeReferrer moves the values of one sstable out of the given blob files. If the disk has no space for any such
-// merge, it returns the space that one of them needs.
-func (d *DB) mergeReferrer(ctx context.Context, blobs map[uint64]blob) (neededBytes int64, err error) {
-	tables, err := d.tables()
-	for _, t := range tables {
-		refers := false
-		for _, id := range t.GetBlobReferenceFiles() {
-			_, waits := blobs[uint64(id)]
-			refers = refers || waits
-		}
-		if !refers {
-			continue
-		}
-		r := withoutRowKeys(t.bounds())
-		size, err := d.Pebble.EstimateDiskUsage(r.Start, r.End)
-		if err != nil {
-			return 0, err
-		}
-		if neededBytes = 2 * int64(size); neededBytes < d.SpareBytes() {
-			return 0, d.rewrite(ctx, r, d.Merge)
-		}
-	}
-	return neededBytes, err
-}
 
 const (
 	manifestPrefix = "MANIFEST-"

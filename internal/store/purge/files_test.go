@@ -17,10 +17,11 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/tuning"
 )
 
-// openStarved opens a database in which Pebble never rewrites a blob file.
-func openStarved(t *testing.T) *DB {
+// openManual opens a database that runs only manual compactions.
+func openManual(t *testing.T) *DB {
 	var merging atomic.Bool
 	o := &pebble.Options{FS: vfs.NewMem(), FormatMajorVersion: pebble.FormatValueSeparation, DisableAutomaticCompactions: true}
 	o.MaxManifestFileSize = 2 * paddingBytes
@@ -36,12 +37,16 @@ func openStarved(t *testing.T) *DB {
 		}
 		return p
 	}
+	blobs := tuning.NewBlobMerger(tuning.BlobOptions{})
+	o.Experimental.SpanPolicyFunc = func(from []byte) (pebble.SpanPolicy, []byte, error) {
+		return pebble.SpanPolicy{}, blobs.SpanEnd(from, []byte{0xff}), nil
+	}
 	db, err := pebble.Open("db", o)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	compact := func(ctx context.Context, from, to []byte) error { return db.Compact(ctx, from, to, false) }
 	return &DB{Pebble: db, FS: o.FS, Dir: "db", Report: func(string, int, int) {}, Compact: compact,
-		Unreadable: pebble.IsCorruptionError,
+		Cut: blobs.Cut,
 		Apply: func(build func(*pebble.Batch) error) error {
 			b := db.NewBatch()
 			return errors.Join(build(b), b.Commit(pebble.NoSync), b.Close())
@@ -76,12 +81,12 @@ func filesWith(t *testing.T, d *DB, text string) (found []string) {
 	return found
 }
 
-func TestRewriteBlobsMergesStarvedFiles(t *testing.T) {
+func TestRewriteBlobsRemovesUnusedValues(t *testing.T) {
 	const partitions, perPartition = 4, 20
 	for name, kind := range map[string]byte{"batches": keys.KindData, "rows": keys.KindRows} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				ctx, d := t.Context(), openStarved(t)
+				ctx, d := t.Context(), openManual(t)
 				key := func(i int) []byte {
 					return fmt.Appendf(keys.Partition(kind, base.PartitionID(1+i/perPartition)), "key%03d", i)
 				}
@@ -101,11 +106,7 @@ func TestRewriteBlobsMergesStarvedFiles(t *testing.T) {
 				require.Len(t, blobs, 1)
 				require.NotEmpty(t, filesWith(t, d, string(value(deleted))))
 
-				compactOtherKeys := func() error {
-					hot := []byte{keys.KindMeta}
-					return errors.Join(d.Pebble.Set(hot, nil, pebble.NoSync), d.Compact(ctx, hot, append(hot, 0)))
-				}
-				require.NoError(t, d.RewriteBlobs(ctx, compactOtherKeys))
+				require.NoError(t, d.RewriteBlobs(ctx))
 				require.NoError(t, d.AwaitRemoval(ctx, nil, 0, func(string) bool { return false }))
 
 				require.Empty(t, filesWith(t, d, string(value(deleted))))
@@ -122,25 +123,4 @@ func TestRewriteBlobsMergesStarvedFiles(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestRewriteTablesContinuesAfterUnreadableChunk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d, ids := openStarved(t), []base.PartitionID{1, 3}
-		for _, id := range ids {
-			key := keys.Entry(keys.KindData, id, 0)
-			require.NoError(t, errors.Join(d.Pebble.Set(key, fmt.Append(nil, "secret", id), nil), d.Pebble.Flush()))
-			require.NoError(t, errors.Join(d.Pebble.Delete(key, nil), d.Pebble.Flush()))
-		}
-		compact := d.Compact
-		d.Compact = func(ctx context.Context, from, to []byte) error {
-			if bytes.HasPrefix(from, keys.Partition(keys.KindData, 1)) {
-				return errors.Join(d.Pebble.Flush(), pebble.ErrCorruption) // Compact flushes first
-			}
-			return compact(ctx, from, to)
-		}
-		require.ErrorIs(t, d.RewriteTables(t.Context(), Spans(ids), math.MaxInt32), pebble.ErrCorruption)
-		require.NotEmpty(t, filesWith(t, d, "secret1"))
-		require.Empty(t, filesWith(t, d, "secret3"))
-	})
 }

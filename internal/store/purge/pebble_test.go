@@ -13,7 +13,7 @@ import (
 
 func TestPebbleRewritesBottomTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, key := openStarved(t), []byte("b")
+		d, key := openManual(t), []byte("b")
 		all := pebble.KeyRange{Start: []byte("a"), End: []byte("c")}
 		newest := func() pebble.SeqNum {
 			tables, err := d.tables()
@@ -35,7 +35,7 @@ func TestPebbleRewritesBottomTable(t *testing.T) {
 
 func TestPebbleReplacesPaddedManifest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, paddings := openStarved(t), 0
+		d, paddings := openManual(t), 0
 		d.Tidy = func() error {
 			if paddings++; paddings > 20 {
 				return errors.New("too many paddings")

@@ -19,8 +19,6 @@ const (
 	chunkBytes = 64 << 20
 	// roundsMax bounds the repetitions. One is needed only if Pebble's own compactions have overtaken a requested one.
 	roundsMax = 8
-	// unreadableMax is the number of unreadable chunks that end a rewrite. Each of them pauses all compactions.
-	unreadableMax = 3
 	// spansMax is the number of ranges of partitions above which one range covers them all.
 	spansMax = 64
 )
@@ -104,17 +102,11 @@ func (d *DB) RewriteTables(ctx context.Context, spans []pebble.KeyRange, last pe
 		if len(chunks) == 0 {
 			return nil
 		}
-		var failures []error
 		for i, c := range chunks {
 			d.Report("rewriting sstables", i, len(chunks))
 			if err := d.rewrite(ctx, c, d.Compact); err != nil {
-				if failures = append(failures, err); !d.Unreadable(err) || len(failures) == unreadableMax {
-					break
-				}
+				return fmt.Errorf("rewriting sstables: %w", err)
 			}
-		}
-		if err := errors.Join(failures...); err != nil {
-			return fmt.Errorf("rewriting sstables: %w", err)
 		}
 	}
 	return fmt.Errorf("sstables still have deleted keys after %d compactions", roundsMax)
@@ -171,14 +163,19 @@ func withoutRowKeys(r pebble.KeyRange) pebble.KeyRange {
 	return r
 }
 
-// rewrite compacts a chunk into the bottom level. Pebble would only move an sstable that overlaps no other, so the
-// chunk first gets a deletion of range keys, of which the store has none.
+// rewrite compacts a chunk into the bottom level.
 func (d *DB) rewrite(ctx context.Context, c pebble.KeyRange, compact func(ctx context.Context, from, to []byte) error) error {
-	if err := errors.Join(ctx.Err(), d.Tidy()); err != nil {
-		return err
-	}
-	if err := d.Apply(func(b *pebble.Batch) error { return b.RangeKeyDelete(c.Start, c.End, nil) }); err != nil {
+	if err := d.overlap(ctx, c); err != nil {
 		return err
 	}
 	return compact(ctx, c.Start, c.End)
+}
+
+// overlap makes the next compaction of a range rewrite its sstables. Pebble would only move an sstable that overlaps
+// no other, so the range gets a deletion of range keys, of which the store has none.
+func (d *DB) overlap(ctx context.Context, r pebble.KeyRange) error {
+	if err := errors.Join(ctx.Err(), d.Tidy()); err != nil {
+		return err
+	}
+	return d.Apply(func(b *pebble.Batch) error { return b.RangeKeyDelete(r.Start, r.End, nil) })
 }

@@ -3,11 +3,10 @@ package tuning
 import (
 	"bytes"
 	"cmp"
-	"errors"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -25,9 +24,6 @@ const (
 	// mergedGarbageRatio replaces the usual ratio in a store that merges. A merge leaves unused values
 	// in its input files, which the sstables of other partitions keep alive.
 	mergedGarbageRatio = 0.15
-	// MergePause is how long no compaction merges after a merge has failed. Unlike other compactions a
-	// merge reads values, so a corrupt blob file would otherwise stop the compaction of its keys.
-	MergePause = time.Hour
 )
 
 // BlobMerger bounds the number of references from sstables to blob files, all of which Pebble keeps in
@@ -55,11 +51,11 @@ type BlobMerger struct {
 	references atomic.Int64 // too high until the next Open after an excise, which Pebble does not report
 	// requested is the keys of a Scheduler.Merge in progress, with an inclusive end.
 	requested atomic.Pointer[pebble.KeyRange]
-	strict    atomic.Int32 // see TolerateNoGarbage
+	// cuts are the sorted keys of Cut.
+	cuts atomic.Pointer[[][]byte]
 
-	mu          sync.Mutex           // taken under Pebble's locks, so its holder must not call Pebble
-	merging     map[goroutine.ID]int // the reference depth of each compaction that merges
-	pausedUntil time.Time
+	mu      sync.Mutex           // taken under Pebble's locks, so its holder must not call Pebble
+	merging map[goroutine.ID]int // the reference depth of each compaction that merges
 	// openGarbage is the share of unused values at Open. It is tolerated, so that an upgrade does not
 	// start to rewrite the directory.
 	openGarbage float64
@@ -126,17 +122,27 @@ func (m *BlobMerger) ReferenceDepth() int {
 	return math.MaxInt32
 }
 
-// TolerateNoGarbage makes GarbageRatio 0 until end is called.
-func (m *BlobMerger) TolerateNoGarbage() (end func()) {
-	m.strict.Add(1)
-	return func() { m.strict.Add(-1) }
+// Cut makes SpanEnd end sstables before each of the sorted keys, until the next call.
+func (m *BlobMerger) Cut(keys [][]byte) { m.cuts.Store(&keys) }
+
+// SpanEnd returns the first key of Cut in (from, to), or else to.
+func (m *BlobMerger) SpanEnd(from, to []byte) []byte {
+	cuts := m.cuts.Load()
+	if cuts == nil {
+		return to
+	}
+	i, found := slices.BinarySearchFunc(*cuts, from, bytes.Compare)
+	if found {
+		i++
+	}
+	if i < len(*cuts) && bytes.Compare((*cuts)[i], to) < 0 {
+		return (*cuts)[i]
+	}
+	return to
 }
 
 // GarbageRatio returns the share of unused values above which blob files are rewritten because of merges.
 func (m *BlobMerger) GarbageRatio() float64 {
-	if m.strict.Load() > 0 {
-		return 0
-	}
 	if m.references.Load() <= m.limit/2 { // merges hold the count near the limit, on either side
 		return 1
 	}
@@ -155,9 +161,7 @@ func (m *BlobMerger) CompactionBegan(c pebble.CompactionInfo) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if time.Now().After(m.pausedUntil) {
-		m.merging[goroutine.Current()] = depth
-	}
+	m.merging[goroutine.Current()] = depth
 }
 
 // CompactionEnded counts the references that a compaction has added and removed.
@@ -169,14 +173,9 @@ func (m *BlobMerger) CompactionEnded(c pebble.CompactionInfo) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.merging) == 0 {
-		return
+	if len(m.merging) > 0 {
+		delete(m.merging, goroutine.Current())
 	}
-	id := goroutine.Current()
-	if _, ok := m.merging[id]; ok && c.Err != nil && !errors.Is(c.Err, pebble.ErrCancelledCompaction) {
-		m.pausedUntil = time.Now().Add(MergePause)
-	}
-	delete(m.merging, id)
 }
 
 // Flushed counts the references that a flush has added.

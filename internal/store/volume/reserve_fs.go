@@ -30,12 +30,15 @@ func (r reserveFS) open(name string, category vfs.DiskWriteCategory, try func() 
 	if !own && !values && category != StageCategory {
 		return try() // a checkpoint
 	}
-	// Pebble handles a failed write of a compaction's table, but not of a blob file.
-	optional := category == StageCategory || strings.HasSuffix(name, ".sst") && category != diskfs.FlushCategory
+	optional := category == StageCategory || diskfs.IsTable(name) && category != diskfs.FlushCategory
 	if err := r.v.withReserve(optional, func() (err error) { f, err = try(); return err }); err != nil {
 		return nil, err
 	}
-	return &reserveFile{File: f, v: r.v, optional: optional, admitted: values || isWALFile(name)}, nil
+	f = &reserveFile{File: f, v: r.v, optional: optional, admitted: values || isWALFile(name)}
+	if optional && own {
+		f = &outputFile{File: f, v: r.v, blob: strings.HasSuffix(name, ".blob"), abandonedBefore: r.v.abandonedBlobs.Load()}
+	}
+	return f, nil
 }
 
 // ReserveFS returns fsys with the reserve as a fallback for its writes.

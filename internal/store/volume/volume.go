@@ -61,6 +61,8 @@ type Volume struct {
 	dbBytes atomic.Int64
 	idle    stopwatch // runs while no commit is in progress
 	probes  base.Meter
+	// abandonedBlobs counts the blob files that have run out of space; see outputFile.
+	abandonedBlobs atomic.Int64
 
 	mu      sync.Mutex // taken under Pebble's locks, so its holder must not call Pebble
 	reserve reserve

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -149,6 +150,9 @@ func (r *runner) load() error {
 	return nil
 }
 
+// commitsPerReclaim stands for the interval of a Log's retention checks, which free the garbage of merges.
+const commitsPerReclaim = 256
+
 // produce appends until the store has that many batches.
 func (r *runner) produce(total int64) error {
 	if !r.real() {
@@ -176,6 +180,9 @@ func (r *runner) produce(total int64) error {
 		}
 		if err == nil && r.paced && commits%4 == 0 { // more than once per memtable
 			err = r.store.Settle()
+		}
+		if err == nil && commits%commitsPerReclaim == 0 {
+			err = r.store.Reclaim(context.Background())
 		}
 		if err != nil {
 			return err

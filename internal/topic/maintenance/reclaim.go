@@ -55,7 +55,7 @@ const (
 	// the Log's clock.
 	reclaimPause = 250 * time.Millisecond
 	// reclaimPasses is how many passes follow a deletion. Space comes back in steps: a Raft log is
-	// compacted in the background, and a blob file must age before it is rewritten.
+	// compacted in the background, and a reader may still use the deleted data.
 	reclaimPasses = 16
 	// reclaimPauseHeld precedes the extra passes that run while a lagging replica still needs a
 	// Raft log.
