@@ -269,3 +269,22 @@ func (h *Header) seal(b []byte) {
 func (h *Header) corrupt(format string, args ...any) error {
 	return &CorruptError{BaseOffset: h.BaseOffset, Record: NoRecord, Reason: fmt.Sprintf(format, args...)}
 }
+
+// BuildEmpty returns a batch without records, as compaction leaves one, that covers the offsets from h.BaseOffset to
+// h.LastOffset. It takes the leader epoch, the maximum timestamp and the producer from h.
+func BuildEmpty(h *Header, transactional bool) []byte {
+	b := make([]byte, HeaderSize)
+	binary.BigEndian.PutUint32(b[posBatchLength:], HeaderSize-prefixSize)
+	b[posMagic] = Magic
+	binary.BigEndian.PutUint32(b[posLastOffsetDelta:], uint32(h.LastOffsetDelta))
+	binary.BigEndian.PutUint64(b[posBaseTimestamp:], uint64(h.MaxTimestamp))
+	binary.BigEndian.PutUint64(b[posMaxTimestamp:], uint64(h.MaxTimestamp))
+	SetBaseOffset(b, h.BaseOffset)
+	SetLeaderEpoch(b, h.LeaderEpoch)
+	SetProducer(b, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
+	if transactional {
+		SetTransactional(b)
+	}
+	Reseal(b)
+	return b
+}

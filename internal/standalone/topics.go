@@ -280,9 +280,6 @@ func (e *Engine) deleteTopic(t *topic) error {
 				e.Store.Forget(p)
 			}
 		case err == nil:
-			if err := e.Store.RemoveDamaged(ids...); err != nil {
-				e.Logger.Warn("deleted corrupt topic; its disk space is not reclaimed until the files are rewritten", "topic", r.Name, "err", err)
-			}
 			e.host.CallTopicHooks(r.Name, 0, true)
 		}
 		return err

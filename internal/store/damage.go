@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,31 +17,37 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
-// Damage describes a corrupt file, or a partition in which a reader found a checksum mismatch.
+// Damage describes a damaged file, or a partition in which a reader found an unreadable batch.
 type Damage struct {
 	// File is the file's path, or "" if only the partition is known.
 	File string
-	// Err describes the corruption.
+	// Err describes the damage.
 	Err error
 
-	partition base.PartitionID // 0: see spans
-	// spans are the key ranges of the sstables that are corrupt or reference a corrupt blob file.
+	// spans are the keys that may be affected. For an sstable or a blob file, Damages fills them in.
 	spans []keySpan
-	// exact means that every span has lost data, although its keys are readable.
-	exact bool
+	// salvaged means that Open has replaced the file.
+	salvaged bool
 }
 
-// keySpan is the inclusive key range of an sstable.
+// keySpan is an inclusive range of keys.
 type keySpan struct{ first, last []byte }
 
-// Touches reports whether the corruption may affect records of a partition.
+// partitionSpan returns a span of the partitions from one to another.
+func partitionSpan(first, last base.PartitionID) keySpan {
+	return keySpan{keys.Partition(keys.KindData, first), keys.Partition(keys.KindData, last)}
+}
+
+// partitionKinds are the key kinds that begin with a partition ID.
+var partitionKinds = []byte{keys.KindState, keys.KindProducers, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows, keys.KindShare}
+
+// Touches reports whether the damage may affect records of a partition.
 func (d *Damage) Touches(id base.PartitionID) bool {
-	if d.partition != 0 {
-		return d.partition == id
-	}
 	for _, s := range d.spans {
 		for _, kind := range partitionKinds {
 			if bytes.Compare(s.first, keys.Partition(kind, id+1)) < 0 && bytes.Compare(s.last, keys.Partition(kind, id)) >= 0 {
@@ -54,71 +58,51 @@ func (d *Damage) Touches(id base.PartitionID) bool {
 	return false
 }
 
-// corruptionTracker records each corruption found since Open, once. Corruption is contained: reads
-// of corrupt data fail, and the store keeps running.
-//
-// Pebble endlessly retries statistics collection and compaction of a corrupt file. The pauses here
-// keep those retries from consuming CPU.
-type corruptionTracker struct {
-	opened  atomic.Bool   // the store has finished opening
-	closing chan struct{} // closed by Close to end pauses
-	// unreadable is a read error that the scrub has skipped, or nil after a pass without one.
-	unreadable atomic.Pointer[string]
+// damages is the damage that a store has found since Open.
+type damages struct {
+	record *integrity.Record
+	// due is set once the record has gained an sstable or a blob file.
+	due atomic.Bool
+	// rewriting counts Pebble's running flushes and compactions.
+	rewriting atomic.Int32
+	// unreliable is set once Pebble's memory may lack keys; see tableReadFailed.
+	unreliable atomic.Bool
 
 	mu       sync.Mutex
 	known    []Damage
-	reported map[string]bool // files and partitions in known
-
-	// shards maps each shard with a corrupt local replica to the first error found. The first
-	// checkedCount entries of known have been checked for affected shards.
-	shards       map[base.ShardID]error
-	checkedCount int
-
-	pass map[string]bool // corrupt sstables seen in the current statistics pass
-
-	compactionsPause time.Duration
-	compactionsFrom  time.Time // when compactions resume
+	reported map[string]bool        // the files and partitions in known
+	shards   map[base.ShardID]error // the first error of each damaged replica
 }
 
-const (
-	// statsPause is the delay between attempts to collect sstable statistics while an sstable is
-	// corrupt. New sstables have no statistics during the pause.
-	statsPause = 5 * time.Second
-	// Compactions pause after one of them encounters corruption. The pause doubles with each
-	// further failure.
-	minCompactionPause, maxCompactionPause = time.Second, 30 * time.Second
-)
-
-// Damages returns the corruptions found since Open, in order of discovery: one per file, and one
-// per partition for corruption not attributed to a file.
+// Damages returns the damage found since Open, in order of discovery: one for each file, and one for each partition
+// with damage whose file is unknown.
 func (s *Store) Damages() []Damage {
 	s.damages.mu.Lock()
 	known := slices.Clone(s.damages.known)
 	s.damages.mu.Unlock()
 	for i := range known {
-		if d := &known[i]; d.partition == 0 && d.spans == nil {
-			d.spans = s.referring(d.File)
+		if d := &known[i]; diskfs.IsTable(d.File) {
+			d.spans = s.spansOf(d.File)
 		}
 	}
 	return known
 }
 
-// first returns the first corruption found since Open, or nil.
-func (d *corruptionTracker) first() *Damage {
+// first returns the first damage that is still there, or nil.
+func (d *damages) first() *Damage {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if len(d.known) == 0 {
-		return nil
+	if i := slices.IndexFunc(d.known, func(d Damage) bool { return !d.salvaged }); i >= 0 {
+		return new(d.known[i])
 	}
-	return new(d.known[0])
+	return nil
 }
 
-// referring returns the key ranges of the sstables that reference a blob file. Pebble reports no
-// key range for a blob file itself.
-func (s *Store) referring(file string) (spans []keySpan) {
-	number, _, _ := strings.Cut(s.opts.FS.PathBase(file), ".")
-	id, err := strconv.ParseUint(number, 10, 64)
-	if err != nil || s.beginRead() != nil {
+// spansOf returns the key ranges of the sstables that are in a file, or that have values in it.
+func (s *Store) spansOf(path string) (spans []keySpan) {
+	digits, _, _ := strings.Cut(s.opts.FS.PathBase(path), ".")
+	number, err := strconv.ParseUint(digits, 10, 64)
+	if err != nil || s.enter() != nil {
 		return nil
 	}
 	defer s.endRead()
@@ -126,29 +110,24 @@ func (s *Store) referring(file string) (spans []keySpan) {
 	if err != nil {
 		return nil
 	}
-	for _, tables := range levels {
-		for _, t := range tables {
-			for _, ref := range t.GetBlobReferenceFiles() {
-				if uint64(ref) == id {
-					spans = append(spans, keySpan{t.Smallest.UserKey, t.Largest.UserKey})
-				}
-			}
+	for _, t := range slices.Concat(levels...) {
+		uses := uint64(t.BackingSSTNum) == number
+		for _, ref := range t.GetBlobReferenceFiles() {
+			uses = uses || uint64(ref) == number
+		}
+		if uses {
+			spans = append(spans, keySpan{t.Smallest.UserKey, t.Largest.UserKey})
 		}
 	}
 	return spans
 }
 
-// damaged records and reports a corruption, once per file or partition.
-func (s *Store) damaged(d Damage) {
-	key := cmp.Or(d.File, fmt.Sprint(d.partition))
+// report passes damage to OnDamage, once for each key.
+func (s *Store) report(key string, d Damage) {
 	s.damages.mu.Lock()
 	news := !s.damages.reported[key]
 	if news {
-		if s.damages.reported == nil {
-			s.damages.reported = make(map[string]bool)
-		}
-		s.damages.reported[key] = true
-		s.damages.known = append(s.damages.known, d)
+		s.damages.reported[key], s.damages.known = true, append(s.damages.known, d)
 	}
 	s.damages.mu.Unlock()
 	if news && s.opts.OnDamage != nil && s.opened.Load() {
@@ -156,318 +135,155 @@ func (s *Store) damaged(d Damage) {
 	}
 }
 
-// fileDamaged handles Pebble's DataCorruption event. Pebble may hold its locks.
-func (s *Store) fileDamaged(info pebble.DataCorruptionInfo) {
-	s.tableReadFailed(info.Details)
-	d := Damage{File: info.Path, Err: info.Details}
-	if info.Bounds.Start != nil {
-		d.spans = []keySpan{{bytes.Clone(info.Bounds.Start), bytes.Clone(info.Bounds.End.Key)}}
+// fileDamaged records a damaged data file for the next Open. The caller may hold Pebble's locks.
+func (s *Store) fileDamaged(path string, cause error) {
+	name := s.opts.FS.PathBase(path)
+	own := s.opts.FS.PathJoin(s.opts.Dir, integrity.RelativePath(s.opts.FS, name))
+	if !integrity.IsData(name) || path != own && !strings.HasPrefix(path, s.opts.FS.PathJoin(s.opts.Dir, UploadDir)) { // which has links
+		return
 	}
-	s.damaged(d)
+	news := !slices.Contains(s.damages.record.Names(), name)
+	if err := s.WithReserve(func() error { return s.damages.record.Add(name) }); err != nil {
+		s.opts.Logger.Warn("recording a damaged file failed", "file", own, "err", err)
+	} else if news && diskfs.IsTable(name) {
+		s.damages.due.Store(true)
+	}
+	if !diskfs.IsTable(name) {
+		return // the reader of the batch reports its partition
+	}
+	s.report(own, Damage{File: own, Err: cause})
+	if s.opts.Clustered && strings.HasSuffix(name, ".sst") {
+		s.stopForDamage(cause)
+	}
 }
 
-// readDamaged records a partition read error if it indicates corruption. Corruption that Pebble
-// detected was already recorded by fileDamaged.
+// salvageDue returns ErrSalvageDue if another Open would salvage a file.
+func (s *Store) salvageDue() error {
+	if s.opts.Salvage && !s.opts.ReadOnly && s.damages.due.Load() {
+		return ErrSalvageDue
+	}
+	return nil
+}
+
+// stopForDamage fails the store for a read that it cannot do without.
+func (s *Store) stopForDamage(cause error) {
+	if info := pebble.ExtractDataCorruptionInfo(cause); info != nil {
+		cause = info.Details // the text of the wrapper has a second line without meaning
+	}
+	if pebble.IsCorruptionError(cause) {
+		cause = fmt.Errorf("%w: %s", ErrCorrupt, cause.Error()) // a logger would print the stack of Pebble's error
+	}
+	if due := s.salvageDue(); due != nil {
+		cause = fmt.Errorf("%w; %w", cause, due)
+	}
+	_ = s.fail(cause)
+}
+
+// dataCorruption handles Pebble's event for a wrong checksum or a missing file.
+func (s *Store) dataCorruption(info pebble.DataCorruptionInfo) {
+	s.fileDamaged(info.Path, info.Details)
+	if strings.HasSuffix(info.Path, ".sst") {
+		s.tableReadFailed(info.Details)
+	}
+}
+
+// tableReadFailed is called on the goroutine of each failed read of an sstable, before the read returns.
+//
+// A compaction can take a failed read for the end of its input, and then deletes files that it has not copied. Nothing
+// tells whose read has failed, so the store stops if any compaction is running. The directory is then frozen and stays
+// whole, but Pebble's memory may not, so reads fail too.
+func (s *Store) tableReadFailed(err error) {
+	if s.damages.rewriting.Load() > 0 {
+		s.stopForDamage(err)
+		s.damages.unreliable.Store(true)
+	}
+}
+
+// unreliable returns the store's failure if reads must not use Pebble's memory.
+func (s *Store) unreliable() error {
+	if s.damages.unreliable.Load() {
+		return s.diskErr()
+	}
+	return nil
+}
+
+// backgroundError handles an error of Pebble's own work, which Pebble repeats at once and forever. It is a failed read or
+// a lack of space, because diskfs.FailStopFS hides other write errors.
+func (s *Store) backgroundError(err error) {
+	switch {
+	case errors.Is(err, pebble.ErrCancelledCompaction), errors.Is(err, pebble.ErrClosed):
+	case errors.Is(err, diskfs.ErrNoSpaceForTable):
+		s.compactions.BackOff(err)
+	default:
+		s.stopForDamage(err)
+		if !s.compactions.Running() { // the collector of statistics, which holds no lock
+			select {
+			case <-time.After(time.Second):
+			case <-s.closing:
+			}
+		}
+	}
+}
+
+// readDamaged reports the damage that a read of the partition has met, if any.
 func (p *Partition) readDamaged(err error) {
 	if !errors.Is(err, ErrCorrupt) {
 		return
 	}
-	if pebble.ExtractDataCorruptionInfo(err) == nil {
-		p.store.damaged(Damage{Err: err, partition: p.id})
-	}
+	p.store.partitionDamaged(p.id, err)
 	if p.sh != nil && !p.isDropped() { // a late read of a removed replica must not mark its successor
 		p.store.shardDamaged(p.sh.id, err)
 	}
 }
 
-// payloadDamaged is readDamaged for Raft log reads.
-func (s *Store) payloadDamaged(shard base.ShardID, id base.PartitionID, err error) {
-	if pebble.ExtractDataCorruptionInfo(err) == nil {
-		s.damaged(Damage{Err: err, partition: id})
+// partitionDamaged reports a partition, unless fileDamaged has reported the error with its file.
+func (s *Store) partitionDamaged(id base.PartitionID, err error) {
+	file, _ := errors.AsType[*integrity.FileError](err)
+	if pebble.ExtractDataCorruptionInfo(err) == nil && (file == nil || strings.HasSuffix(file.Path, vlog.Suffix)) && s.unreliable() == nil {
+		s.report(fmt.Sprint(id), Damage{Err: err, spans: []keySpan{partitionSpan(id, id)}})
 	}
-	s.shardDamaged(shard, err)
 }
 
-// shardDamaged marks a shard's replica as corrupt and reports it once.
+// shardDamaged notes that a shard's replica is damaged, until it is removed.
 func (s *Store) shardDamaged(id base.ShardID, err error) {
 	s.damages.mu.Lock()
-	news := s.damages.shards[id] == nil
-	if news {
-		if s.damages.shards == nil {
-			s.damages.shards = make(map[base.ShardID]error)
-		}
-		s.damages.shards[id] = err
-	}
+	known := s.damages.shards[id]
+	s.damages.shards[id] = cmp.Or(known, err)
 	s.damages.mu.Unlock()
-	if news && s.opts.OnDamage != nil && s.opened.Load() {
+	if known == nil && s.opts.OnDamage != nil && s.opened.Load() {
 		s.opts.OnDamage()
 	}
 }
 
-// KnownCorrupt reports whether a shard's replica has been found corrupt. It reads nothing.
+// KnownCorrupt reports whether a shard's replica has been found damaged. It reads nothing.
 func (s *Store) KnownCorrupt(id base.ShardID) bool {
 	s.damages.mu.Lock()
 	defer s.damages.mu.Unlock()
 	return s.damages.shards[id] != nil
 }
 
-// MarkCorrupt makes DamagedShards report a running replica after a restart too, until it is removed. A nil cause
-// deletes the mark.
-func (s *Store) MarkCorrupt(id base.ShardID, replica base.ReplicaID, cause error) error {
-	if err := s.beginRead(); err != nil {
-		return err
-	}
-	defer s.endRead()
-	s.raft.mu.Lock()
-	l := s.raft.logs[raftLogID{id, replica}]
-	s.raft.mu.Unlock()
-	if l == nil {
-		return nil
-	}
-	l.mu.Lock() // a mark after RemoveReplica would revive the replica
-	defer l.mu.Unlock()
-	key := keys.RaftMeta(id, replica, keys.RaftCorrupt)
-	if _, marked, err := s.get(key); err != nil || marked == (cause != nil) || l.removed {
-		return err
-	}
-	return s.writeDirectly(true, func(b *pebble.Batch) error {
-		if cause == nil {
-			return b.Delete(key, nil)
-		}
-		return b.Set(key, []byte(cause.Error()), nil)
-	})
-}
-
-// DamagedShards returns the first error for each shard whose local replica was found corrupt since
-// Open, or was marked earlier, and has not been removed. It reads each shard's keys within a corrupt
-// file, because most of the file may be intact.
+// DamagedShards returns the first error of each shard whose replica is known to be damaged. It stops the store if a
+// damaged blob file has other values than batches, which fileDamaged cannot find out under Pebble's locks.
 func (s *Store) DamagedShards() (map[base.ShardID]error, error) {
-	known := s.Damages()
-	s.damages.mu.Lock()
-	looked := s.damages.checkedCount
-	s.damages.mu.Unlock()
-	if looked < len(known) {
-		replicas, err := s.Replicas()
-		if err != nil {
-			return nil, err
-		}
-		for _, d := range known[looked:] {
-			for _, r := range replicas {
-				if err := s.checkShardSpans(r.Shard, &d); errors.Is(err, ErrCorrupt) {
-					s.shardDamaged(r.Shard, err)
-				} else if err != nil {
-					return nil, err
-				}
-			}
+	for _, d := range s.Damages() {
+		if s.opts.Clustered && slices.ContainsFunc(d.spans, func(k keySpan) bool { return k.first[0] != keys.KindData }) {
+			s.stopForDamage(d.Err)
 		}
 	}
 	s.damages.mu.Lock()
 	defer s.damages.mu.Unlock()
-	s.damages.checkedCount = max(s.damages.checkedCount, len(known))
-	return maps.Clone(s.damages.shards), nil
+	return maps.Clone(s.damages.shards), s.diskErr()
 }
 
-// checkShardSpans reads a shard's keys within the key ranges of a corrupt file, and returns
-// ErrCorrupt if that fails.
-func (s *Store) checkShardSpans(id base.ShardID, d *Damage) error {
-	if len(d.spans) == 0 {
-		return nil
-	}
-	if err := s.beginRead(); err != nil {
-		return err
-	}
-	members, err := s.members(s.db, id)
-	s.endRead()
-	if err != nil {
-		return err
-	}
-	if d.exact && slices.ContainsFunc(members, d.Touches) {
-		return d.Err
-	}
-	var all []keySpan
-	for _, kind := range shardKinds {
-		all = append(all, keySpan{keys.Shard(kind, id), keys.ShardEnd(kind, id)})
-	}
-	for _, p := range members {
-		for _, kind := range partitionKinds {
-			all = append(all, keySpan{keys.Partition(kind, p), keys.PartitionEnd(kind, p)})
-		}
-	}
-	for _, of := range all {
-		for _, span := range d.spans {
-			from, to := of.first, of.last
-			if bytes.Compare(from, span.first) < 0 {
-				from = span.first
-			}
-			if behind := append(bytes.Clone(span.last), 0); bytes.Compare(behind, to) < 0 {
-				to = behind
-			}
-			if bytes.Compare(from, to) >= 0 {
-				continue
-			}
-			if _, _, err := s.readKeys(from, to, math.MaxInt64); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// The key kinds that are prefixed by a partition ID and by a shard ID.
-var (
-	partitionKinds = []byte{keys.KindState, keys.KindProducers, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows, keys.KindShare}
-	shardKinds     = []byte{keys.KindRaftMeta, keys.KindRaftEntry, keys.KindShard, keys.KindMember, keys.KindShardSetting, keys.KindDeferred}
-)
-
-// replicaRemoved clears the corruption state of a shard whose replica was removed. It also excises
-// the unreadable keys, which a Pebble compaction would otherwise try to read.
-func (s *Store) replicaRemoved(id base.ShardID, members []base.PartitionID) error {
+// replicaRemoved forgets the damage of a shard's replica.
+func (s *Store) replicaRemoved(id base.ShardID, members []base.PartitionID) {
 	s.damages.mu.Lock()
-	damaged := s.damages.shards[id] != nil
+	defer s.damages.mu.Unlock()
 	delete(s.damages.shards, id)
 	for _, p := range members {
 		delete(s.damages.reported, fmt.Sprint(p))
 	}
-	s.damages.mu.Unlock()
-	if !damaged {
-		return nil
-	}
-	var errs []error
-	for _, kind := range shardKinds {
-		errs = append(errs, s.excise(keys.Shard(kind, id), keys.ShardEnd(kind, id)))
-	}
-	return errors.Join(append(errs, s.RemoveDamaged(members...))...)
 }
 
 // Unreadable returns a handle for dropping a partition for which Partition returns ErrCorrupt.
 func (s *Store) Unreadable(id base.PartitionID) *Partition { return &Partition{id: id, store: s} }
-
-// RemoveDamaged frees the space of dropped, corrupt partitions. A Pebble compaction, which normally
-// does this, would have to read them. An sstable shared with other partitions is freed once it is
-// rewritten.
-func (s *Store) RemoveDamaged(ids ...base.PartitionID) error { return s.exciseDamaged(s.kinds(), ids) }
-
-// exciseDamaged excises some key kinds of those partitions that a known corruption touches.
-func (s *Store) exciseDamaged(kinds []byte, ids []base.PartitionID) error {
-	damages := s.Damages()
-	if len(damages) == 0 {
-		return nil
-	}
-	if err := s.beginRead(); err != nil {
-		return err
-	}
-	defer s.endRead()
-	var errs []error
-	for _, id := range ids {
-		if !slices.ContainsFunc(damages, func(d Damage) bool { return d.Touches(id) }) {
-			continue
-		}
-		for _, kind := range kinds {
-			errs = append(errs, s.excise(keys.Partition(kind, id), keys.Partition(kind, id+1)))
-		}
-	}
-	if len(errs) > 0 {
-		s.distrustGarbage() // an excise also removes the keys from the snapshots of countRemovals
-	}
-	return errors.Join(errs...)
-}
-
-// backgroundError handles errors from Pebble's background goroutines. These are read errors,
-// because diskfs.FailStopFS handles write errors and hides them from Pebble. They do not fail the
-// store, except in a flush, which reads nothing.
-func (s *Store) backgroundError(err error) {
-	if errors.Is(err, pebble.ErrCancelledCompaction) {
-		return // an excise has interrupted a flush, which Pebble repeats
-	}
-	switch backgroundWork() {
-	case statsMethod:
-		s.damages.pauseStats(err)
-	case flushMethod:
-		_ = s.fail(fmt.Errorf("background flush: %w", err))
-	default:
-		if errors.Is(err, diskfs.ErrNoSpaceForTable) {
-			s.compactions.Retrying(err)
-		}
-		pause := s.damages.pauseCompactions()
-		if pause == 0 {
-			return
-		}
-		time.AfterFunc(pause, s.compactions.UpdateGetAllowedWithoutPermission)
-		if pause == minCompactionPause && s.diskErr() == nil && !errors.Is(err, diskfs.ErrNoSpaceForTable) { // a failed or full disk is already logged
-			s.opts.Logger.Warn("storage compaction cannot read its input files; retrying with backoff, other compactions continue", "dir", s.opts.Dir, "err", err.Error())
-		}
-	}
-}
-
-// The private methods of pebble.DB that backgroundWork recognizes.
-const statsMethod, flushMethod = "collectTableStats", "flush"
-
-// backgroundWork returns the name of the Pebble background method on the call stack. That
-// determines whether the caller may block: the statistics collector holds no lock.
-func backgroundWork() string {
-	var pcs [32]uintptr
-	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs[:])])
-	for {
-		f, more := frames.Next()
-		for _, name := range []string{statsMethod, flushMethod} {
-			if strings.HasSuffix(f.Function, "pebble/v2.(*DB)."+name) {
-				return name
-			}
-		}
-		if !more {
-			return ""
-		}
-	}
-}
-
-// pauseStats sleeps before each repeated statistics pass, which it recognizes by an sstable that
-// has failed before.
-func (d *corruptionTracker) pauseStats(err error) {
-	table := err.Error()
-	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
-		table = info.Path
-	}
-	d.mu.Lock()
-	again := d.pass[table]
-	if again || d.pass == nil {
-		d.pass = make(map[string]bool)
-	}
-	d.pass[table] = true
-	d.mu.Unlock()
-	if !again {
-		return
-	}
-	t := time.NewTimer(statsPause)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-d.closing:
-	}
-}
-
-// pauseCompactions starts a compaction pause and returns its length, or 0 if a pause is in
-// progress.
-func (d *corruptionTracker) pauseCompactions() time.Duration {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	now := time.Now()
-	if now.Before(d.compactionsFrom) {
-		return 0
-	}
-	if now.Sub(d.compactionsFrom) > 2*maxCompactionPause {
-		d.compactionsPause = 0
-	}
-	d.compactionsPause = min(max(2*d.compactionsPause, minCompactionPause), maxCompactionPause)
-	d.compactionsFrom = now.Add(d.compactionsPause)
-	return d.compactionsPause
-}
-
-// compactionsIn returns the time until compactions may resume.
-func (d *corruptionTracker) compactionsIn() time.Duration {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.compactionsFrom.IsZero() {
-		return 0
-	}
-	return time.Until(d.compactionsFrom)
-}

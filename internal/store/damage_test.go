@@ -13,8 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
@@ -52,8 +50,8 @@ func manyTopics(t *testing.T, n int) (files, map[base.PartitionID][]string) {
 }
 
 // TestCorruptionIsContained flips bits in the files of a closed store. At most one partition is
-// affected, and the store reports which; the others stay intact and writable. Removing that
-// partition frees its space, including the corrupt file.
+// affected, and the store reports which; the others stay intact and writable. After that partition
+// is removed, the corrupt file is gone with the next Open at the latest.
 func TestCorruptionIsContained(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
@@ -83,9 +81,12 @@ func TestCorruptionIsContained(t *testing.T) {
 }
 
 func testCorruptionContained(t *testing.T, fs FS, damaged string, want map[base.PartitionID][]string) {
-	o := Options{Dir: "log", FS: fs, Clock: new(fakeclock.Stopped)}
-	s, err := Open(o)
-	require.NoError(t, err)
+	o := Options{Dir: "log", FS: fs, Clock: new(fakeclock.Stopped), HoldCompactions: func() bool { return true }}
+	s := openSalvaging(t, o)
+	if s.Settle() != nil { // Pebble has met the damage while it loaded its statistics
+		require.ErrorIs(t, s.Close(), ErrSalvageDue)
+		s = openSalvaging(t, o)
+	}
 	bad := map[base.PartitionID]error{}
 	for id, values := range want {
 		p, err := s.Partition(id)
@@ -125,16 +126,12 @@ func testCorruptionContained(t *testing.T, fs FS, damaged string, want map[base.
 		}
 		require.NoError(t, s.Update(func(tx *Tx) error { return tx.DropPartition(p) }))
 	}
-	require.NoError(t, s.RemoveDamaged(ids...))
-	require.NoError(t, s.Reclaim(t.Context()))
-	require.NoError(t, s.Failure())
 	require.NoError(t, s.Close())
-	if len(bad) > 0 && diskfs.IsTable(damaged) {
+	s = openSalvaging(t, o)
+	if len(bad) > 0 {
 		_, err := fs.Stat(fs.PathJoin("log", damaged))
 		require.ErrorIs(t, err, iofs.ErrNotExist)
 	}
-	s, err = Open(o)
-	require.NoError(t, err)
 	for id, values := range want {
 		if bad[id] == nil {
 			p, err := s.Partition(id)
@@ -143,70 +140,32 @@ func testCorruptionContained(t *testing.T, fs FS, damaged string, want map[base.
 		}
 	}
 	if len(bad) > 0 {
-		require.Empty(t, s.Damages())
+		require.Empty(t, s.DiskAlerts())
 	}
 	require.NoError(t, s.Close())
 }
 
-// TestCorruptionRetriesBackOff checks that Pebble's retries on a corrupt file are paused. In the
-// synctest bubble, time advances only while all goroutines are blocked.
-func TestCorruptionRetriesBackOff(t *testing.T) {
-	testenv.Sequential(t)
-	whole, want := manyTopics(t, 3)
-	tables := slices.DeleteFunc(slices.Sorted(maps.Keys(whole)), func(name string) bool { return !diskfs.IsTable(name) })
-	for _, name := range tables[:testenv.Size(1, len(tables))] {
-		changed := maps.Clone(whole)
-		changed[name] = bytes.Clone(whole[name])
-		changed[name][len(changed[name])/2] ^= 1
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				var f faults
-				var tries atomic.Int64
-				f.set(func(op errorfs.Op) error {
-					if path.Base(op.Path) == name && (op.Kind == errorfs.OpOpen || op.Kind == errorfs.OpFileReadAt) {
-						tries.Add(1)
-					}
-					return nil
-				})
-				s, err := Open(Options{Dir: "log", FS: f.wrap(changed.mem(t)), Clock: new(fakeclock.Stopped)})
-				require.NoError(t, err)
-				for range 6 { // enough for compactions
-					for id := range want {
-						p, err := s.Partition(id)
-						if err != nil {
-							continue
-						}
-						appendTo(t, p, sealed(t, -1, -1, -1, 1, "more"))
-						require.NoError(t, p.TrimTo(p.LogStart()+1))
-					}
-					require.NoError(t, s.Flush())
-				}
-				time.Sleep(10 * time.Minute)
-				require.NoError(t, s.Failure())
-				require.Less(t, tries.Load(), int64(2000))
-				t.Log(tries.Load(), "operations on the damaged file in ten minutes")
-				require.NoError(t, s.Close())
-			})
-		})
-	}
-}
-
-func TestExciseDuringFlushDoesNotFailTheStore(t *testing.T) {
-	var f faults
-	s := openMem(t, f.wrap(vfs.NewMem()))
-	p, err := s.Partition(1)
-	require.NoError(t, err)
-	appendTo(t, p, sealed(t, -1, -1, -1, 1, "a"))
-	var tables atomic.Int64
-	f.set(func(op errorfs.Op) error {
-		if op.Kind != errorfs.OpCreate || path.Ext(op.Path) != ".sst" || tables.Add(1) > 1 {
+// Pebble repeats the loading of statistics at once, also in a store that has stopped.
+func TestStoppedStoreDoesNotSpinOnDamagedFile(t *testing.T) {
+	whole, _ := manyTopics(t, 3)
+	name := tablesOfKind(t, whole, keys.KindProducers, keys.KindData)[0]
+	whole[name][len(whole[name])-1] ^= 1
+	synctest.Test(t, func(t *testing.T) {
+		var f faults
+		var tries atomic.Int64
+		f.set(func(op errorfs.Op) error {
+			if path.Base(op.Path) == name && op.Kind == errorfs.OpOpen {
+				tries.Add(1)
+			}
 			return nil
+		})
+		s, err := Open(Options{Dir: "log", FS: f.wrap(whole.mem(t)), Clock: new(fakeclock.Stopped)})
+		if err == nil {
+			time.Sleep(time.Minute)
+			err = s.Close()
 		}
-		// The range is empty, and within the bounds of the flush.
-		return s.db.uncaptured.Excise(t.Context(), pebble.KeyRange{Start: keys.Partition(keys.KindData, 2), End: keys.Partition(keys.KindData, 3)})
+		require.ErrorIs(t, err, ErrFailed)
+		require.ErrorIs(t, err, ErrCorrupt)
+		require.Less(t, tries.Load(), int64(100))
 	})
-	require.NoError(t, s.Flush())
-	require.NoError(t, s.Failure())
-	require.Greater(t, tables.Load(), int64(1))
-	require.Equal(t, []string{"a"}, values(t, p, 0))
 }

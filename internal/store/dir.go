@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
+	"github.com/leatlog/leat/internal/store/salvage"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
@@ -30,7 +31,7 @@ func LinkDir(fsys FS, from, to string) error {
 		switch {
 		case err != nil:
 			return err
-		case name == lockName, name == stagedRoot, info.Mode()&fs.ModeSocket != 0:
+		case name == lockName, name == stagedRoot, name == salvage.KeptDir, info.Mode()&fs.ModeSocket != 0:
 			continue
 		case info.IsDir():
 			err = LinkDir(fsys, src, dst)
@@ -57,23 +58,20 @@ func isImmutable(name string) bool {
 
 // OwnsFile reports whether a name in a directory is that of a store's data.
 func OwnsFile(name string) bool {
-	return isImmutable(name) || name == vlog.Dir || name == integrity.SyncedName || integrity.IsWAL(name) || strings.HasPrefix(name, "MANIFEST-") || strings.HasPrefix(name, "marker.")
+	return isImmutable(name) || name == vlog.Dir || name == integrity.SyncedName || integrity.IsWAL(name) || strings.HasPrefix(name, "MANIFEST-") || strings.HasPrefix(name, "marker.") || salvage.IsCopy(name)
 }
 
-// FS returns the file system that the store was opened with, wrapped in an inuse.Layer where that is needed.
-func (s *Store) FS() FS { return s.inUse.IfNeeded() }
+// FS returns the file system that the store was opened with, wrapped in an inuse.Layer where that is needed. A read
+// that meets damage in one of the store's files records it.
+func (s *Store) FS() FS {
+	return &integrity.ReadsFS{FS: s.inUse.IfNeeded(), Damaged: func(e *integrity.FileError) { s.fileDamaged(e.Path, e) }}
+}
 
-// FileAlerts reports obsolete files that cannot be removed, unreadable data, and a lack of file descriptors.
+// FileAlerts reports obsolete files that cannot be removed, and a lack of file descriptors.
 func (s *Store) FileAlerts() []string {
 	alerts := s.inUse.Alerts()
 	if s.files.Stalled() >= hungAfter {
 		alerts = append(alerts, s.descriptorsError().Error())
-	}
-	if cause := s.damages.unreadable.Load(); cause != nil {
-		alerts = append(alerts, "the scrub could not read some data; check the disk: "+*cause)
-	}
-	if err := s.compactions.PersistentFailure(); err != nil {
-		alerts = append(alerts, "storage compaction keeps failing, so some disk space is not reclaimed; check the disk: "+err.Error())
 	}
 	return alerts
 }

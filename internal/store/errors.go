@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/integrity"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/producers"
 	"github.com/leatlog/leat/internal/store/volume"
 )
@@ -23,6 +24,10 @@ var (
 	// ErrCorrupt is matched by a *CorruptBatchError and by errors about files
 	// that cannot be decoded.
 	ErrCorrupt = integrity.ErrCorrupt
+	// ErrSalvageDue is wrapped by the error of a store that has recorded a damaged file, and has stopped or not opened.
+	ErrSalvageDue = errors.New("the next Open salvages the damaged file")
+	// ErrReplicaLost is returned for a replica that a salvage has marked; see CheckReplica. It wraps ErrCorrupt.
+	ErrReplicaLost = fmt.Errorf("%w: %s with a damaged file", ErrCorrupt, layout.LostReplica)
 	// ErrNewerFormat is returned by Open for a directory written by a newer version.
 	ErrNewerFormat = integrity.ErrNewerFormat
 	// ErrLocked is returned by Open when another Store holds the directory lock.

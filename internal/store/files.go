@@ -10,29 +10,39 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
-	"github.com/leatlog/leat/internal/store/tuning"
+	"github.com/leatlog/leat/internal/store/salvage"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
-// verifyFiles checks the directory before anything in it changes. names lists it.
-func (s *Store) verifyFiles(lock *pebble.Lock, names []string) (integrity.Verified, error) {
-	never := tuning.NewScheduler(s.blobs, func() bool { return true })
-	defer never.Unregister()
-	o := s.pebbleOptions()
-	o.Lock, o.Experimental.CompactionScheduler = lock, never
-	return integrity.Verify(integrity.Options{FS: s.opts.FS, Dir: s.opts.Dir, Names: names, Pebble: o,
+// verifyFiles completes an interrupted salvage, and then checks the directory before anything else in it changes. It
+// returns the listing that it has checked.
+func (s *Store) verifyFiles(lock *pebble.Lock) (verified integrity.Verified, names []string, err error) {
+	names, err = s.plainFS.List(s.opts.Dir)
+	if err == nil && slices.ContainsFunc(names, salvage.IsCopy) {
+		if err = salvage.Resume(s.plainFS, s.opts.Dir); err == nil {
+			names, err = s.plainFS.List(s.opts.Dir)
+		}
+	}
+	if err == nil && slices.Contains(names, integrity.RecordName) {
+		err = s.damages.record.Load()
+	}
+	if err != nil {
+		return verified, nil, err
+	}
+	o, release := s.readOnlyOptions(lock)
+	defer release()
+	verified, err = integrity.Verify(integrity.Options{FS: s.plainFS, Dir: s.opts.Dir, Names: names, Pebble: o,
 		Read: func(db *pebble.DB) error { return (&Store{opts: s.opts, db: database{db}}).readMetadata() }})
+	return verified, names, err
 }
 
 // readMetadata reads the keys on which the later steps of Open depend.
 func (s *Store) readMetadata() error {
 	all, err := s.settings(keys.KindMeta)
-	if errors.Is(err, ErrCorrupt) {
-		if intact, cerr := s.settings(keys.KindMetaCopy); cerr == nil && len(intact) > 0 {
-			all, err = intact, nil // see repairSettings
-		}
+	if err == nil {
+		_, err = s.settings(keys.KindMetaCopy)
 	}
 	if err != nil {
 		return err
@@ -78,12 +88,11 @@ func (s *Store) CheckValueFiles() error {
 	return err
 }
 
-// findLostValueFiles records the missing value log files as damage. Only the reads that need them fail.
-func (s *Store) findLostValueFiles() error {
+// findMissingValueFiles tracks the missing value log files as empty ones, which checkValueFiles reports.
+func (s *Store) findMissingValueFiles() error {
 	missing, err := s.missingValueFiles()
 	for _, n := range missing {
 		s.values.AddMissing(n)
-		s.valueFileLost(n)
 	}
 	if errors.Is(err, ErrCorrupt) {
 		return nil // recorded by fileDamaged
@@ -118,19 +127,8 @@ func (s *Store) missingValueFiles() (missing []uint64, err error) {
 }
 
 func (s *Store) missingValueFileError(n uint64) error {
+	if n == vlog.LostFile {
+		return errBatchesLost
+	}
 	return fmt.Errorf("%w: %s is missing or empty", ErrCorrupt, s.values.Path(n))
-}
-
-// valueFileLost records the damage to the partitions that have batches in a missing value log file.
-func (s *Store) valueFileLost(n uint64) {
-	x := valuePass{s: s, floors: make(map[base.PartitionID]base.RaftIndex)}
-	live, _, err := x.liveValues(n)
-	d := Damage{File: s.values.Path(n), Err: errors.Join(s.missingValueFileError(n), err), spans: []keySpan{}, exact: true}
-	for _, v := range slices.CompactFunc(live, func(a, b liveValue) bool { return a.p == b.p }) {
-		key := keys.Entry(keys.KindData, v.p, v.at)
-		d.spans = append(d.spans, keySpan{key, key})
-	}
-	if len(live) > 0 || err != nil {
-		s.damaged(d)
-	}
 }

@@ -17,7 +17,7 @@ func TestGoldenKeys(t *testing.T) {
 	golden.Hex(t, "key-shard", keys.Shard(keys.KindShard, 16))
 	golden.Hex(t, "key-member", keys.Member(16, 258))
 	golden.Hex(t, "key-shard-setting", keys.ShardSetting(16, "a"))
-	golden.Hex(t, "key-deferred", keys.Deferred(16, 258, 3, deferredAll))
+	golden.Hex(t, "key-deferred", keys.Deferred(16, 258, 3, keys.DeferredAll))
 	golden.Hex(t, "key-data", keys.Entry(keys.KindData, 258, 772))
 	golden.Hex(t, "key-index", keys.Entry(keys.KindIndex, math.MaxUint64, math.MaxInt64))
 	golden.Hex(t, "key-state", keys.Partition(keys.KindState, 1))

@@ -1,11 +1,13 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -30,14 +32,54 @@ const lockName = "LOCK"
 
 // Open opens or creates the store in a directory. It returns ErrLocked if the directory is in use,
 // ErrNewerFormat if a newer version wrote it, and ErrCorrupt, without changing the directory, if a file
-// fails verification; see package integrity.
+// fails verification; see package integrity. If the error matches ErrSalvageDue, call it again.
 func Open(opts Options) (_ *Store, err error) {
-	opts = opts.withDefaults()
 	defer func() {
 		if volume.IsNoSpace(err) {
 			err = fmt.Errorf("%w: free at least the total size of the *.log files on the volume of %s: %w", ErrDiskFull, opts.Dir, err)
 		}
 	}()
+	s, err := newStore(opts)
+	if err != nil {
+		return nil, err
+	}
+	db, err := s.openDB()
+	if err != nil {
+		s.inUse.Stop()
+		return nil, err
+	}
+	s.db = database{db}
+	s.committer.batches = &batchPool{db: s.db, spareMax: maxCommitsInFlight, bytesMax: opts.Memory.Scale(4 * maxCommitBytes)}
+	s.direct = &batchPool{db: s.db, spareMax: maxSpareDirect, bytesMax: opts.Memory.Scale(maxSpareDirectBytes)}
+	// Steps that delete data must follow the format check.
+	steps := []func() error{s.diskErr, s.syncSettingsCopy, s.checkFormat, s.watcher.Start, s.diskErr, s.loadLostShares, s.findMissingValueFiles,
+		s.loadGarbage, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables, s.measureBlobs,
+		func() error { return s.checkValueFiles(context.Background()) }, s.salvageDue}
+	if opts.salvaging {
+		steps = []func() error{s.diskErr, s.watcher.Start, s.groupTables, s.measureBlobs}
+	}
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return nil, errors.Join(fmt.Errorf("opening %s: %w", s.opts.Dir, err), s.Close(), s.salvageDue())
+		}
+	}
+	s.dbMetrics.last = s.db.Metrics()
+	s.volume.SetDatabaseBytes(int64(s.wal.DatabaseBytes(s.dbMetrics.last)))
+	s.DiskFull() // probes, and so creates the reserve
+	s.opened.Store(!opts.salvaging)
+	s.compacting.Store(true) // compactions split sstables as set by groupTables
+	s.compactions.UpdateGetAllowedWithoutPermission()
+	if vfs.Root(s.opts.FS) == vfs.Default {
+		s.files.Start(spareFiles)
+	} else {
+		s.files.Start(0)
+	}
+	return s, nil
+}
+
+// newStore creates the directory, and returns a Store whose database is not open. The caller must stop its inUse.
+func newStore(opts Options) (_ *Store, err error) {
+	opts = opts.withDefaults()
 	inUse := inuse.New(opts.FS, inuse.Options{Logger: opts.Logger, Disposable: func(path string) bool {
 		return integrity.IsNumbered(opts.FS, opts.Dir, path)
 	}})
@@ -58,8 +100,12 @@ func Open(opts Options) (_ *Store, err error) {
 		FS: opts.FS, Dir: opts.Dir, Logger: opts.Logger, Clock: opts.Clock, Guard: opts.GuardSpace, MemTableBytes: opts.MemTableBytes,
 	})
 	opts.MemTableBytes = space.MemTableBytes(opts.MemTableBytes)
-	opts.FS = diskfs.RetryFS{FS: inUse.IfNeeded(), Files: files}
-	s := &Store{
+	retrying := diskfs.RetryFS{FS: inUse.IfNeeded(), Files: files}
+	var s *Store
+	opts.FS = &integrity.ReadsFS{FS: retrying, Damaged: func(e *integrity.FileError) { s.fileDamaged(e.Path, e) }}
+	s = &Store{
+		plainFS:    &integrity.ReadsFS{FS: retrying},
+		closing:    make(chan struct{}),
 		opts:       opts,
 		volume:     space,
 		files:      files,
@@ -67,7 +113,7 @@ func Open(opts Options) (_ *Store, err error) {
 		garbage:    garbage{passing: make(chan struct{}, 1), merging: make(chan struct{}, 1), files: make(map[uint64]fileGarbage), untiered: make(map[base.ShardID]map[base.PartitionID]logPin)},
 		partitions: make(map[base.PartitionID]*Partition),
 		tail:       tailCache{limitBytes: opts.TailCacheBytes},
-		damages:    corruptionTracker{closing: make(chan struct{})},
+		damages:    damages{reported: make(map[string]bool), shards: make(map[base.ShardID]error)},
 		blobs: tuning.NewBlobMerger(tuning.BlobOptions{
 			Shrink:               opts.Shrink,
 			TableBytes:           space.Scaled(opts.Shrink.TableSize(tuning.TableBytes), 2),
@@ -75,40 +121,17 @@ func Open(opts Options) (_ *Store, err error) {
 			SpareBytes:           func() int64 { return space.Usage().Free - space.Headroom() },
 		}),
 	}
+	s.damages.record = integrity.NewRecord(s.plainFS, opts.Dir)
 	s.fs = diskfs.NewFailStopFS(space.ReserveFS(opts.FS), opts.Dir, func(err error) { _ = s.fail(err) })
 	s.watcher = integrity.NewWatcher(integrity.WatchOptions{
 		FS: s.fs, Dir: opts.Dir, Fail: s.fail, ValueFileLost: s.valueFileLost,
 	})
 	s.wal = volume.NewWAL(space, diskfs.MarkerFS{FS: s.watcher.FS()})
-	s.blobFS = &integrity.BlobFS{FS: s.wal.FS(), Damaged: func(path string, err error) { s.damaged(Damage{File: path, Err: err}) }}
+	s.blobFS = &integrity.BlobFS{FS: s.wal.FS(), Damaged: s.fileDamaged}
 	s.compactions = tuning.NewScheduler(s.blobs, s.compactionsHeld)
 	s.garbage.emptied = s.partitionEmptied
 	s.committer.idle.L = &s.committer.mu
 	s.rows.init()
-	db, err := s.openDB()
-	if err != nil {
-		return nil, err
-	}
-	s.db = database{db}
-	s.committer.batches = &batchPool{db: s.db, spareMax: maxCommitsInFlight, bytesMax: opts.Memory.Scale(4 * maxCommitBytes)}
-	s.direct = &batchPool{db: s.db, spareMax: maxSpareDirect, bytesMax: opts.Memory.Scale(maxSpareDirectBytes)}
-	// Steps that delete data must follow the format check.
-	for _, step := range []func() error{s.diskErr, s.repairSettings, s.checkFormat, s.watcher.Start, s.diskErr, s.findLostValueFiles, s.loadGarbage, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables, s.measureBlobs} {
-		if err := step(); err != nil {
-			return nil, errors.Join(fmt.Errorf("opening %s: %w", s.opts.Dir, err), s.Close())
-		}
-	}
-	s.dbMetrics.last = s.db.Metrics()
-	space.SetDatabaseBytes(int64(s.wal.DatabaseBytes(s.dbMetrics.last)))
-	s.DiskFull() // probes, and so creates the reserve
-	s.opened.Store(true)
-	s.damages.opened.Store(true) // enables compactions, which split sstables as set by groupTables
-	s.compactions.UpdateGetAllowedWithoutPermission()
-	if vfs.Root(opts.FS) == vfs.Default {
-		s.files.Start(spareFiles)
-	} else {
-		s.files.Start(0)
-	}
 	return s, nil
 }
 
@@ -153,16 +176,13 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 			err = errors.Join(err, lock.Close())
 		}
 	}()
-	names, err := s.opts.FS.List(s.opts.Dir)
-	if err != nil {
-		return nil, s.openError(err)
-	}
-	verified, err := s.verifyFiles(lock, names)
-	if err != nil {
+	verified, names, err := s.salvageAtOpen(lock)
+	if _, standIns := errors.AsType[*integrity.DamagedError](err); err != nil && !(standIns && s.opts.salvaging) {
 		return nil, fmt.Errorf("opening %s: %w", s.opts.Dir, err)
 	}
 	if names, err = s.prepareSpace(lock, names); err == nil {
-		err = s.watcher.Load(verified, names)
+		// The options hold no data, and Pebble would fail if they were damaged.
+		err = s.watcher.Load(verified, slices.DeleteFunc(slices.Clone(names), integrity.IsOptions))
 	}
 	if err != nil {
 		return nil, s.openError(err)
@@ -213,10 +233,8 @@ func (s *Store) prepareSpace(lock *pebble.Lock, names []string) ([]string, error
 }
 
 func (s *Store) removeObsolete(lock *pebble.Lock, names []string) error {
-	never := tuning.NewScheduler(s.blobs, func() bool { return true })
-	defer never.Unregister()
-	o := s.pebbleOptions()
-	o.Lock, o.Experimental.CompactionScheduler = lock, never
+	o, release := s.readOnlyOptions(lock)
+	defer release()
 	return volume.RemoveObsolete(s.opts.FS, s.opts.Dir, names, o, s.diskErr)
 }
 

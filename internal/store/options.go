@@ -66,6 +66,10 @@ type Options struct {
 	GuardSpace bool
 	// ReadOnly means that FS keeps writes in memory and discards them. It disables compactions and the flush of Close.
 	ReadOnly bool
+	// Salvage makes Open replace the damaged files; see package salvage. Otherwise it fails, or runs on with them.
+	Salvage bool
+	// Clustered means that other nodes have the data. The store then stops at any damage but an unreadable batch.
+	Clustered bool
 	// Segments serves the batches that are in remote storage. If it is nil, reading them fails.
 	Segments Segments
 	// OnDamage is called when new corruption is recorded; see Damages. The restrictions on OnFail
@@ -79,6 +83,7 @@ type Options struct {
 	OnFail func(error)
 
 	keepCache bool // CacheBytes is not a default
+	salvaging bool // the directory is a copy with stand-ins, of which Open must read no key
 	// fragmentedReferences is tuning.BlobOptions.FragmentedReferences.
 	fragmentedReferences int64
 }

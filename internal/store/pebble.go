@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -38,8 +37,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		}
 	}
 	o.Experimental.SpanPolicyFunc = s.tableSpan
-	o.Experimental.DisableIngestAsFlushable = s.compactions.Excising
-	o.DisableAutomaticCompactions = s.opts.ReadOnly
+	o.DisableAutomaticCompactions = s.opts.ReadOnly || s.opts.salvaging
 	o.EventListener = s.events()
 	return o
 }
@@ -48,7 +46,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 func (s *Store) events() *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError: s.backgroundError,
-		DataCorruption:  s.fileDamaged, // the affected read also returns the error
+		DataCorruption:  s.dataCorruption, // the affected read also returns the error
 		ManifestCreated: func(m pebble.ManifestCreateInfo) {
 			if m.Err == nil {
 				s.watcher.ManifestCreated()
@@ -62,22 +60,25 @@ func (s *Store) events() *pebble.EventListener {
 			s.rangeDeletions.Store(0)
 		},
 		FlushBegin: func(pebble.FlushInfo) {
+			s.damages.rewriting.Add(1)
 			s.wal.FlushBegan()
 			s.group.stale.Store(true)
 		},
 		FlushEnd: func(f pebble.FlushInfo) {
+			s.damages.rewriting.Add(-1)
 			s.wal.FlushEnded()
 			s.blobs.Flushed(f)
 			s.compactions.FlushEnded()
 			s.census.wrote(f.Output)
 		},
-		TableIngested:   func(pebble.TableIngestInfo) { s.compactions.Flushed() },
-		CompactionBegin: s.blobs.CompactionBegan,
+		TableIngested: func(pebble.TableIngestInfo) { s.compactions.Flushed() },
+		CompactionBegin: func(c pebble.CompactionInfo) {
+			s.damages.rewriting.Add(1)
+			s.blobs.CompactionBegan(c)
+		},
 		CompactionEnd: func(c pebble.CompactionInfo) {
+			s.damages.rewriting.Add(-1)
 			s.blobs.CompactionEnded(c)
-			if c.Err != nil {
-				s.compactionFailed(c.Err)
-			}
 			for _, level := range c.Input {
 				s.census.wrote(level.Tables)
 			}
@@ -105,32 +106,6 @@ func (s *Store) newTableReader(f vfs.File) (*sstable.Reader, error) {
 		return nil, errors.Join(err, readable.Close())
 	}
 	return r, nil
-}
-
-// tableReadFailed keeps the calling goroutine's compaction or excise, if any, from deleting its input.
-func (s *Store) tableReadFailed(err error) {
-	if !s.compactions.ReadFailed(err) {
-		_ = s.fail(fmt.Errorf("reading an sstable that is being replaced: %w", err))
-	}
-}
-
-// compactionFailed handles the error of a CompactionEnd event.
-func (s *Store) compactionFailed(err error) {
-	if errors.Is(err, pebble.ErrCancelledCompaction) {
-		if err = s.compactions.CompactionCanceled(); err != nil { // Pebble reports it nowhere, and retries at once
-			s.compactions.Retrying(err)
-			s.backgroundError(err)
-		}
-	}
-	if s.unreadableInput(err) {
-		s.compactions.CompactionFailed(err)
-	}
-}
-
-// unreadableInput reports whether a compaction has failed because of its own files, so that others can still succeed.
-func (s *Store) unreadableInput(err error) bool {
-	others := []error{diskfs.ErrNoSpaceForTable, pebble.ErrCancelledCompaction, pebble.ErrClosed, ErrClosed, context.Canceled, context.DeadlineExceeded}
-	return err != nil && s.diskErr() == nil && !slices.ContainsFunc(others, func(other error) bool { return errors.Is(err, other) })
 }
 
 // pebbleLogger forwards Pebble's messages to the store's logger. Fatalf fails the store instead of
@@ -180,14 +155,14 @@ func (s *Store) measureBlobs() error {
 	return s.readError("the list of sstables", s.blobs.Measure(s.db))
 }
 
-// compactionsHeld reports that no compaction may start: with ReadOnly, during a corruption pause, and before the store
-// is open. A failing pebble.Open does not wait for compactions that it started, and they crash the
-// process. Compactions before groupTables would also mix partitions in one sstable.
+// compactionsHeld reports that no compaction may start: with ReadOnly, and before the store is open. A failing
+// pebble.Open does not wait for compactions that it started, and they crash the process. Compactions before
+// groupTables would also mix partitions in one sstable.
 func (s *Store) compactionsHeld() bool {
 	if hold := s.opts.HoldCompactions; hold != nil && hold() {
 		return true
 	}
-	return s.opts.ReadOnly || !s.damages.opened.Load() || s.damages.compactionsIn() > 0
+	return s.opts.ReadOnly || !s.compacting.Load()
 }
 
 const (
@@ -243,8 +218,7 @@ func (s *Store) measureTables() {
 
 // tableSpan tells Pebble where an sstable must end. Each sstable holds one key kind and, in a small
 // store, only a few partitions, usually one. A corrupt sstable therefore affects only some
-// partitions and never topic metadata, does not block the compaction of other partitions, and can
-// be removed unread along with its partitions.
+// partitions and never topic metadata, and a salvage can derive its keys from those of another kind.
 func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err error) {
 	// Pebble holds no lock here, unlike in its events.
 	if s.opened.Load() && s.group.stale.Swap(false) {

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/purge"
+	"github.com/leatlog/leat/internal/store/salvage"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/topic/erasure/step"
 )
@@ -58,6 +59,7 @@ func (s *Store) Purge(ctx context.Context, o PurgeOptions) (err error) {
 	var lastValues, manifest uint64
 	for _, do := range []func() error{
 		func() (err error) { lastValues, err = s.purgeValues(ctx, &o); return err },
+		func() error { return salvage.RemoveKept(s.plainFS, s.opts.Dir) },
 		func() error { return s.purgeTables(ctx, d, o.Partitions) },
 		func() error { return d.RewriteBlobs(ctx) },
 		func() (err error) { manifest, err = d.ReplaceManifest(ctx); return err },

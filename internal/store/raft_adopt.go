@@ -74,7 +74,7 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		err := errors.Join(
 			tx.b.Set(keys.Partition(keys.KindState, id), p.app.Encode(), nil),
 			p.snapshotProducers(tx.b),
-			tx.b.Set(keys.Member(a.Shard, id), []byte{memberVersion}, nil),
+			tx.b.Set(keys.Member(a.Shard, id), []byte{layout.MemberVersion}, nil),
 		)
 		if x.Table && unused {
 			err = errors.Join(err, tx.b.Set(keys.Partition(keys.KindRows, id), new(layout.RowsState).Encode(), nil))

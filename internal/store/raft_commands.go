@@ -69,16 +69,13 @@ func (a *Apply) CreatePartition(id base.PartitionID) error {
 	a.touch(p).created = true
 	err = errors.Join(
 		a.b.Set(keys.Partition(keys.KindState, id), p.app.Encode(), nil),
-		a.b.Set(keys.Member(a.sh.id, id), []byte{memberVersion}, nil),
+		a.b.Set(keys.Member(a.sh.id, id), []byte{layout.MemberVersion}, nil),
 	)
 	if err != nil {
 		return a.broken(err)
 	}
 	return nil
 }
-
-// memberVersion is the value of the key that assigns a partition to a shard.
-const memberVersion = 1
 
 // Append appends a batch to a partition and returns its base offset. For a retry of a stored batch
 // it returns the original offset.
@@ -99,7 +96,7 @@ func (a *Apply) Append(c AppendCommand) (at base.Offset, duplicate bool, err err
 	}
 	at, duplicate, err = a.append(&c)
 	if a.err == nil && (duplicate || err != nil) {
-		if err := deferRemoval(a.b, a.sh.id, c.Position, c.Partition, deferredOne, int64(len(c.Batch))); err != nil {
+		if err := deferRemoval(a.b, a.sh.id, c.Position, c.Partition, keys.DeferredOne, int64(len(c.Batch))); err != nil {
 			return 0, false, a.broken(err)
 		}
 	}
@@ -241,7 +238,7 @@ func (a *Apply) storeAppendTime(p *Partition, now int64) error {
 
 // transactionsSetting marks a shard that has had a transaction. Versions without transaction
 // support cannot read its Raft snapshots.
-const transactionsSetting = "transactions"
+const transactionsSetting = layout.TransactionsSetting
 
 // markTransactions records in the directory's format version and the shard's settings that
 // transactions are in use.
@@ -321,7 +318,7 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 		a.removeData(p.id, x.position, x.firstLogged, int64(x.logged)),
 		// The idempotence state outlives the index entries that it was built from.
 		p.snapshotProducers(a.b),
-		a.b.Set(keys.Partition(keys.KindState, p.id), app.Encode(), nil),
+		setStateAndCopy(a.b, p.id, &app.PartitionState),
 	)
 }
 
@@ -355,7 +352,7 @@ func (a *Apply) removeData(id base.PartitionID, upTo, first base.RaftIndex, late
 	}
 	err := a.b.DeleteRange(keys.Position(id, 0), keys.Position(id, min(upTo+1, first)), nil)
 	if upTo >= first {
-		err = errors.Join(err, deferRemoval(a.b, a.sh.id, upTo, id, deferredAll, late))
+		err = errors.Join(err, deferRemoval(a.b, a.sh.id, upTo, id, keys.DeferredAll, late))
 	}
 	return err
 }

@@ -60,7 +60,7 @@ func (a *Apply) Update(cmd CommitCommand) (repeated bool, err error) {
 // discardPayloads has the batches of a commit removed with its log entry, and returns result.
 func (a *Apply) discardPayloads(cmd CommitCommand, result error) error {
 	for _, p := range CommitPayloads(cmd.Encoded) {
-		if err := deferRemoval(a.b, a.sh.id, cmd.Position, p.Partition, deferredOne, int64(p.Size)); err != nil {
+		if err := deferRemoval(a.b, a.sh.id, cmd.Position, p.Partition, keys.DeferredOne, int64(p.Size)); err != nil {
 			return a.broken(err)
 		}
 	}

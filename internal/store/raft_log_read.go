@@ -87,7 +87,8 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 			}
 			failed, err := l.readPayloads(s, data, &e, &out)
 			if errors.Is(err, ErrCorrupt) && s.hasApplied(shard, next) {
-				s.payloadDamaged(shard, failed, err)
+				s.partitionDamaged(failed, err)
+				s.shardDamaged(shard, err)
 				_ = data.Close() // would return the same error
 				data, out.Payload, out.Parts, out.Unreadable, err = nil, nil, nil, true, nil
 			}
@@ -163,7 +164,9 @@ func (l *raftLog) payload(s *Store, data *dataIter, at base.RaftIndex, e layout.
 	case len(v) != e.Size:
 		return nil, l.corrupt(at, fmt.Errorf("payload for partition %d has %d bytes, not %d", e.Partition, len(v), e.Size))
 	case crc32.Checksum(v, castagnoli) != e.CRC:
-		return nil, l.corrupt(at, fmt.Errorf("payload for partition %d does not match its checksum", e.Partition))
+		err = l.corrupt(at, fmt.Errorf("payload for partition %d does not match its checksum", e.Partition))
+		data.blame(err)
+		return nil, err
 	}
 	return v, nil
 }

@@ -130,15 +130,11 @@ func (s *Store) RemoveShard(id base.ShardID) error {
 	if err != nil {
 		return err
 	}
-	// Leftovers use disk space and make Pebble's compactions back off.
-	if err := s.replicaRemoved(id, members); err != nil {
-		s.opts.Logger.Warn("removing corrupt shard data failed", "shard", id, "err", err)
-	}
+	s.replicaRemoved(id, members)
 	return nil
 }
 
-// removeShard is RemoveShard without the removal of corrupt data. It returns the shard's former
-// partitions.
+// removeShard deletes a shard, and returns its former partitions.
 func (s *Store) removeShard(id base.ShardID) (members []base.PartitionID, err error) {
 	if err := s.beginRead(); err != nil {
 		return nil, err
@@ -263,13 +259,6 @@ func (s *Store) firstLogged(id base.ShardID) base.RaftIndex {
 	return first
 }
 
-// Kinds of deferred removal. A deferred removal runs once the Raft log has no entries at or below
-// its position.
-const (
-	deferredOne byte = 1 // the partition's data at the position
-	deferredAll byte = 2 // the partition's data up to and including the position
-)
-
 // removeDeferred adds to b the deferred removals at or below index. A removal that is deferred
 // concurrently, based on the old log bounds, waits for the next call.
 //
@@ -307,12 +296,11 @@ func (s *Store) removeDeferred(b *pebble.Batch, id base.ShardID, index base.Raft
 		if d.Failed() {
 			return nil, &CorruptLogError{Shard: id, Cause: errors.New("malformed deferred removal")}
 		}
-		position := base.RaftIndex(binary.BigEndian.Uint64(k[9:]))
-		p := base.PartitionID(binary.BigEndian.Uint64(k[17:]))
-		switch k[25] {
-		case deferredOne:
+		position, p, what := keys.ParseDeferred(k)
+		switch what {
+		case keys.DeferredOne:
 			err = b.Delete(keys.Position(p, position), nil)
-		case deferredAll:
+		case keys.DeferredAll:
 			err = b.DeleteRange(keys.Position(p, 0), keys.Position(p, position+1), nil)
 		default:
 			err = &CorruptLogError{Shard: id, Cause: errors.New("unknown kind of deferred removal")}

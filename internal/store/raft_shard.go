@@ -25,7 +25,7 @@ type shard struct {
 	nonce uint64
 	// applied is the index of the last entry whose effects are visible to readers.
 	applied atomic.Uint64
-	// regressed is the ErrAppliedRegressed detected when the shard was opened. If it is set, the
+	// regressed is the ErrAppliedRegressed or ErrReplicaLost detected when the shard was opened. If it is set, the
 	// partitions are not served.
 	regressed error
 
@@ -100,10 +100,13 @@ func (s *Store) shard(id base.ShardID) (*shard, error) {
 		}
 		if cause, marked, err := s.get(keys.RaftMeta(id, r.Replica, keys.RaftCorrupt)); err != nil {
 			return nil, err
+		} else if string(cause) == layout.LostReplica {
+			sh.regressed = fmt.Errorf("shard %d replica %d: %w", id, r.Replica, ErrReplicaLost)
+			s.shardDamaged(id, sh.regressed)
 		} else if marked {
 			s.shardDamaged(id, fmt.Errorf("%w: found before the last restart: %s", ErrCorrupt, cause))
 		}
-		if floor := l.written.Load().applied; !sh.importing() && base.RaftIndex(sh.applied.Load()) < floor {
+		if floor := l.written.Load().applied; sh.regressed == nil && !sh.importing() && base.RaftIndex(sh.applied.Load()) < floor {
 			sh.regressed = fmt.Errorf("%w: shard %d has applied index %d, but replica %d had applied %d when its log was compacted",
 				ErrAppliedRegressed, id, sh.applied.Load(), r.Replica, floor)
 		}

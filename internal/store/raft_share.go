@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/producers"
 )
 
@@ -30,7 +31,7 @@ const shareOwnerVersion = 1
 
 // sharesSetting marks a shard that may have share partitions. Versions without share groups cannot read
 // its Raft snapshots.
-const sharesSetting = "shares"
+const sharesSetting = layout.SharesSetting
 
 // shareID identifies a share partition.
 type shareID struct {

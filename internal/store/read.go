@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -232,7 +233,7 @@ func (p *Partition) readBatches(f *Fetch, it *dataIter, from base.Offset, maxByt
 			}
 		}
 		v, mine, err := it.batchTo(f.alloc)
-		h, err := p.verified(it.Key(), v, err)
+		h, err := p.verified(it, v, err)
 		if err != nil {
 			return err
 		}
@@ -250,11 +251,9 @@ func (p *Partition) readBatches(f *Fetch, it *dataIter, from base.Offset, maxByt
 
 // verified checks the result of reading a data key, including the batch's checksum and base offset,
 // and returns the batch header.
-func (p *Partition) verified(key, v []byte, err error) (h recordbatch.Header, _ error) {
-	at := keys.EntryOffset(key)
-	if err == nil {
-		h, err = recordbatch.Verify(v)
-	}
+func (p *Partition) verified(it *dataIter, v []byte, err error) (recordbatch.Header, error) {
+	at := keys.EntryOffset(it.Key())
+	h, err := it.verify(v, err)
 	if err != nil {
 		return h, p.readError(at, err)
 	}
@@ -273,11 +272,16 @@ func readError(at base.Offset, err error, id base.PartitionID) error {
 	if errors.Is(err, ErrDownloading) {
 		return err
 	}
-	if pebble.IsCorruptionError(err) || errors.Is(err, ErrCorrupt) || errors.Is(err, recordbatch.ErrCorrupt) ||
-		errors.Is(err, recordbatch.ErrUnsupportedMagic) || errors.Is(err, recordbatch.ErrUnsupportedCodec) {
+	if isUnreadableBatch(err) {
 		return &CorruptBatchError{Partition: id, Offset: at, Cause: err}
 	}
 	return fmt.Errorf("reading the batch at offset %d: %w", at, err)
+}
+
+// isUnreadableBatch reports whether an error from reading and verifying a batch means that the batch is damaged.
+func isUnreadableBatch(err error) bool {
+	return err != nil && (integrity.IsCorruption(err) || errors.Is(err, recordbatch.ErrCorrupt) ||
+		errors.Is(err, recordbatch.ErrUnsupportedMagic) || errors.Is(err, recordbatch.ErrUnsupportedCodec))
 }
 
 // recoverPanic, when deferred, converts a Pebble panic to an error and records any corruption.
@@ -290,5 +294,7 @@ func (p *Partition) recoverPanic(err *error) {
 			*err = p.store.readError("the partition", *err)
 		}
 		p.readDamaged(*err)
+	} else {
+		*err = p.store.unreliable()
 	}
 }

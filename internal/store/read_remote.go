@@ -15,6 +15,8 @@ var (
 	ErrDownloading = errors.New("records are being downloaded from remote storage")
 	// ErrRemote is matched by the errors of remote storage. They do not mean that the replica is corrupt.
 	ErrRemote = errors.New("leat: remote storage failed")
+
+	errNoSegments = fmt.Errorf("%w: the records are in tiered storage, but no bucket is configured; set Config.Remote or --bucket", ErrRemote)
 )
 
 // readAheadSegments is the number of segments that are requested ahead of a sequential reader.
@@ -51,7 +53,7 @@ func (d *dataIter) remoteRef() (ref layout.RemoteRef, ok bool) {
 func (d *dataIter) remoteBatch(ref layout.RemoteRef) ([]byte, error) {
 	id, cache := entryPartition(d.Key()), d.s.opts.Segments
 	if cache == nil {
-		return nil, fmt.Errorf("%w: the records are in tiered storage, but no bucket is configured; set Config.Remote or --bucket", ErrRemote)
+		return nil, errNoSegments
 	}
 	if d.remote.segment == nil || d.remote.ref.Segment != ref.Segment {
 		s := d.s

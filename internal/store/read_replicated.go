@@ -126,10 +126,7 @@ func (j *batchJoin) find() error {
 // verified checks the result of reading the current batch against its checksum and index entry, and
 // returns the batch header.
 func (j *batchJoin) verified(v []byte, err error) (h recordbatch.Header, _ error) {
-	if err == nil {
-		h, err = recordbatch.Verify(v)
-	}
-	if err != nil {
+	if h, err = j.data.verify(v, err); err != nil {
 		return h, j.p.readError(j.at, err)
 	}
 	if int(j.entry.Size) != len(v) || j.entry.LastOffsetDelta != h.LastOffsetDelta {

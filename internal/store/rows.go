@@ -98,10 +98,7 @@ func (p *Partition) KeepRows(on bool) error {
 	if !on {
 		return p.dropRows()
 	}
-	if err := p.beginRows(); pebble.IsCorruptionError(err) {
-		p.store.opts.Logger.Error("corrupt table rows cannot be rebuilt; the topic's records remain usable", "dir", p.store.opts.Dir, "err", err.Error())
-		return nil
-	} else if err != nil {
+	if err := p.beginRows(); err != nil {
 		return err
 	}
 	for {

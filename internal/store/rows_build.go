@@ -26,16 +26,14 @@ func (p *Partition) beginRows() error {
 	if r != nil && r.from.Load() != rowsLost {
 		return nil // already started
 	}
-	if r != nil {
-		// Corrupt data cannot be overwritten, so excise it. Nothing writes to the range until the
-		// next commit.
-		if err := s.excise(keys.Partition(keys.KindRows, p.id), keys.PartitionEnd(keys.KindRows, p.id)); err != nil {
-			return err
-		}
-	}
 	return s.commit(&task{wake: make(chan signal, 1), build: func(b *pebble.Batch) error {
 		if p.app.dropped {
 			return ErrPartitionDropped
+		}
+		if r != nil {
+			if err := b.DeleteRange(keys.Partition(keys.KindRows, p.id), keys.PartitionEnd(keys.KindRows, p.id), nil); err != nil {
+				return err
+			}
 		}
 		s.rows.forget(p.id)
 		r := s.newPartitionRows()

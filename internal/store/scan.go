@@ -101,7 +101,7 @@ func (p *Partition) scanStored(lo, hi base.Offset, fn func(b storedBatch) (bool,
 			b.bytes = data.Value()
 		} else {
 			b.bytes, err = data.batch()
-			if b.header, err = p.verified(data.Key(), b.bytes, err); err != nil {
+			if b.header, err = p.verified(data, b.bytes, err); err != nil {
 				return err
 			}
 			if b.header.NextOffset() <= lo {

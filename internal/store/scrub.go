@@ -8,13 +8,13 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/ratelimit"
+	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 )
@@ -65,8 +65,6 @@ const (
 	scrubSaveInterval = 5 * time.Minute
 	// scrubRetry is the retry delay after an error that the scrub does not skip.
 	scrubRetry = time.Minute
-	// scrubUnreadableEvery limits ScrubOptions.Every after a pass with a read error, which may have been temporary.
-	scrubUnreadableEvery = 24 * time.Hour
 )
 
 // scrubSetting is the setting that holds a scrubState as JSON.
@@ -80,10 +78,6 @@ type scrubState struct {
 	Key       []byte           `json:"key,omitempty"`    // the next to read, after the batches of Partition
 	Read      int64            `json:"read_bytes,omitempty"`
 	Ended     bool             `json:"ended,omitempty"`
-	// Unreadable is the first read error of the pass.
-	Unreadable string `json:"unreadable,omitempty"`
-	// Corrupt is set if any corruption was known during the pass.
-	Corrupt bool `json:"corrupt,omitempty"`
 }
 
 // Scrub repeatedly reads and verifies all stored data, at a limited rate, until ctx is done. It
@@ -131,27 +125,19 @@ func (s *Store) scrubDue(ctx context.Context, o ScrubOptions) (rest time.Duratio
 	if ok && json.Unmarshal(v, &at) != nil {
 		at = scrubState{} // restart from the beginning
 	}
-	now, every := s.opts.Clock.Now(), o.Every
-	if at.Unreadable != "" {
-		s.damages.unreadable.Store(new(at.Unreadable))
-		every = min(every, scrubUnreadableEvery)
-	}
-	forgotten := at.Corrupt && s.damages.first() == nil // after a restart, only another pass restores the alert
+	now := s.opts.Clock.Now()
 	if at.Ended || at.Began == 0 {
-		if rest := time.UnixMilli(at.Began).Add(every).Sub(now); at.Began > 0 && rest > 0 && !forgotten {
-			return min(rest, every), nil // the clock may have been set back
+		if rest := time.UnixMilli(at.Began).Add(o.Every).Sub(now); at.Began > 0 && rest > 0 {
+			return min(rest, o.Every), nil // the clock may have been set back
 		}
-		at = scrubState{Began: now.UnixMilli(), Unreadable: x.at.Unreadable}
+		at = scrubState{Began: now.UnixMilli()}
 	}
 	x.at = at
 	x.adjustPace()
 	if err := x.run(ctx); err != nil {
 		return 0, errors.Join(err, x.saveProgress())
 	}
-	x.at = scrubState{Began: at.Began, Ended: true, Unreadable: x.at.Unreadable, Corrupt: x.at.Corrupt}
-	if x.at.Unreadable == "" {
-		s.damages.unreadable.Store(nil)
-	}
+	x.at = scrubState{Began: at.Began, Ended: true}
 	return time.Second, x.saveProgress() // the next call computes the real delay
 }
 
@@ -171,7 +157,6 @@ func (x *scrub) adjustPace() {
 }
 
 func (x *scrub) saveProgress() error {
-	x.at.Corrupt = x.at.Corrupt || x.s.damages.first() != nil
 	v, err := json.Marshal(x.at)
 	if err != nil {
 		return err
@@ -180,22 +165,9 @@ func (x *scrub) saveProgress() error {
 	return x.s.SetUncaptured(scrubSetting, v)
 }
 
-// skips reports whether the pass continues behind the data that caused err: a retry would never get past corruption or
-// a bad sector. The read has reported corruption, and skips reports an error of the disk.
-func (x *scrub) skips(err error) bool {
-	if errors.Is(err, ErrCorrupt) {
-		return true
-	}
-	if errno, ok := errors.AsType[syscall.Errno](err); !ok || errno.Temporary() || x.s.Failure() != nil {
-		return false
-	}
-	if x.at.Unreadable == "" {
-		x.at.Unreadable = err.Error()
-		x.s.damages.unreadable.Store(new(x.at.Unreadable))
-		x.s.opts.Logger.Error("scrub cannot read some data; skipping it", "dir", x.s.opts.Dir, "err", x.at.Unreadable)
-	}
-	return true
-}
+// skips reports whether the pass continues behind the data that caused err. The read has reported the damage, and a
+// retry would never get past it.
+func (x *scrub) skips(err error) bool { return integrity.IsCorruption(err) && x.s.Failure() == nil }
 
 // run reads each partition in turn, and then the remaining keys.
 func (x *scrub) run(ctx context.Context) error {
@@ -222,7 +194,8 @@ func (x *scrub) run(ctx context.Context) error {
 		x.at.Partition, x.at.Offset = id+1, 0
 	}
 	// A partition without batches may still have the state of share groups.
-	kinds := append([]byte{keys.KindMeta, keys.KindMetaCopy, keys.KindShare}, shardKinds...)
+	kinds := []byte{keys.KindMeta, keys.KindMetaCopy, keys.KindShare, keys.KindRaftMeta, keys.KindRaftEntry, keys.KindShard, keys.KindMember,
+		keys.KindShardSetting, keys.KindDeferred, keys.KindState, keys.KindValue}
 	if err := x.kinds(ctx, kinds, func(kind byte) (from, to []byte) { return []byte{kind}, []byte{kind + 1} }); err != nil {
 		return err
 	}

@@ -92,33 +92,18 @@ func (s *Store) settings(kind byte) (all []setting, err error) {
 	return all, s.readError("settings", it.Close())
 }
 
-// repairSettings reconciles the settings with their copy. The originals take precedence unless they
-// are corrupt, because a version that does not maintain the copy may have changed them.
-func (s *Store) repairSettings() error {
-	all, err := s.settings(keys.KindMeta)
-	intact, cerr := s.settings(keys.KindMetaCopy)
-	from, to := all, keys.KindMetaCopy
-	switch {
-	case err != nil && (cerr != nil || len(intact) == 0 || !errors.Is(err, ErrCorrupt)):
+// syncSettingsCopy makes the copy equal to the settings, which a version that does not maintain the copy may have changed.
+func (s *Store) syncSettingsCopy() error {
+	from, err := s.settings(keys.KindMeta)
+	copied, failed := s.settings(keys.KindMetaCopy)
+	if err := cmp.Or(err, failed); err != nil || equalSettings(from, copied) {
 		return err
-	case err != nil:
-		from, to = intact, keys.KindMeta
-		s.opts.Logger.Error("settings are corrupt; restoring them from the redundant copy", "dir", s.opts.Dir, "err", err)
-	case cerr != nil && !errors.Is(cerr, ErrCorrupt):
-		return cerr
-	case cerr == nil && equalSettings(all, intact):
-		return nil
 	}
 	format := slices.IndexFunc(from, func(v setting) bool { return string(v.name) == formatKey })
 	if format < 0 || readableFormat(from[format].value) != nil {
 		return nil // checkFormat rejects this directory, so leave it unchanged
 	}
-	if damaged := errors.Join(err, cerr); damaged != nil {
-		// Unreadable keys cannot be overwritten, so excise them first.
-		if err := s.excise([]byte{to}, []byte{to + 1}); err != nil {
-			return errors.Join(damaged, err)
-		}
-	}
+	const to = keys.KindMetaCopy
 	return s.writeDirectly(true, func(b *pebble.Batch) error {
 		if err := b.DeleteRange([]byte{to}, []byte{to + 1}, nil); err != nil {
 			return err
@@ -142,22 +127,6 @@ func equalSettings(a, b []setting) bool {
 		}
 	}
 	return true
-}
-
-// excise removes the keys in [from, to), and the sstables that hold nothing else, without reading
-// them.
-func (s *Store) excise(from, to []byte) (err error) {
-	defer s.recoverPanic("removing corrupt data", &err)
-	// An excise that overlaps a memtable would block all commits during its flush.
-	if err = s.db.Flush(); err == nil {
-		err = s.bypassTap(func(db *pebble.DB) error {
-			return cmp.Or(s.compactions.Excise(db, pebble.KeyRange{Start: from, End: to}, s.openTable), s.diskErr())
-		})
-	}
-	if err != nil {
-		return fmt.Errorf("removing corrupt data from %s: %w", s.opts.Dir, err)
-	}
-	return nil
 }
 
 // Tx is an atomic change to settings and partitions.

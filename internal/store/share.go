@@ -49,7 +49,10 @@ func (x Share) Get(key []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer s.endRead()
-	v, _, err := s.get(x.key(key))
+	v, ok, err := s.get(x.key(key))
+	if !ok && err == nil && s.SharesLost(x.p.id) && bytes.Equal(key, queue.HeadKey()) {
+		return nil, errSharesLost
+	}
 	return v, err
 }
 
@@ -110,7 +113,7 @@ func (x Share) Write(w queue.Write, applied func()) error {
 	if err := x.Admit(w); err != nil {
 		return err
 	}
-	if err := errors.Join(s.EnableShares(), x.ExciseCorrupt(w)); err != nil {
+	if err := s.EnableShares(); err != nil {
 		return err
 	}
 	w.Clear = x.needsClear(s.db, w)
@@ -138,27 +141,6 @@ func (s *Store) mayHaveKeys(db pebble.Reader, from, to []byte) (found bool) {
 		return nil
 	})
 	return found || err != nil
-}
-
-// ExciseCorrupt prepares for a Write of queue.Discard, and does nothing for any other. It removes the share
-// partition's keys if an sstable of theirs is corrupt, which Pebble could never compact away. An sstable
-// stays if its corrupt block also holds other keys.
-func (x Share) ExciseCorrupt(w queue.Write) error {
-	if w.Sequence != queue.AnySequence {
-		return nil
-	}
-	s := x.p.store
-	if err := x.Scan(nil, queue.KeysEnd(), func(_, _ []byte) bool { return true }); !errors.Is(err, ErrCorrupt) {
-		return err
-	}
-	if err := s.beginRead(); err != nil {
-		return err
-	}
-	defer s.endRead()
-	if err := s.excise(x.prefix, x.key(queue.KeysEnd())); !pebble.IsCorruptionError(err) {
-		return err
-	}
-	return nil
 }
 
 // Admit returns queue.ErrStale if a step does not continue the stored state, or a *DiskFullError if it
@@ -239,6 +221,9 @@ func (s *Store) ShareGroups(id base.PartitionID) ([]ShareGroup, error) {
 func (s *Store) shareGroupsIn(db pebble.Reader, id base.PartitionID) (groups []ShareGroup, err error) {
 	if !s.HasShares() {
 		return nil, nil
+	}
+	if s.SharesLost(id) {
+		return nil, errSharesLost
 	}
 	from, to := keys.ShareGroupsBounds(id)
 	err = s.iterateShares(db, from, to, func(it *pebble.Iterator) error {

@@ -135,12 +135,6 @@ func (s *Store) ReadShares(id string, from SharePosition, maxBytes int) (page []
 		if page, full, err = s.appendShareKeys(page, v.db, v.prefixes[from.Share], from, maxBytes); err != nil {
 			return nil, err
 		}
-		// The removal of a corrupt replica excises its keys, also from snapshots.
-		if _, ok, err := s.getFrom(v.db, Share{prefix: v.prefixes[from.Share]}.key(queue.HeadKey())); err != nil {
-			return nil, err
-		} else if !ok {
-			return nil, ErrNoShareSnapshot
-		}
 		if full {
 			break
 		}
@@ -274,7 +268,7 @@ type ShareCopier struct {
 }
 
 // ClearShares prepares a backup's store for ShareCopiers: it enables share groups, and removes all share
-// partitions without reading them.
+// partitions.
 func (s *Store) ClearShares() error {
 	if !s.HasShares() {
 		return s.EnableShares()
@@ -283,7 +277,9 @@ func (s *Store) ClearShares() error {
 		return err
 	}
 	defer s.endRead()
-	return s.excise([]byte{keys.KindShare}, []byte{keys.KindShare + 1})
+	return s.writeDirectly(false, func(b *pebble.Batch) error {
+		return b.DeleteRange([]byte{keys.KindShare}, []byte{keys.KindShare + 1}, nil)
+	})
 }
 
 // NewShareCopier returns a ShareCopier, given a target for each share partition of the snapshot.

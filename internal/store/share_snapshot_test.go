@@ -120,9 +120,6 @@ func TestShareSnapshotEnds(t *testing.T) {
 	}
 	require.ErrorIs(t, read(used), ErrNoShareSnapshot)
 	require.NoError(t, read(newest))
-	require.NoError(t, s.Flush())
-	require.NoError(t, s.excise(keys.Partition(keys.KindShare, 1), keys.PartitionEnd(keys.KindShare, 1)))
-	require.ErrorIs(t, read(newest), ErrNoShareSnapshot)
 }
 
 // Two pages are rejected, or store every share partition with its head.

@@ -26,7 +26,7 @@ func (s *Store) mergeSmallFiles(ctx context.Context) error {
 	if c.files = min(c.files, s.countFiles()); s.countFiles() < c.files+smallFilesMin {
 		return nil
 	}
-	if s.volume.Full() || s.compactionsHeld() || len(s.Damages()) > 0 || !s.garbage.tryMerging() {
+	if s.volume.Full() || s.compactions.Held() || s.damages.due.Load() || !s.garbage.tryMerging() {
 		return nil
 	}
 	defer s.garbage.endMerging()

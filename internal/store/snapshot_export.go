@@ -94,9 +94,6 @@ func (v *View) export(f *frameWriter, head byte, body func(e *exporter) error) e
 	if err := body(e); err != nil {
 		return err
 	}
-	if v.sh.imports.Load() != v.imports && len(v.s.Damages()) > 0 {
-		return ErrShardImporting // exciseDamaged may have removed keys from the View
-	}
 	e.buf = binfmt.AppendUvarints(e.buf, e.partitions, e.batches)
 	return e.frame(frameEnd)
 }

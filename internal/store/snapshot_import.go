@@ -139,7 +139,6 @@ func (i *importer) run(interrupted base.RaftIndex) error {
 	if err := i.clear(max(i.applied, interrupted), states); err != nil {
 		return err
 	}
-	i.exciseReplaced()
 	if len(i.staged.merged) > 0 {
 		err = i.merge()
 	} else {
@@ -211,7 +210,7 @@ func (i *importer) clear(upTo base.RaftIndex, states map[base.PartitionID]layout
 		}
 		// Whatever follows an interrupted import finds these partitions' keys through the members.
 		for _, m := range i.staged.merged {
-			err = errors.Join(err, b.Set(keys.Member(id, m.id), []byte{memberVersion}, nil))
+			err = errors.Join(err, b.Set(keys.Member(id, m.id), []byte{layout.MemberVersion}, nil))
 			if st, ok := states[m.id]; ok {
 				err = errors.Join(err, b.Set(keys.Partition(keys.KindState, m.id), st.Encode(), nil))
 			}
@@ -237,17 +236,6 @@ func (i *importer) clear(upTo base.RaftIndex, states map[base.PartitionID]layout
 		}
 	}
 	return err
-}
-
-// exciseReplaced removes the corrupt sstables of the partitions that clear has deleted. An iterator
-// would still read them, so that the new partitions could not be loaded or applied to. It spares the
-// key kinds that hold the Raft log's payloads and the state records written by clear.
-func (i *importer) exciseReplaced() {
-	kinds := slices.DeleteFunc(slices.Clone(i.s.kinds()), func(k byte) bool { return k == keys.KindData || k == keys.KindState })
-	ids := slices.DeleteFunc(slices.Clone(i.staged.partitions), func(id base.PartitionID) bool { return i.kept[id] != nil })
-	if err := i.s.exciseDamaged(kinds, ids); err != nil {
-		i.s.opts.Logger.Warn("removing corrupt shard data failed", "shard", i.sh.id, "err", err)
-	}
 }
 
 // forgetLog removes the entries that the snapshot supersedes, and their payloads outside kept

@@ -346,7 +346,7 @@ func (g *stager) partition(p *streamPartition) error {
 	var err error
 	if p.from == 0 { // otherwise InstallShard writes them
 		err = errors.Join(
-			g.table(keys.KindMember).set(keys.Member(g.rec.shard, p.id), []byte{memberVersion}),
+			g.table(keys.KindMember).set(keys.Member(g.rec.shard, p.id), []byte{layout.MemberVersion}),
 			g.table(keys.KindState).set(keys.Partition(keys.KindState, p.id), p.state),
 		)
 	}

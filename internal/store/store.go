@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/inuse"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/store/volume"
@@ -27,6 +29,7 @@ type Store struct {
 	db         database
 	lock       io.Closer // outlasts the database, because Close still writes after it
 	fs         *diskfs.FailStopFS
+	plainFS    FS // opts.FS without the recording of damage
 	watcher    *integrity.Watcher
 	blobFS     *integrity.BlobFS
 	wal        *volume.WAL
@@ -43,7 +46,8 @@ type Store struct {
 	census     census
 	raft       raftRegistry
 	values     *vlog.Log
-	damages    corruptionTracker
+	damages    damages
+	lostShares layout.LostShares
 	rows       rowLog
 	rowViews   rowViews
 	retired    retiredSnapshot
@@ -63,9 +67,11 @@ type Store struct {
 	tap    atomic.Pointer[Tap]
 
 	gate
-	failure atomic.Pointer[error]
-	opened  atomic.Bool // OnFail may be called
-	wedged  atomic.Bool // a panic left Pebble's commit pipeline locked
+	failure    atomic.Pointer[error]
+	opened     atomic.Bool   // OnFail may be called
+	compacting atomic.Bool   // compactions may start
+	closing    chan struct{} // closed by Close
+	wedged     atomic.Bool   // a panic left Pebble's commit pipeline locked
 
 	mu         sync.Mutex
 	partitions map[base.PartitionID]*Partition
@@ -80,7 +86,7 @@ func (s *Store) Close() (err error) {
 	}
 	s.files.Hurry()
 	s.inUse.Stop()
-	close(s.damages.closing)
+	close(s.closing)
 	s.committer.drain()
 	s.inside.Wait()
 	s.watcher.Stop()
@@ -188,8 +194,16 @@ func (g *gate) usable() error {
 }
 
 // beginRead keeps the database open until endRead. It succeeds after a write failure, because
-// durable data stays readable.
-func (g *gate) beginRead() error {
+// durable data stays readable, but not after a compaction may have lost keys.
+func (s *Store) beginRead() error {
+	if err := s.unreliable(); err != nil {
+		return cmp.Or(s.usable(), err)
+	}
+	return s.enter()
+}
+
+// enter keeps the database open until endRead.
+func (g *gate) enter() error {
 	g.entering.RLock()
 	defer g.entering.RUnlock()
 	if err := g.usable(); err != nil {
@@ -238,6 +252,7 @@ func (s *Store) failWith(err, cause error) error {
 	first := s.failure.CompareAndSwap(nil, &err)
 	s.fs.Freeze()
 	if first {
+		s.compactions.Fail(err)
 		s.opts.Logger.Error("storage failed; rejecting all writes", "dir", s.opts.Dir, "err", cause)
 		if s.opts.OnFail != nil && s.opened.Load() {
 			s.opts.OnFail(err)
@@ -254,11 +269,12 @@ func (s *Store) failOnPanic(doing string, err *error) {
 }
 
 // recoverPanic, when deferred, converts a panic to ErrCorrupt. Pebble panics on some kinds of
-// corruption.
+// corruption. It also fails a read during which the database has become unreliable.
 func (s *Store) recoverPanic(doing string, err *error) {
 	if r := recover(); r != nil {
 		*err = errors.Join(*err, fmt.Errorf("%s in %s: %w: %v", doing, s.opts.Dir, ErrCorrupt, r))
 	}
+	*err = cmp.Or(*err, s.unreliable())
 }
 
 // readError adds context to a database error, and wraps ErrCorrupt if a file is corrupt.

@@ -84,7 +84,7 @@ type tappedCommit struct {
 var (
 	errTapNew      = errors.New("no snapshot was taken yet")
 	errTapOverflow = errors.New("commits arrived faster than they were uploaded")
-	errTapBypassed = errors.New("corrupt data was removed")
+	errTapBypassed = errors.New("sstables were ingested")
 	errTapPins     = errors.New("commits that await their upload kept deleted files on a disk that needs the space")
 )
 

@@ -33,7 +33,7 @@ func setBytes(t testing.TB, s *Store, n int) {
 
 func TestTapPausesForWhatItCannotReplay(t *testing.T) {
 	for name, change := range map[string]func(s *Store) error{
-		"excise": func(s *Store) error { return s.excise([]byte{keys.KindData}, []byte{keys.KindData + 1}) },
+		"ingestion": func(s *Store) error { return s.ingest(nil) },
 		"merge": func(s *Store) error {
 			return s.writeDirectly(true, func(b *pebble.Batch) error { return b.Merge(keys.Meta("x"), nil, nil) })
 		},

@@ -24,7 +24,7 @@ import (
 // block, so binary search finds the first entry that reaches a given time. It is only an upper
 // bound, because the batch that set it may have been removed, so callers also check the batch. A
 // record with a future timestamp inflates the bound of its own block only.
-const timeBlock base.Offset = 1 << 18
+const timeBlock = layout.TimeBlock
 
 // trackTimestamp updates MaxTimestamp for a batch appended at an offset.
 func (a *appendState) trackTimestamp(at base.Offset, ms int64) {

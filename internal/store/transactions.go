@@ -3,7 +3,6 @@ package store
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"sort"
@@ -62,24 +61,7 @@ func (p *Partition) setUnstable(first base.Offset) {
 
 // transactional returns a batch's role in a transaction and, for a marker, its contents.
 func (a *Append) transactional() (kind layout.TxnKind, m recordbatch.Marker, err error) {
-	h := &a.Header
-	switch {
-	case !h.IsTransactional() && !h.IsControl():
-		return layout.TxnNone, m, nil
-	case h.IsControl():
-		if m, err = recordbatch.ParseMarker(a.Batch); err != nil {
-			return layout.TxnNone, m, err
-		}
-		if m.Commit {
-			return layout.TxnCommit, m, nil
-		}
-		return layout.TxnAbort, m, nil
-	case h.ProducerID < 0 || h.ProducerEpoch < 0:
-		return layout.TxnNone, m, fmt.Errorf("%w: transactional batch has producer ID %d and epoch %d", recordbatch.ErrInvalidRecord, h.ProducerID, h.ProducerEpoch)
-	case h.BaseSequence == recordbatch.NoSequence:
-		return layout.TxnPlain, m, nil
-	}
-	return layout.TxnData, m, nil
+	return layout.TxnKindOf(&a.Header, a.Batch)
 }
 
 // indexTxnBatch is indexBatch for a batch that may be transactional. It returns the first offset of

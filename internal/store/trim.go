@@ -257,7 +257,7 @@ func (p *Partition) change(fn func(b *pebble.Batch, st *layout.PartitionState) e
 			if err := fn(b, &st); err != nil {
 				return err
 			}
-			if err := b.Set(keys.Partition(keys.KindState, p.id), st.Encode(), nil); err != nil {
+			if err := setStateAndCopy(b, p.id, &st); err != nil {
 				return err
 			}
 			bytesRemoved = p.app.StoredBytes() - st.StoredBytes()
@@ -283,6 +283,12 @@ func (p *Partition) change(fn func(b *pebble.Batch, st *layout.PartitionState) e
 		return p.changeReplicated(t)
 	}
 	return p.store.commit(t)
+}
+
+// setStateAndCopy stores a partition's state twice, because no batch tells what was removed.
+func setStateAndCopy(b *pebble.Batch, id base.PartitionID, st *layout.PartitionState) error {
+	v := st.Encode()
+	return errors.Join(b.Set(keys.Partition(keys.KindState, id), v, nil), b.Set(keys.StateCopy(id), v, nil))
 }
 
 // changeReplicated applies a change to the local replica only, between two Apply calls. The change

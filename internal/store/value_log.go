@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/vlog"
@@ -84,6 +85,24 @@ func (d *dataIter) batchTo(alloc func(n int) []byte) (b []byte, mine bool, err e
 	return b, true, d.readValue(&ref, b)
 }
 
+// verify checks the result of reading the current batch, and records the value log file of one that is damaged.
+func (d *dataIter) verify(batch []byte, err error) (h recordbatch.Header, _ error) {
+	if err != nil {
+		return h, err
+	}
+	if h, err = recordbatch.Verify(batch); err != nil {
+		d.blame(err)
+	}
+	return h, err
+}
+
+// blame records the file of the current batch as damaged, if that is in the value log.
+func (d *dataIter) blame(cause error) {
+	if ref, ok := vlog.DecodeRef(d.Value()); ok {
+		d.s.fileDamaged(d.s.values.Path(ref.File), cause)
+	}
+}
+
 // readValue reads a batch from the value log into b.
 func (d *dataIter) readValue(ref *vlog.Ref, b []byte) error {
 	if err := d.open(ref); err != nil {
@@ -103,6 +122,9 @@ func (d *dataIter) readValue(ref *vlog.Ref, b []byte) error {
 func (d *dataIter) open(ref *vlog.Ref) error {
 	if d.file != nil && d.number == ref.File {
 		return nil
+	}
+	if ref.File == vlog.LostFile {
+		return errBatchesLost
 	}
 	if err := d.closeFile(); err != nil {
 		return err
@@ -137,7 +159,10 @@ func (d *dataIter) Close() error {
 	return err
 }
 
+var errBatchesLost = fmt.Errorf("%w: records were lost with a damaged file; %s", ErrCorrupt, salvageRemedy)
+
 func (d *dataIter) corrupt(r *vlog.Ref, cause error) error {
+	d.s.fileDamaged(d.s.values.Path(r.File), cause)
 	return fmt.Errorf("%w: %d bytes at %d of %s: %w", ErrCorrupt, r.Size, r.Offset, d.s.values.Path(r.File), cause)
 }
 

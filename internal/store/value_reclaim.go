@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/vlog"
@@ -52,7 +52,7 @@ func (s *Store) sweepValues() (err error) {
 		return s.readError("the value log index", err)
 	}
 	defer func() {
-		if cerr := it.Close(); !pebble.IsCorruptionError(cerr) {
+		if cerr := it.Close(); !integrity.IsCorruption(cerr) {
 			err = errors.Join(err, s.readError("the value log index", cerr))
 		}
 	}()
@@ -61,7 +61,7 @@ func (s *Store) sweepValues() (err error) {
 			continue
 		}
 		if err := it.Error(); err != nil {
-			if pebble.IsCorruptionError(err) {
+			if integrity.IsCorruption(err) {
 				continue // keep the file, which may have live data
 			}
 			return s.readError("the value log index", err)
@@ -452,10 +452,7 @@ func (p *Partition) readValues(live []liveValue) (batches [][]byte, err error) {
 			continue
 		}
 		b, err := it.batch()
-		if err == nil {
-			_, err = recordbatch.Verify(b)
-		}
-		if err != nil {
+		if _, err = it.verify(b, err); err != nil {
 			return nil, fmt.Errorf("moving the batch at position %d of partition %d: %w", v.at, p.id, err)
 		}
 		batches[i] = bytes.Clone(b)

@@ -240,12 +240,6 @@ func (b *shareBackend) Write(w queue.Write, _ func()) error {
 		if err := b.Admit(w); err != nil {
 			return err
 		}
-		// A corrupt replica that has peers is replaced instead.
-		if s := b.host.core.Machine.Image().Shard(b.p.Shard); s != nil && len(s.Replicas) == 1 {
-			if err := b.ExciseCorrupt(w); err != nil {
-				return err
-			}
-		}
 		if len(w.Ops) > 0 {
 			return raft.WriteShare(ctx, b.p.ID(), b.at.Epoch(), b.group, w)
 		}

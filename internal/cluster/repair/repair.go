@@ -158,14 +158,6 @@ func (rp *Repairer) mark(running []*core.Shard, damaged map[base.ShardID]error) 
 			sh.Kick()
 		}
 	}
-	for _, sh := range running {
-		if s, cause := rp.core.Machine.Image().Shard(sh.ID), damaged[sh.ID]; s != nil && cause != nil {
-			if len(s.Replicas) == 1 {
-				cause = nil // no rebuild would clear the mark of an only replica
-			}
-			errs = append(errs, rp.core.Store.MarkCorrupt(sh.ID, sh.Replica, cause))
-		}
-	}
 	return errs
 }
 

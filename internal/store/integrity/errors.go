@@ -20,3 +20,15 @@ const Remedy = "put an intact copy of the file back, or move the directory aside
 func corrupt(file any, format string, args ...any) error {
 	return fmt.Errorf("%w: %v %w; nothing was changed: %s", ErrCorrupt, file, fmt.Errorf(format, args...), Remedy)
 }
+
+// DamagedError reports sstables or blob files without which a store cannot open. It matches ErrCorrupt.
+type DamagedError struct {
+	Files []string // base names
+	// Incomplete means that the files are missing or have the wrong size, as in an incomplete copy of the directory.
+	Incomplete bool
+
+	err error
+}
+
+func (e *DamagedError) Error() string { return e.err.Error() }
+func (e *DamagedError) Unwrap() error { return e.err }

@@ -65,6 +65,12 @@ func IsWAL(name string) bool {
 	return id.kind == kindWAL
 }
 
+// IsOptions reports whether a name is that of a file with Pebble's options.
+func IsOptions(name string) bool {
+	id, _ := parseName(name)
+	return id.kind == kindOptions
+}
+
 // String returns the name of one of Pebble's files, without the value of a marker.
 func (id fileID) String() string {
 	return fmt.Sprintf("%s%06d%s", affixes[id.kind].prefix, id.number, affixes[id.kind].suffix)

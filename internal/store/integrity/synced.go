@@ -65,11 +65,13 @@ func decodeSynced(b []byte) (s synced) {
 
 func readSynced(fsys vfs.FS, dir string) (synced, error) {
 	f, err := fsys.Open(fsys.PathJoin(dir, SyncedName))
-	if errors.Is(err, fs.ErrNotExist) {
-		return synced{}, nil
-	} else if err != nil {
-		return synced{}, err
+	var b []byte
+	if err == nil {
+		b, err = io.ReadAll(io.LimitReader(f, syncedBytes))
+		err = errors.Join(err, f.Close())
 	}
-	b, err := io.ReadAll(io.LimitReader(f, syncedBytes))
-	return decodeSynced(b), errors.Join(err, f.Close())
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrCorrupt) {
+		return synced{}, nil
+	}
+	return decodeSynced(b), err
 }

@@ -1,7 +1,6 @@
 package integrity
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -46,6 +45,7 @@ type verifier struct {
 
 // Verify checks that Pebble can open a locked directory without losing durable data. It writes nothing. Its
 // error matches ErrCorrupt and names the file, or matches ErrNewerFormat, or is that of the file system or of Read.
+// It is a *DamagedError if the MANIFEST and the WALs are intact, so that the store can be salvaged.
 func Verify(o Options) (_ Verified, err error) {
 	v := &verifier{Options: o, markers: make(map[fileID]string)}
 	for _, name := range o.Names {
@@ -65,11 +65,11 @@ func Verify(o Options) (_ Verified, err error) {
 		checks = []func() error{v.checkFormat, v.checkForeign, v.checkNew}
 	}
 	for _, check := range checks {
-		if err := check(); err != nil {
-			return Verified{}, err
+		if err = check(); err != nil {
+			break
 		}
 	}
-	return Verified{extent{v.manifest.number, v.bytes}}, nil
+	return Verified{extent{v.manifest.number, v.bytes}}, err
 }
 
 // walNumberGap is how far the number of a WAL without records can be above the MANIFEST's next.
@@ -224,7 +224,8 @@ func (v *verifier) checkDatabase() error {
 }
 
 func (v *verifier) openReadOnly(names []string) (err error) {
-	view := &listedFS{FS: v.FS, names: names, opened: "marker.*"}
+	// The options hold no data. Pebble would only compare them with its own, and fail if they were damaged.
+	view := &listedFS{FS: v.FS, names: slices.DeleteFunc(slices.Clone(names), IsOptions), opened: "marker.*"}
 	defer func() {
 		if r := recover(); r != nil {
 			err = corrupt(view.opened, "cannot be decoded: %v", r)
@@ -236,11 +237,9 @@ func (v *verifier) openReadOnly(names []string) (err error) {
 	o.FS, o.ReadOnly, o.DisableConsistencyCheck, o.Experimental.FileCacheShards = blobs, true, true, 1
 	o.EventListener = &pebble.EventListener{DataCorruption: func(info pebble.DataCorruptionInfo) { damaged = info.Path }}
 	db, err := pebble.Open(v.Dir, o)
-	switch id, _ := parseName(view.opened); {
+	switch {
 	case errors.As(err, new(*fs.PathError)), errors.As(err, new(syscall.Errno)): // no evidence of corruption
 		return err
-	case err != nil && id.kind == kindOptions:
-		return fmt.Errorf("%w: %s cannot be decoded: %w; nothing was changed: delete the file, which holds no data", ErrCorrupt, id, err)
 	case err != nil:
 		return corrupt(view.opened, "cannot be loaded: %w", err)
 	}
@@ -248,10 +247,17 @@ func (v *verifier) openReadOnly(names []string) (err error) {
 	if err := v.checkTables(db); err != nil {
 		return err
 	}
-	if err = v.Read(db); IsCorruption(err) {
-		return corrupt(v.FS.PathBase(cmp.Or(damaged, view.opened)), "has unreadable metadata: %w", err)
+	if err = v.Read(db); !IsCorruption(err) {
+		return err
 	}
-	return err
+	if file, ok := errors.AsType[*FileError](err); ok {
+		damaged = file.Path
+	}
+	if damaged == "" {
+		return corrupt(view.opened, "has unreadable metadata: %w", err)
+	}
+	name := v.FS.PathBase(damaged)
+	return &DamagedError{Files: []string{name}, err: corrupt(name, "has unreadable metadata: %w", err)}
 }
 
 // checkTables compares the sstables and blob files with the MANIFEST.
@@ -265,20 +271,36 @@ func (v *verifier) checkTables(db *pebble.DB) error {
 	for b := range version.BlobFiles.All() {
 		live[fileID{kindBlob, uint64(b.Physical.FileNum)}] = b.Physical.Size
 	}
+	damaged := &DamagedError{Incomplete: true}
 	for id, size := range live {
-		if !v.has(id) {
-			return corrupt(id, "is missing, but %s lists it", v.manifest)
-		}
-		if id.kind == kindBlob {
-			continue // a truncated blob file fails only the reads that need it
-		}
-		if info, err := v.FS.Stat(v.path(id)); err != nil {
+		err := v.checkSize(id, size)
+		if errors.Is(err, ErrCorrupt) {
+			damaged.Files, damaged.err = append(damaged.Files, id.String()), err
+		} else if err != nil {
 			return err
-		} else if uint64(info.Size()) != size {
-			return corrupt(id, "has %d bytes, but %s lists it with %d", info.Size(), v.manifest, size)
 		}
 	}
-	return v.checkUnlisted(live)
+	if len(damaged.Files) > max(1, len(live)/2) { // the device is away, or a copy has only begun
+		return damaged.err
+	}
+	if err := v.checkUnlisted(live); err != nil || damaged.err == nil {
+		return err
+	}
+	return damaged
+}
+
+func (v *verifier) checkSize(id fileID, size uint64) error {
+	if !v.has(id) {
+		return corrupt(id, "is missing, but %s lists it", v.manifest)
+	}
+	if id.kind == kindBlob {
+		return nil // a truncated blob file fails only the reads that need it
+	}
+	info, err := v.FS.Stat(v.path(id))
+	if err == nil && uint64(info.Size()) != size {
+		return corrupt(id, "has %d bytes, but %s lists it with %d", info.Size(), v.manifest, size)
+	}
+	return err
 }
 
 // checkUnlisted checks that the sstables that Pebble will delete are redundant. It detects a MANIFEST without its last

@@ -72,6 +72,10 @@ func Revisit(p base.PartitionID) []byte { return append(Partition(KindProducers,
 // Tombstones.
 func Tiered(p base.PartitionID) []byte { return append(Partition(KindProducers, p), 3) }
 
+// StateCopy returns the key of a copy of the partition's state as of its last trim or compaction. It is deleted like
+// Tombstones, and only a salvage reads it.
+func StateCopy(p base.PartitionID) []byte { return append(Partition(KindProducers, p), 4) }
+
 // PutEntry writes the key that Entry returns into k.
 func PutEntry(k []byte, kind byte, p base.PartitionID, o base.Offset) {
 	_ = k[EntryLen-1]

@@ -97,6 +97,18 @@ func Position(p base.PartitionID, position base.RaftIndex) []byte {
 	return Entry(KindData, p, base.Offset(position))
 }
 
+// Kinds of deferred removal. A deferred removal runs once the Raft log has no entries at or below
+// its position.
+const (
+	DeferredOne byte = 1 // the partition's data at the position
+	DeferredAll byte = 2 // the partition's data up to and including the position
+)
+
+// ParseDeferred is the inverse of Deferred, for a key of DeferredLen bytes.
+func ParseDeferred(k []byte) (position base.RaftIndex, p base.PartitionID, what byte) {
+	return base.RaftIndex(binary.BigEndian.Uint64(k[9:])), base.PartitionID(binary.BigEndian.Uint64(k[17:])), k[25]
+}
+
 // Deferred returns the key of a deferred removal. The value is the approximate size of the data,
 // as a varint.
 func Deferred(id base.ShardID, position base.RaftIndex, p base.PartitionID, what byte) []byte {

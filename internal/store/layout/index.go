@@ -3,6 +3,7 @@ package layout
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math"
 
 	"github.com/leatlog/leat/internal/base"
@@ -34,6 +35,30 @@ const (
 
 // IsMarker reports whether the batch ends a transaction.
 func (k TxnKind) IsMarker() bool { return k >= TxnAbort }
+
+// TxnKindOf returns the role of a batch, and its marker if it is one.
+func TxnKindOf(h *recordbatch.Header, batch []byte) (kind TxnKind, m recordbatch.Marker, err error) {
+	switch {
+	case !h.IsTransactional() && !h.IsControl():
+		return TxnNone, m, nil
+	case h.IsControl():
+		if m, err = recordbatch.ParseMarker(batch); err != nil {
+			return TxnNone, m, err
+		}
+		if m.Commit {
+			return TxnCommit, m, nil
+		}
+		return TxnAbort, m, nil
+	case h.ProducerID < 0 || h.ProducerEpoch < 0:
+		return TxnNone, m, fmt.Errorf("%w: transactional batch has producer ID %d and epoch %d", recordbatch.ErrInvalidRecord, h.ProducerID, h.ProducerEpoch)
+	case h.BaseSequence == recordbatch.NoSequence:
+		return TxnPlain, m, nil
+	}
+	return TxnData, m, nil
+}
+
+// TimeBlock is the number of offsets whose index entries share a running maximum timestamp.
+const TimeBlock base.Offset = 1 << 18
 
 // IndexEntry describes one batch; its key holds the base offset.
 type IndexEntry struct {

@@ -174,3 +174,13 @@ func (r *ShardRecord) Decode(b []byte) error {
 	}
 	return errors.New("malformed shard record")
 }
+
+// LostReplica is the value of the corruption mark of a replica that has lost more than batches, and must not run.
+// Earlier versions take it for the text of an ordinary mark.
+const LostReplica = "the replica has lost part of its state"
+
+// MemberVersion is the value of the key that assigns a partition to a shard.
+const MemberVersion = 1
+
+// These settings mark a shard that has had a transaction or a table, and one that has had a share group.
+const TransactionsSetting, SharesSetting = "transactions", "shares"

@@ -4,7 +4,7 @@
 //
 // Configure sets Pebble's static options. A BlobMerger counts the references from sstables to blob
 // files; a store with too many is fragmented, and its compactions then merge blob files. A Scheduler
-// starts Pebble's compactions, keeps the manual ones from starving, cancels those whose reads fail, and
+// starts Pebble's compactions, keeps the manual ones from starving, pauses them when space is lacking, and
 // in a fragmented store groups them into passes. Shrink scales all units down for tests.
 //
 // The store forwards Pebble's events to the BlobMerger and the Scheduler. Those methods may be called

@@ -27,6 +27,7 @@ type passes struct {
 	paused  bool                           // between passes
 	flushes int64                          // since the last pass
 	manual  map[*manualCompaction]struct{} // calls of Scheduler.Compact in progress
+	failed  error                          // see Fail
 	timer   *time.Timer                    // runs while a compaction waits for a pass
 }
 
@@ -100,10 +101,25 @@ func (p *passes) addManual(cancel context.CancelCauseFunc) (remove func()) {
 	}
 }
 
-// Retrying records a compaction that lacked space or that ReadFailed has canceled, and ends the manual ones
-// that have waited for too many of those. Pebble would repeat it forever, while their callers may be needed
-// to free space.
-func (p *passes) Retrying(err error) {
+// Fail ends the manual compactions with an error, and lets no other start. It may be called under Pebble's locks.
+func (p *passes) Fail(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.failed = err
+	for m := range p.manual {
+		m.cancel(err)
+	}
+}
+
+func (p *passes) failure() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.failed
+}
+
+// retrying records a compaction that lacked space, and ends the manual ones that have waited for too many of
+// those. Pebble would repeat it forever, while their callers may be needed to free space.
+func (p *passes) retrying(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for m := range p.manual {

@@ -202,27 +202,3 @@ func TestPebbleReturnsErrorOfManualCompaction(t *testing.T) {
 			"automatic compactions write less with three levels")
 	})
 }
-
-// Pebble records no problem spans in the time of synctest.
-func TestPebbleAvoidsInputOfCanceledCompaction(t *testing.T) {
-	s := NewScheduler(NewBlobMerger(BlobOptions{}), func() bool { return false })
-	var once sync.Once
-	var avoided bool
-	o := &pebble.Options{DisableAutomaticCompactions: true, EventListener: &pebble.EventListener{CompactionEnd: func(pebble.CompactionInfo) {
-		if s.CompactionCanceled() != nil {
-			avoided = !s.problems.Addr().Interface().(interface{ IsEmpty() bool }).IsEmpty()
-		}
-	}}}
-	o.FS = slowCompactionFS{vfs.NewMem(), func() time.Duration {
-		once.Do(func() { s.ReadFailed(pebble.ErrCorruption) })
-		return 0
-	}}
-	o.Experimental.CompactionScheduler = s
-	db, err := pebble.Open("db", o)
-	require.NoError(t, err)
-	for range 2 { // the first compaction only moves the sstable
-		require.NoError(t, errors.Join(db.Set([]byte("k"), nil, nil), s.Compact(t.Context(), db, []byte("a"), []byte("z"))))
-	}
-	require.NoError(t, db.Close())
-	require.True(t, avoided)
-}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -13,11 +14,10 @@ import (
 type Scheduler struct {
 	*granter
 	passes
-	guard
-	failures
-	turns turns
-	blobs *BlobMerger
-	held  func() bool
+	turns   turns
+	backoff backoff
+	blobs   *BlobMerger
+	held    func() bool
 }
 
 var _ pebble.CompactionScheduler = (*Scheduler)(nil)
@@ -41,9 +41,8 @@ func NewScheduler(blobs *BlobMerger, held func() bool) *Scheduler {
 func (s *Scheduler) Register(n int, db pebble.DBForCompaction) {
 	if db, ok := db.(*pebble.DB); ok {
 		s.turns.attach(db)
-		s.guard.attach(db)
 	}
-	s.granter.Register(n, heldDB{guardedDB{db, &s.guard}, s})
+	s.granter.Register(n, heldDB{db, s})
 }
 
 // FlushEnded counts a flush. Only Pebble's FlushEnd event may call it, which holds the mutex of the database.
@@ -52,11 +51,16 @@ func (s *Scheduler) FlushEnded() {
 	s.Flushed()
 }
 
-// CompactionFailed counts a compaction that could not read its input. Only Pebble's CompactionEnd event may call it.
-func (s *Scheduler) CompactionFailed(err error) {
-	s.failures.add(err)
-	s.turns.compactionFailed()
+// BackOff pauses all compactions after one has lacked space.
+func (s *Scheduler) BackOff(err error) {
+	s.retrying(err)
+	if pause := s.backoff.begin(); pause > 0 {
+		time.AfterFunc(pause, s.granter.wake)
+	}
 }
+
+// Held reports that no compaction may start.
+func (s *Scheduler) Held() bool { return s.held() || s.backoff.paused() || s.failure() != nil }
 
 // Running reports whether a compaction is running.
 func (s *Scheduler) Running() bool { return s.running.Load() > 0 }
@@ -73,6 +77,9 @@ func (s *Scheduler) Compact(ctx context.Context, db DB, from, to []byte) error {
 	waiting, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer s.addManual(cancel)()
+	if err := s.failure(); err != nil {
+		return err
+	}
 	flush, err := s.turns.run(func() error { return db.Compact(waiting, from, to, false) })
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
 		err = context.Cause(waiting)
@@ -99,7 +106,7 @@ type heldDB struct {
 
 // GetWaitingCompaction reports whether a compaction can run.
 func (d heldDB) GetWaitingCompaction() (bool, pebble.WaitingCompaction) {
-	if d.s.held() {
+	if d.s.Held() {
 		return false, pebble.WaitingCompaction{}
 	}
 	waiting, c := d.DBForCompaction.GetWaitingCompaction()

@@ -120,17 +120,6 @@ func (t *turns) flushEnded() {
 	t.applyLocked()
 }
 
-// compactionFailed uses up half of an automatic turn. Pebble retries a compaction of an unreadable sstable in L0 forever,
-// and an idle database has no flushes that would end the turn. The caller holds the mutex of the database.
-func (t *turns) compactionFailed() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.pending > 0 && !t.suspended {
-		t.flushes += turnFlushes / 2
-		t.applyLocked()
-	}
-}
-
 // applyLocked begins the next turn if it is due. The caller holds both mutexes.
 func (t *turns) applyLocked() {
 	suspend := t.flushes/turnFlushes%2 == 1

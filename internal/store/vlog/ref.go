@@ -22,6 +22,10 @@ const (
 	headLen = 21
 )
 
+// LostFile is the number of a file that never exists. A reference into it takes the place of a batch that a salvage
+// could not read. Every version treats that batch like one in a missing file.
+const LostFile = 0
+
 func newRef(file uint64, offset int64, b []byte) Ref {
 	return Ref{File: file, Offset: uint32(offset), Size: uint32(len(b)), Head: headSum(b)}
 }

@@ -15,6 +15,7 @@ var layers = [][]string{
 	{"internal/queue", "internal/tx/turn", "internal/store/diskfs", "internal/store/inuse", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/overlay", "internal/store/rowcache", "internal/wire/tableapi", "internal/wire/mirrorstate"},
 	{"internal/wire/queueapi", "internal/store/producers", "internal/store/tuning", "internal/store/vlog"},
 	{"internal/store/integrity", "internal/store/purge", "internal/store/volume"},
+	{"internal/store/salvage"},
 	{"internal/access", "internal/access/accesstest", "internal/test/batchtest", "internal/store"},
 	{"internal/admin", "internal/access/sasl", "internal/dial/handover", "internal/directory/dirlock", "internal/table/expiry", "internal/backup/segments", "internal/queue/share"},
 	{"internal/kafkabackend/optional"},
@@ -66,7 +67,7 @@ var owners = []struct {
 }{
 	{
 		dependency: "github.com/cockroachdb/pebble",
-		from:       []string{"internal/store", "internal/store/diskfs", "internal/store/inuse", "internal/store/integrity", "internal/store/overlay", "internal/store/purge", "internal/store/tuning", "internal/store/vlog", "internal/store/volume", "internal/sim/faultdisk", "internal/test/scale"},
+		from:       []string{"internal/store", "internal/store/diskfs", "internal/store/inuse", "internal/store/integrity", "internal/store/overlay", "internal/store/purge", "internal/store/salvage", "internal/store/tuning", "internal/store/vlog", "internal/store/volume", "internal/sim/faultdisk", "internal/test/scale"},
 		inTests:    []string{"", "cmd/leat", "internal/backup", "internal/test/e2e/...", "replication"}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
 	},
 	{

@@ -1,0 +1,39 @@
+package store
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/layout"
+)
+
+// errSharesLost is returned where the absence of a share group's state would otherwise look like a group without jobs.
+var errSharesLost = fmt.Errorf("%w: the state of queues was lost with a damaged file; %s", ErrCorrupt, salvageRemedy)
+
+// loadLostShares reads and reports the partitions in which a salvage has removed the state of share groups.
+func (s *Store) loadLostShares() error {
+	v, ok, err := s.Get(layout.LostSharesSetting)
+	if err != nil || !ok {
+		return err
+	}
+	if err := json.Unmarshal(v, &s.lostShares); err != nil {
+		return fmt.Errorf("%w: setting %q: %w", ErrCorrupt, layout.LostSharesSetting, err)
+	}
+	d := Damage{Err: errSharesLost}
+	for _, r := range s.lostShares {
+		d.spans = append(d.spans, partitionSpan(r[0], r[1]))
+	}
+	s.report(layout.LostSharesSetting, d)
+	return nil
+}
+
+// SharesLost reports whether a salvage may have removed the state of share groups in a standalone partition. Until
+// AcceptLostShares, the groups without state there fail with ErrCorrupt, and so does ShareGroups.
+func (s *Store) SharesLost(id base.PartitionID) bool { return s.lostShares.Contains(id) }
+
+// AcceptLostShares ends SharesLost. The store must not be in concurrent use.
+func (s *Store) AcceptLostShares() error {
+	s.lostShares = nil
+	return s.Update(func(tx *Tx) error { return tx.Delete(layout.LostSharesSetting) })
+}
