@@ -129,7 +129,7 @@ func TestReclaimCopiesOnlyValuesOfFilesWithGarbage(t *testing.T) {
 				s.trim(2, 70)
 				unused = s.unused()
 				require.NoError(t, reclaim(s))
-				require.Less(t, s.copied(), unused*9/10) // the sstables have as many live bytes as unused ones, less a tenth
+				require.Less(t, s.copied(), unused/2, "whole sstables would be nine tenths")
 				require.Less(t, s.db.Metrics().BlobFiles.ValueSize, uint64(8*100*sharedValueBytes-unused/2))
 				s.requireIntact()
 			})
@@ -162,7 +162,7 @@ func TestFullDiskFreesSharedBlobFiles(t *testing.T) {
 }
 
 // Another program takes the space while a merge writes its blob file.
-func TestMergeWithoutSpaceIsAbandoned(t *testing.T) {
+func TestPebbleAbandonsMergeWithoutSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f faults
 		fs := f.wrap(quotaDisk(256 << 20).FS())

@@ -126,12 +126,22 @@ func (d *DB) RewriteBlobs(ctx context.Context) error {
 
 // removeSome moves the live values out of as many of the files as the disk has space for, and returns their ids. It
 // copies at most their garbage divided by ratio. A file outlasts this if a Pebble snapshot still reads a deleted value in it.
+func (d *DB) removeSome(ctx context.Context, blobs map[uint64]blob, ratio float64) (ids []uint64, err error) {
+	// Other writes continue, so half of the space is left to them if any file allows that.
+	spare := d.SpareBytes()
+	ids, err = d.removeWithin(ctx, blobs, ratio, spare/2)
+	if err != nil || len(ids) > 0 {
+		return ids, err
+	}
+	return d.removeWithin(ctx, blobs, ratio, spare)
+}
+
+// removeWithin is removeSome for a given amount of space.
 //
 // A file is freed only after the last of its values has moved, so the copies of all chosen files must fit at once.
 // The oldest files go first: files of the same age have adjacent batches of each partition, which one merge can copy.
-func (d *DB) removeSome(ctx context.Context, blobs map[uint64]blob, ratio float64) (ids []uint64, err error) {
-	space := d.SpareBytes() / 2 // other writes continue
-	var byKind [256][]uint64    // scattered rows that cost too much must not keep batches from being freed
+func (d *DB) removeWithin(ctx context.Context, blobs map[uint64]blob, ratio float64, space int64) ([]uint64, error) {
+	var byKind [256][]uint64 // scattered rows that cost too much must not keep batches from being freed
 	var used [256]int64
 	for _, id := range slices.Sorted(maps.Keys(blobs)) {
 		if b := blobs[id]; b.used <= space-used[b.kind] {

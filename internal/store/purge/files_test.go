@@ -106,6 +106,10 @@ func TestRewriteBlobsRemovesUnusedValues(t *testing.T) {
 				require.Len(t, blobs, 1)
 				require.NotEmpty(t, filesWith(t, d, string(value(deleted))))
 
+				live := int64((partitions*perPartition - 1) * len(value(0)))
+				d.SpareBytes = func() int64 { return live - 1 }
+				require.ErrorIs(t, d.RewriteBlobs(ctx), ErrNoSpace)
+				d.SpareBytes = func() int64 { return live + live/4 }
 				require.NoError(t, d.RewriteBlobs(ctx))
 				require.NoError(t, d.AwaitRemoval(ctx, nil, 0, func(string) bool { return false }))
 

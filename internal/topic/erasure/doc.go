@@ -27,8 +27,8 @@
 // # Cost
 //
 // A requested run compacts every compacted topic that has new records, and rewrites the files that have garbage. An sstable
-// of records that no compaction has rewritten yet is rewritten once. Beside heavy writes, the run also copies all values
-// of the sstables that reference a blob file with garbage.
+// of records that no compaction has rewritten yet is rewritten once. To remove a blob file with garbage, the run copies its live
+// values and those between them in each partition. For a table that is usually all of its large rows.
 //
 // # Special cases
 //
