@@ -21,8 +21,10 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/internal/cluster/recovery"
+	"github.com/leatlog/leat/internal/directory/loss"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/standalone"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/replication"
 )
@@ -181,6 +183,11 @@ func (c *ClusterConfig) listenerOptions(name string) (opts []KafkaOption, err er
 		opts = append(opts, WithKafkaTLS(cfg))
 	}
 	return append(opts, c.Kafka...), nil
+}
+
+// openStoppedNode is loss.Options.OpenNode.
+func (c *Config) openStoppedNode(s *store.Store) (loss.Node, error) {
+	return recovery.OpenNode(s, c.raftFS(), c.Dir)
 }
 
 // recoverNode implements Recover. cfg is validated and has its defaults.

@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 
+	"github.com/leatlog/leat/internal/directory/loss"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
 )
 
 const noClusterSupport = "this program was built with the tag leat_nocluster, which leaves out clustering"
@@ -18,6 +20,10 @@ func checkClusterSupport() error {
 
 func (*Log) openNode(context.Context, engine.Machine) error { return checkClusterSupport() }
 func (*Config) checkNodeCertificate() error                 { return checkClusterSupport() }
+
+func (*Config) openStoppedNode(*store.Store) (loss.Node, error) {
+	return nil, errors.New("the directory belongs to a cluster node, but " + noClusterSupport)
+}
 
 func recoverNode(context.Context, Config, RecoverConfig) (Recovery, error) {
 	return Recovery{}, errors.New("leat: cannot recover a cluster: " + noClusterSupport)

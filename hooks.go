@@ -21,11 +21,12 @@ import (
 // such as Close and Producer.Flush, return [ErrInCallback]. A panic in a hook is recovered; see
 // CallbackPanicked.
 type Hooks struct {
-	// StorageFailed is called once, after a disk failure; all later writes are rejected. err
-	// matches [ErrStorageFailed] and wraps the cause.
+	// StorageFailed is called once, when the Log stops after a failed write or because of a damaged file. err
+	// matches [ErrStorageFailed] and wraps the cause. Another goroutine should then close the Log and open it again.
 	StorageFailed func(err error)
 	// DataDamaged is called once for each corrupt file, when the corruption is detected: during
-	// Open, in the background, or by a read. See [Damage].
+	// Open, in the background, or by a read. It is also called for a file that Open has salvaged, and after each Open
+	// for a loss that [Salvage] has not accepted. See [Damage].
 	DataDamaged func(d Damage)
 	// TopicCreated and TopicDeleted are called once the change is durable. A cluster node also calls
 	// TopicCreated during Open, for each existing topic.
@@ -37,7 +38,7 @@ type Hooks struct {
 	Compacted func(tp TopicPartition, recordsRemoved, bytesRemoved int64)
 	// ReplicaDamaged is called on a cluster node when one of its replicas is corrupt. The replica
 	// is rebuilt automatically from the other replicas, and ReplicaReplaced is called when the
-	// rebuild is complete.
+	// rebuild is complete. A shard without other replicas needs [Salvage].
 	ReplicaDamaged  func(r DamagedReplica)
 	ReplicaReplaced func(r DamagedReplica)
 	// NodeDead is called on the nodes of a cluster when a node has been down for
@@ -101,9 +102,11 @@ func (l *Log) compacted(tp base.TopicPartition, records, bytes int64) {
 	}
 }
 
-// Damage describes corruption in the data directory, such as a bit flip on disk or in memory, or a
-// truncated or missing file. Reads that need the corrupt data fail with [ErrCorrupt]. All other
-// data remains readable and writable, and an affected topic can be deleted.
+// Damage describes corruption in the data directory, such as a bit flip, a bad sector, or a truncated or
+// missing file. Reads that need the corrupt data fail with [ErrCorrupt].
+//
+// If only records are unreadable, all other data remains readable and writable. Other damage stops a cluster node at
+// once, and a standalone Log when the storage engine's own work meets it; see [ErrStorageFailed].
 type Damage struct {
 	// File is the corrupt file, or "" if Err names it.
 	File string

@@ -196,15 +196,26 @@ func Discard(s Storage, epoch int64, now Time) (Write, error) {
 	value, unreadable := s.Get(HeadKey())
 	h, malformed := decodeHead(value)
 	if unreadable != nil || malformed != nil {
-		// No counter has grown this fast, so late writes and acknowledgements match nothing.
-		n := min(max(now.Wall, 1), 1<<45) << 16
-		h = head{sequence: n, lastID: n}
+		h = unknownHead(now)
 	}
 	if epoch != 0 && epoch < h.epoch {
 		return Write{}, fmt.Errorf("%w: %d, not %d", ErrFencedEpoch, h.epoch, epoch)
 	}
 	h = head{sequence: h.sequence + 1, lastID: h.lastID, epoch: max(epoch, h.epoch)}
 	return Write{Sequence: AnySequence, Clear: true, Ops: []Op{{HeadKey(), h.encode()}}}, nil
+}
+
+// Restart returns the Write that starts a share partition at an offset after its state was lost. Its epoch fences no change.
+func Restart(start base.Offset, now Time) Write {
+	h := unknownHead(now)
+	h.exists, h.cursor, h.floor = true, start, start
+	return Write{Sequence: AnySequence, Clear: true, Ops: []Op{{HeadKey(), h.encode()}}}
+}
+
+// unknownHead stands in for a head that is lost. No counter has grown this fast, so late writes and acknowledgements match nothing.
+func unknownHead(now Time) head {
+	n := min(max(now.Wall, 1), 1<<45) << 16
+	return head{sequence: n, lastID: n}
 }
 
 // Info describes a share partition. The counts are of records.

@@ -65,3 +65,19 @@ func Holdings(host engine.SettingsHost, s *store.Store) (*engine.StandaloneState
 	h.Settings = append(h.Settings, engine.NextPartitionIDSetting, producerIDsSetting, engine.LeaderEpochSetting, clusterIDSetting)
 	return h, err
 }
+
+// ReadCatalog returns the topics, without their settings, and the configs in a store that no engine has opened.
+func ReadCatalog(s *store.Store) (topics []engine.StandaloneTopic, _ raftmeta.ConfigSet, _ error) {
+	set, err := openConfigs(s)
+	if err != nil {
+		return nil, raftmeta.ConfigSet{}, err
+	}
+	err = s.Scan(topicPrefix, func(name string, value []byte) error {
+		r, err := decode(name, value)
+		if err == nil {
+			topics = append(topics, engine.StandaloneTopic{Topic: engine.Topic{Name: r.Name, ID: engine.TopicID(r.ID)}, PartitionIDs: r.PartitionIDs})
+		}
+		return err
+	})
+	return topics, set.ConfigSet(), err
+}

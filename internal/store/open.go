@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/inuse"
+	"github.com/leatlog/leat/internal/store/salvage"
 	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/store/volume"
@@ -307,6 +308,9 @@ func Exists(fs FS, dir string) (bool, error) {
 	}
 	if _, err := fs.Stat(dir); err != nil {
 		return false, err
+	}
+	if names, err := fs.List(dir); err == nil && slices.ContainsFunc(names, salvage.IsCopy) {
+		return true, nil // an interrupted salvage may have all files in its copy
 	}
 	desc, err := pebble.Peek(dir, fs)
 	if err != nil {

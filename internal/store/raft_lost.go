@@ -52,18 +52,10 @@ type discard struct{}
 
 func (discard) Write(p []byte) (int, error) { return len(p), nil }
 
-// ReplicaReset describes the replica that ResetReplica leaves.
-type ReplicaReset struct {
-	LogReplica
-	// IsTable reports whether a partition of the shard must have rows.
-	IsTable func(base.PartitionID) bool
-	// Records is as in AdoptedShard.
-	Records func(index base.RaftIndex, term uint64) (AdoptedRecords, error)
-}
-
 // ResetReplica accepts the losses of a shard's only voter, whose Raft state it replaces. The log then starts behind
-// the applied index, and keeps the unapplied entries up to the first that is lost. The store must not be in concurrent use.
-func (s *Store) ResetReplica(r ReplicaReset) (err error) {
+// the applied index, and keeps the unapplied entries up to the first that is lost. newRecords is as
+// AdoptedShard.Records. The store must not be in concurrent use.
+func (s *Store) ResetReplica(r LogReplica, newRecords func(index base.RaftIndex, term uint64) (AdoptedRecords, error)) (err error) {
 	if err := s.beginRead(); err != nil {
 		return err
 	}
@@ -80,11 +72,11 @@ func (s *Store) ResetReplica(r ReplicaReset) (err error) {
 		return fmt.Errorf("%w: shard %d was installing a snapshot", ErrCorrupt, r.Shard)
 	}
 	applied := max(record.Applied, 1)
-	last, term, err := s.salvageableLog(r.LogReplica, applied, members)
+	last, term, err := s.salvageableLog(r, applied, members)
 	if err != nil {
 		return err
 	}
-	records, err := r.Records(applied, term)
+	records, err := newRecords(applied, term)
 	if err != nil {
 		return err
 	}
@@ -108,12 +100,7 @@ func (s *Store) ResetReplica(r ReplicaReset) (err error) {
 		return err
 	}
 	s.forgetShard(r.Shard, members)
-	for _, id := range members {
-		if r.IsTable(id) {
-			err = errors.Join(err, s.restoreRows(id))
-		}
-	}
-	return err
+	return nil
 }
 
 // salvageableLog returns the last entry up to which a replica's unapplied entries are complete, and the highest term in
@@ -172,8 +159,9 @@ func (s *Store) forgetShard(id base.ShardID, members []base.PartitionID) {
 	s.replicaRemoved(id, members)
 }
 
-// restoreRows builds the rows of a replicated table that has none, while no entry is applied.
-func (s *Store) restoreRows(id base.PartitionID) error {
+// RestoreRows builds the rows of a replicated table that has none. It follows ResetReplica and FillHole, and the store must not
+// be in concurrent use.
+func (s *Store) RestoreRows(id base.PartitionID) error {
 	p, err := s.Partition(id)
 	if err != nil || p.rowsAre(true) {
 		return err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
@@ -32,8 +33,20 @@ func (s *Store) loadLostShares() error {
 // AcceptLostShares, the groups without state there fail with ErrCorrupt, and so does ShareGroups.
 func (s *Store) SharesLost(id base.PartitionID) bool { return s.lostShares.Contains(id) }
 
+// HasLostShares reports whether SharesLost holds for any ID.
+func (s *Store) HasLostShares() bool { return len(s.lostShares) > 0 }
+
 // AcceptLostShares ends SharesLost. The store must not be in concurrent use.
 func (s *Store) AcceptLostShares() error {
 	s.lostShares = nil
 	return s.Update(func(tx *Tx) error { return tx.Delete(layout.LostSharesSetting) })
+}
+
+// Replace stores a step without checking its sequence, and in a replica without a Raft entry. The store must not be in
+// concurrent use.
+func (x Share) Replace(w queue.Write) error {
+	if err := x.p.store.EnableShares(); err != nil {
+		return err
+	}
+	return x.p.store.Update(func(tx *Tx) error { return x.apply(tx.b, w) })
 }

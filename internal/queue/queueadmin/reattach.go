@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -45,6 +46,17 @@ func RememberTopic(stored map[string]string, topic string, id engine.TopicID, pa
 	if _, configured := stored[properties.ShareKeep]; configured && len(stored)-len(WithoutTopics(stored)) < rememberedMax {
 		stored[topicPrefix+topic] = formatVersion(id, partitions)
 	}
+}
+
+// AttachedPartitions returns the number of a topic's partitions in which a queue with these properties has got state.
+func AttachedPartitions(stored map[string]string, topic string, id engine.TopicID) int {
+	version := stored[topicPrefix+topic]
+	if version == "" {
+		return 0
+	}
+	count, _ := strings.CutPrefix(version, fmt.Sprintf("%x/", id[:]))
+	n, _ := strconv.Atoi(count) // 0 for the version of another topic
+	return n
 }
 
 // FollowTopics attaches the recreated topics and added partitions of all queues, now and after each change of the topics, until

@@ -41,7 +41,7 @@ var layers = [][]string{
 	{"internal/tx/update"},
 	{"internal/queue/schedule"},
 	{"internal/queue/queueadmin"},
-	{"internal/queue/worker"},
+	{"internal/queue/worker", "internal/directory/loss"},
 	{"internal/queue/deadletter"},
 	{"internal/queue/jobadmin"},
 	{"internal/admin/operate", "internal/dial/protocol"},
