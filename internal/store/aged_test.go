@@ -121,17 +121,19 @@ func (a *agedStore) try(t *testing.T, dir, what, culprit string, changes files) 
 	if err != nil {
 		require.ErrorIs(t, err, ErrCorrupt, what)
 		require.ErrorContains(t, err, path.Base(culprit), what)
-		require.Regexp(t, "restore a backup|delete the file", err.Error(), what)
+		require.False(t, strings.HasPrefix(culprit, "OPTIONS"), what)
+		require.Regexp(t, "restore a backup", err.Error(), what)
 		require.Zero(t, writes.Load(), what)
 		return "rejected"
 	}
-	defer func() { require.NoError(t, s.Close(), what) }()
 	if digest, err := s.Digest(); err == nil && digest == a.digest {
+		closeDamaged(t, s, what)
 		return "whole"
 	}
 	require.True(t, isImmutable(culprit), "%s: data was lost", what)
 	_, err = s.Verify(t.Context(), nil)
 	require.ErrorIs(t, err, ErrCorrupt, what)
+	defer closeDamaged(t, s, what)
 	// A compaction reads the file on one of Pebble's goroutines, where a panic would end the process.
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
@@ -139,6 +141,15 @@ func (a *agedStore) try(t *testing.T, dir, what, culprit string, changes files) 
 		_ = s.compactions.Merge(ctx, s.db, from, to)
 	}
 	return "contained"
+}
+
+// closeDamaged closes a store that may have stopped, because Pebble's own work has met the damage.
+func closeDamaged(t *testing.T, s *Store, what string) {
+	if err := s.Close(); err != nil {
+		require.ErrorIs(t, err, ErrFailed, what)
+		require.ErrorIs(t, err, ErrCorrupt, what)
+		require.NotEmpty(t, s.damages.record.Names(), what)
+	}
 }
 
 func readFile(t *testing.T, fs FS, name string) []byte {

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -405,25 +406,38 @@ func TestReplayedLogIsDurable(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestReadFault checks that a disk read error fails only that read.
+// A read that fails once is repeated. One that fails twice is damage, and fails only that read.
 func TestReadFault(t *testing.T) {
-	var f faults
-	s, p := openPartition(t, Options{FS: f.wrap(NewMemFS()), CacheBytes: 1, TailCacheBytes: 1})
-	appendTo(t, p, sealed(t, -1, -1, -1, 1, strings.Repeat("x", 10<<10)))
-	require.NoError(t, s.Flush())
-	f.set(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileReadAt {
-			return syscall.EIO
+	synctest.Test(t, func(t *testing.T) {
+		var f faults
+		s, p := openPartition(t, Options{FS: f.wrap(NewMemFS()), CacheBytes: 1, TailCacheBytes: 1})
+		appendTo(t, p, sealed(t, -1, -1, -1, 1, strings.Repeat("x", 10<<10)))
+		require.NoError(t, s.Flush())
+		synctest.Wait() // for Pebble's own reads
+		read := func(failures int64, fault error) error {
+			var reads atomic.Int64
+			f.set(func(op errorfs.Op) error {
+				if op.Kind == errorfs.OpFileReadAt && reads.Add(1) <= failures {
+					return fault
+				}
+				return nil
+			})
+			defer f.hook.Store(nil)
+			return p.Read(&Fetch{}, 0, 100)
 		}
-		return nil
+		require.NoError(t, read(1, syscall.EIO))
+		require.NotErrorIs(t, read(2, syscall.ENOMEM), ErrCorrupt)
+		require.Empty(t, s.damages.record.Names())
+
+		err := read(2, syscall.EIO)
+		require.ErrorIs(t, err, syscall.EIO)
+		require.ErrorIs(t, err, ErrCorrupt)
+		require.Len(t, s.damages.record.Names(), 1)
+		require.Len(t, s.Damages(), 1)
+		require.Len(t, values(t, p, 0), 1)
+		appendTo(t, p, sealed(t, -1, -1, -1, 1, "y"))
+		require.NoError(t, s.Close())
 	})
-	err := p.Read(&Fetch{}, 0, 100)
-	require.ErrorIs(t, err, syscall.EIO)
-	require.NotErrorIs(t, err, ErrCorrupt)
-	f.hook.Store(nil)
-	require.Len(t, values(t, p, 0), 1)
-	appendTo(t, p, sealed(t, -1, -1, -1, 1, "y"))
-	require.NoError(t, s.Close())
 }
 
 func TestUpdateThatPanics(t *testing.T) {

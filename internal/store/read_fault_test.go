@@ -55,7 +55,7 @@ func TestLookupsReportEachFailedRead(t *testing.T) {
 				var reads atomic.Int64
 				f.set(func(op errorfs.Op) error {
 					if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst") && reads.Add(1) == fail {
-						return syscall.EIO
+						return syscall.ENOMEM // which, unlike EIO, is not repeated
 					}
 					return nil
 				})
@@ -66,7 +66,7 @@ func TestLookupsReportEachFailedRead(t *testing.T) {
 				}
 				f.hook.Store(nil)
 				if reached = reads.Load() >= fail; reached {
-					require.ErrorIs(t, err, syscall.EIO, "%s, when read %d fails", name, fail)
+					require.ErrorIs(t, err, syscall.ENOMEM, "%s, when read %d fails", name, fail)
 				} else {
 					require.NoError(t, err, name)
 					require.Equal(t, lookup.want, got, name)
