@@ -122,6 +122,9 @@ func (a *agedStore) try(t *testing.T, dir, what, culprit string, changes files) 
 		require.ErrorIs(t, err, ErrCorrupt, what)
 		require.ErrorContains(t, err, path.Base(culprit), what)
 		require.False(t, strings.HasPrefix(culprit, "OPTIONS"), what)
+		if errors.Is(err, ErrFailed) && path.Ext(culprit) == ".sst" { // Pebble has met it while it loaded its statistics
+			return "stopped"
+		}
 		require.Regexp(t, "restore a backup", err.Error(), what)
 		require.Zero(t, writes.Load(), what)
 		return "rejected"

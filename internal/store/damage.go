@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -168,7 +169,7 @@ func (s *Store) salvageDue() error {
 // stopForDamage fails the store for a read that it cannot do without.
 func (s *Store) stopForDamage(cause error) {
 	if info := pebble.ExtractDataCorruptionInfo(cause); info != nil {
-		cause = info.Details // the text of the wrapper has a second line without meaning
+		cause = fmt.Errorf("%s: %w", info.Path, info.Details) // the text of the wrapper has a second line without meaning
 	}
 	if pebble.IsCorruptionError(cause) {
 		cause = fmt.Errorf("%w: %s", ErrCorrupt, cause.Error()) // a logger would print the stack of Pebble's error
@@ -181,9 +182,10 @@ func (s *Store) stopForDamage(cause error) {
 
 // dataCorruption handles Pebble's event for a wrong checksum or a missing file.
 func (s *Store) dataCorruption(info pebble.DataCorruptionInfo) {
-	s.fileDamaged(info.Path, info.Details)
+	err := fmt.Errorf("%s: %w", info.Path, info.Details)
+	s.fileDamaged(info.Path, err)
 	if strings.HasSuffix(info.Path, ".sst") {
-		s.tableReadFailed(info.Details)
+		s.tableReadFailed(err)
 	}
 }
 
@@ -207,6 +209,10 @@ func (s *Store) unreliable() error {
 	return nil
 }
 
+// checksumError matches Pebble's error for a corrupt block. A compaction that meets one in a blob file raises no event, so
+// only this text tells the file.
+var checksumError = regexp.MustCompile(`pebble: file (\d+): block`)
+
 // backgroundError handles an error of Pebble's own work, which Pebble repeats at once and forever. It is a failed read or
 // a lack of space, because diskfs.FailStopFS hides other write errors.
 func (s *Store) backgroundError(err error) {
@@ -215,6 +221,9 @@ func (s *Store) backgroundError(err error) {
 	case errors.Is(err, diskfs.ErrNoSpaceForTable):
 		s.compactions.BackOff(err)
 	default:
+		if m := checksumError.FindStringSubmatch(err.Error()); m != nil && pebble.ExtractDataCorruptionInfo(err) == nil {
+			s.fileDamaged(s.opts.FS.PathJoin(s.opts.Dir, m[1]+".blob"), err)
+		}
 		s.stopForDamage(err)
 		if !s.compactions.Running() { // the collector of statistics, which holds no lock
 			select {

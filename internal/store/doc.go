@@ -24,8 +24,7 @@
 //     (ErrFailed), the directory is no longer modified, and durable data stays readable. The
 //     process keeps running; see diskfs.FailStopFS. A write that returned ErrFailed may or may not
 //     be present after the next Open.
-//   - Corruption is contained. A read of corrupt data returns ErrCorrupt, never wrong data, and
-//     other data stays readable and writable. Damages reports what is affected.
+//   - A read of damaged data returns ErrCorrupt, never wrong data; see "Damage" below.
 //   - Transient errors, such as too many open files, are retried; see diskfs.RetryFS.
 //
 // # Caveats
@@ -33,17 +32,20 @@
 //   - Corruption in the last 32 KiB block of the write-ahead log is indistinguishable from a torn
 //     write. After a crash, and only then, a flipped bit there truncates the log, including later
 //     acknowledged records. Close leaves the log empty.
-//   - Pebble cannot compact a key range that overlaps a corrupt sstable, so files accumulate there.
-//     This affects other partitions in a large store, or in one written by a version that did not
-//     split sstables by partition; see tableSpan.
 //   - Close blocks on a hung fsync.
 //
-// # Corruption and the scrub
+// # Damage
 //
-// One corrupt sstable can affect several partitions. On a standalone Log, a restart clears the alert about corruption,
-// until a read or the scrub finds the corruption again. The scrub may read a copy cached in memory, and so miss
-// corruption on disk. After a read error, the scrub runs up to once a day. A pass without read errors clears the alert
-// about the read error and restores the weekly schedule.
+// A file is damaged if a read finds a wrong checksum, fails twice with an error of the medium, or finds the file short
+// or missing. The read returns ErrCorrupt, and the file is recorded for the next Open (damage.go). There are four states:
+//
+//   - A recorded file. The store runs on, and Open salvages the file if it still fails (salvage.go, package salvage).
+//   - A hole, which is a batch that cannot be read. Only its readers fail, until the owner accepts the loss (holes.go).
+//     Queues whose state a salvage has removed wait for the owner too (share_lost.go).
+//   - A damaged replica, which its cluster replaces. If it has lost more than batches, it does not run (raft_lost.go).
+//   - A stopped store. It stops when Pebble's own work meets damage, and on a cluster node at any damage but a hole.
+//
+// The scrub looks for damage before a reader meets it. It may read a copy cached in memory, and so miss damage on disk.
 //
 // # Read-only stores
 //
@@ -108,6 +110,8 @@
 //	0x03  partition                  producer snapshot: the producer state at an offset
 //	0x03  partition | 1              table: the offset from which compaction has removed no tombstone
 //	0x03  partition | 2              when compaction can remove the next tombstone or marker
+//	0x03  partition | 3              the offset below which the batches are in remote storage
+//	0x03  partition | 4              copy of the partition state, as of the last trim or compaction
 //	0x04  shard | replica | type     Raft: 1 bootstrap record, 2 state, 3 snapshot record, 4 first index, 5 votes,
 //	                                 6 corruption mark
 //	0x05  shard | replica | index    Raft log entry

@@ -38,6 +38,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 	}
 	o.Experimental.SpanPolicyFunc = s.tableSpan
 	o.DisableAutomaticCompactions = s.opts.ReadOnly || s.opts.salvaging
+	o.DisableTableStats = s.opts.ReadOnly // they serve compactions, and a damaged file among them would stop the store
 	o.EventListener = s.events()
 	return o
 }

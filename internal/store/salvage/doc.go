@@ -1,5 +1,5 @@
 // Package salvage makes a healthy store from one with damaged sstables or blob files. It works offline, on a copy, and
-// uses only Pebble's public API. See docs/internals/decisions/0080-salvage.md.
+// uses only Pebble's public API. See docs/internals/decisions/0079-stop-and-salvage.md.
 //
 // A salvage has four steps:
 //
