@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"context"
+	"errors"
 	"encoding/json"
 	"maps"
 	"path"
@@ -21,9 +22,13 @@ import (
 )
 
 // scrubFor opens a store, scrubs it for d, and returns the corruptions found and the bytes read.
-func scrubFor(t *testing.T, fs FS, o ScrubOptions, d time.Duration) ([]Damage, int64) {
+func scrubFor(t *testing.T, fs FS, readOnly bool, o ScrubOptions, d time.Duration) ([]Damage, int64) {
 	t.Helper()
-	s, err := Open(Options{Dir: "log", FS: fs, ApartBytes: 2000, Clock: base.SystemClock{}})
+	// ReadOnly keeps Pebble from reading anything by itself.
+	s, err := Open(Options{Dir: "log", FS: fs, ApartBytes: 2000, Clock: base.SystemClock{}, ReadOnly: readOnly})
+	if readOnly && errors.Is(err, ErrCorrupt) { // the settings
+		return []Damage{{Err: err}}, 0
+	}
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
@@ -52,13 +57,13 @@ func TestScrub(t *testing.T) {
 		changed[name] = bytes.Clone(whole[name])
 		changed[name][len(changed[name])/3] ^= 1
 		synctest.Test(t, func(t *testing.T) {
-			found, _ := scrubFor(t, changed.mem(t), ScrubOptions{}, defaultScrubDelay+time.Minute)
+			found, _ := scrubFor(t, changed.mem(t), true, ScrubOptions{}, defaultScrubDelay+time.Minute)
 			require.NotEmpty(t, found, name)
 		})
 	}
 	require.Greater(t, tried, partitions)
 	synctest.Test(t, func(t *testing.T) {
-		found, read := scrubFor(t, whole.mem(t), ScrubOptions{}, defaultScrubDelay+time.Minute)
+		found, read := scrubFor(t, whole.mem(t), false, ScrubOptions{}, defaultScrubDelay+time.Minute)
 		require.Empty(t, found)
 		require.Greater(t, read, int64(partitions*3*2500))
 	})
@@ -92,17 +97,17 @@ func TestScrubResumesAfterRestart(t *testing.T) {
 		}
 		o := ScrubOptions{BytesPerSecond: 10_000, Delay: time.Second}
 		began := time.Now().Add(time.Second).UnixMilli()
-		_, first := scrubFor(t, fs, o, 5*time.Minute)
+		_, first := scrubFor(t, fs, false, o, 5*time.Minute)
 		require.InDelta(t, 3_000_000, first, 2*scrubChunkBytes)
 		at := state()
 		require.Equal(t, began, at.Began)
 		require.False(t, at.Ended)
-		_, second := scrubFor(t, fs, o, 15*time.Minute)
+		_, second := scrubFor(t, fs, false, o, 15*time.Minute)
 		require.InDelta(t, all, first+second, 3*scrubChunkBytes, "only data read since the last saved position is read again")
 		require.Equal(t, scrubState{Began: began, Ended: true}, state())
-		_, third := scrubFor(t, fs, o, 6*24*time.Hour)
+		_, third := scrubFor(t, fs, false, o, 6*24*time.Hour)
 		require.Zero(t, third)
-		_, fourth := scrubFor(t, fs, o, 24*time.Hour)
+		_, fourth := scrubFor(t, fs, false, o, 24*time.Hour)
 		require.InDelta(t, all, fourth, 2*scrubChunkBytes)
 	})
 }
@@ -147,10 +152,10 @@ func TestScrubCatchesUpAfterRestart(t *testing.T) {
 		}
 		require.NoError(t, s.Close())
 		o := ScrubOptions{Delay: time.Second, Every: 16 * time.Hour, minBytesPerSecond: 1}
-		_, read := scrubFor(t, fs, o, 4*time.Hour)
+		_, read := scrubFor(t, fs, false, o, 4*time.Hour)
 		require.InDelta(t, 5*scrubChunkBytes, read, scrubChunkBytes)
 		time.Sleep(5 * time.Hour)
-		scrubFor(t, fs, o, 6*time.Hour+50*time.Minute)
+		scrubFor(t, fs, false, o, 6*time.Hour+50*time.Minute)
 		require.True(t, scrubStateOf(t, openMem(t, fs)).Ended)
 	})
 }

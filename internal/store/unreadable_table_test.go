@@ -97,8 +97,9 @@ func compactWithBadBlock(t *testing.T, n int64, fault func([]byte) error) bool {
 	synctest.Wait()
 	armed.Store(false)
 	if reads.Load() >= n {
-		require.Error(t, err, "read %d", n)
 		require.ErrorIs(t, s.Failure(), ErrCorrupt, "read %d", n)
+	}
+	if err != nil { // or else the read was for the statistics of the new sstable
 		require.ErrorIs(t, p.Read(new(Fetch), 5, 1), ErrFailed, "read %d", n)
 	}
 	require.ErrorIs(t, s.Close(), s.Failure())
