@@ -232,6 +232,10 @@ func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err
 	if from[0] == keys.KindShare {
 		policy.PreferFastCompression, policy.ValueStoragePolicy = true, pebble.ValueStorageLowReadLatency
 	}
+	// Rows are overwritten in no order, so freeing a blob file of theirs would need space for a copy of the whole table.
+	if from[0] == keys.KindRows {
+		policy.ValueStoragePolicy = pebble.ValueStorageLowReadLatency
+	}
 	to = []byte{from[0] + 1}
 	switch kind := from[0]; kind {
 	case keys.KindPadding: // one sstable for each key

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"strconv"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -470,4 +471,19 @@ func checkFold(t *testing.T, p *Partition) {
 		require.Equal(t, want[r.key], r)
 	}
 	require.Len(t, got, len(want))
+}
+
+func TestLargeRowsStayOutOfBlobFiles(t *testing.T) {
+	s := openMem(t, NewMemFS())
+	p := tables(t, s, 1)[0]
+	appendTo(t, p, put(t, p, "k", strings.Repeat("v", 1000)))
+	require.NoError(t, s.Flush())
+	levels, err := s.db.SSTables()
+	require.NoError(t, err)
+	references := make(map[byte]int)
+	for _, table := range slices.Concat(levels...) {
+		references[table.Smallest.UserKey[0]] += len(table.GetBlobReferenceFiles())
+	}
+	require.Equal(t, 1, references[keys.KindData])
+	require.Zero(t, references[keys.KindRows])
 }

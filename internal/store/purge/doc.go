@@ -20,5 +20,5 @@
 // A blob file may be referenced by one sstable of each partition, and each of those sstables by many other blob files.
 // Merging whole sstables would copy far more than the file holds, and would not fit on a full disk. So a compaction that
 // rewrites only keys first cuts out the pieces that reference the chosen files, and only the pieces are merged.
-// The rows of a table are in no order of age, so their pieces are usually the whole table.
+// Earlier versions stored large rows in blob files. Those are in no order of age, so their pieces are usually the whole table.
 package purge
