@@ -209,9 +209,23 @@ func (s *Store) unreliable() error {
 	return nil
 }
 
-// checksumError matches Pebble's error for a corrupt block. A compaction that meets one in a blob file raises no event, so
-// only this text tells the file.
-var checksumError = regexp.MustCompile(`pebble: file (\d+): block`)
+// corruptFile finds the number of the file in Pebble's error for a corrupt block.
+var corruptFile = regexp.MustCompile(`file (\d{6,})`)
+
+// blameBackground records the file in an error of a compaction. For some blocks, such as those of blob files, Pebble
+// raises no event there, and the store would stop again after each Open.
+func (s *Store) blameBackground(err error) {
+	m := corruptFile.FindStringSubmatch(err.Error())
+	if m == nil || !pebble.IsCorruptionError(err) {
+		return
+	}
+	for _, suffix := range []string{".sst", ".blob"} {
+		path := s.opts.FS.PathJoin(s.opts.Dir, m[1]+suffix)
+		if _, missing := s.opts.FS.Stat(path); missing == nil {
+			s.fileDamaged(path, err)
+		}
+	}
+}
 
 // backgroundError handles an error of Pebble's own work, which Pebble repeats at once and forever. It is a failed read or
 // a lack of space, because diskfs.FailStopFS hides other write errors.
@@ -221,9 +235,7 @@ func (s *Store) backgroundError(err error) {
 	case errors.Is(err, diskfs.ErrNoSpaceForTable):
 		s.compactions.BackOff(err)
 	default:
-		if m := checksumError.FindStringSubmatch(err.Error()); m != nil && pebble.ExtractDataCorruptionInfo(err) == nil {
-			s.fileDamaged(s.opts.FS.PathJoin(s.opts.Dir, m[1]+".blob"), err)
-		}
+		s.blameBackground(err)
 		s.stopForDamage(err)
 		if !s.compactions.Running() { // the collector of statistics, which holds no lock
 			select {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -106,67 +107,39 @@ func flipByte(t *testing.T, fs vfs.FS, name string, at int) {
 	require.NoError(t, errors.Join(err, f.Sync(), f.Close()))
 }
 
-// A snapshot is installed over a partition that a corrupt sstable keeps from opening. The partition is
-// then usable, unless the snapshot was staged earlier and relies on the corrupt prefix.
-func TestInstallOverCorruptSSTable(t *testing.T) {
+// A node stops in the middle of an install, because an sstable of the old index is corrupt.
+func TestSalvageMarksReplicaWithInterruptedInstall(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct{ stagedEarlier, interrupted bool }{
-		"whole": {}, "whole, after a crash": {interrupted: true}, "prefix kept": {stagedEarlier: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			r := newReplica(t, openMem(t, NewMemFS()), 16)
-			r.create(7)
-			r.fill(7, 0, 10)
-			disk := faultdisk.NewMem()
-			x := newTransfer(t, r.s, openMem(t, disk), 1<<30)
-			x.complete(t, false)
-			r.create(8)
-			accept := func() {
-				_, err := x.stage()
-				require.NoError(t, err)
-				saveLog(t, x.to, LogUpdate{Shard: 16, Replica: 1, Snapshot: []byte("s"), SnapshotIndex: r.last, SnapshotInstalled: true, Sync: true})
-			}
-			if c.stagedEarlier {
-				accept()
-			}
-			require.NoError(t, x.to.Flush())
-			disk = disk.CrashClone(vfs.CrashCloneCfg{})
-			levels, err := x.to.db.SSTables()
-			require.NoError(t, err)
-			for _, table := range slices.Concat(levels...) {
-				if table.Smallest.UserKey[0] == keys.KindIndex {
-					flipByte(t, disk, fmt.Sprintf("log/%s.sst", table.BackingSSTNum), 10) // in the only data block
-				}
-			}
-			x.to = openMem(t, disk)
-			if !c.stagedEarlier {
-				_, err = x.to.Replicated(7)
-				require.ErrorIs(t, err, ErrCorrupt)
-				r.fill(7, 10, 12)
-				accept()
-			}
-			old, err := x.to.View(16)
-			require.NoError(t, err)
-			if c.interrupted {
-				require.NoError(t, (&importer{s: x.to, sh: old.sh, applied: r.last}).clear(r.last, nil))
-				x.to = openMem(t, disk.CrashClone(vfs.CrashCloneCfg{}))
-			}
-			require.NoError(t, x.to.InstallShard(16, r.last))
-			require.Equal(t, r.last, newReplica(t, x.to, 16).applied())
-			if c.stagedEarlier {
-				_, err = x.to.Replicated(7)
-				require.ErrorIs(t, err, ErrCorrupt)
-			} else {
-				requireSameShard(t, r.s, x.to, false)
-			}
-			if !c.interrupted {
-				damaged, err := x.to.DamagedShards()
-				require.NoError(t, err)
-				require.ErrorContains(t, damaged[16], "checksum mismatch")
-			}
-			require.Error(t, old.ExportShard(io.Discard, nil, nil), "an earlier View must not pass for an empty partition")
-		})
+	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r.create(7)
+	r.fill(7, 0, 10)
+	disk := faultdisk.NewMem()
+	x := newTransfer(t, r.s, openMem(t, disk), 1<<30)
+	x.complete(t, false)
+	r.fill(7, 10, 12)
+	_, err := x.stage()
+	require.NoError(t, err)
+	saveLog(t, x.to, LogUpdate{Shard: 16, Replica: 1, Snapshot: []byte("s"), SnapshotIndex: r.last, SnapshotInstalled: true, Sync: true})
+	sh, err := x.to.shard(16)
+	require.NoError(t, errors.Join(err, x.to.Flush()))
+	levels, err := x.to.db.SSTables()
+	require.NoError(t, errors.Join(err, (&importer{s: x.to, sh: sh, applied: r.last}).clear(r.last, nil)))
+	disk = disk.CrashClone(vfs.CrashCloneCfg{})
+	for _, table := range slices.Concat(levels...) {
+		if name := table.BackingSSTNum.String() + ".sst"; table.Smallest.UserKey[0] == keys.KindIndex {
+			flipByte(t, disk, "log/"+name, 10) // in the only data block
+			require.NoError(t, integrity.NewRecord(disk, "log").Add(name))
+		}
 	}
+
+	s := openSalvaging(t, Options{Dir: "log", FS: disk, Clustered: true})
+	require.ErrorIs(t, s.CheckReplica(16, 1), ErrReplicaLost)
+	require.ErrorIs(t, s.InstallShard(16, r.last), ErrReplicaLost)
+	require.NoError(t, errors.Join(s.RemoveReplica(16, 1), s.RemoveShard(16)))
+	x = newTransfer(t, r.s, s, 1<<30)
+	x.complete(t, false)
+	requireSameShard(t, r.s, s, false)
+	require.NoError(t, s.Close())
 }
 
 // The install deletes a corrupt entry that it could not count. The partition's size stays wrong, and no

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"path"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -98,8 +99,9 @@ func compactWithBadBlock(t *testing.T, n int64, fault func([]byte) error) bool {
 	armed.Store(false)
 	if reads.Load() >= n {
 		require.ErrorIs(t, s.Failure(), ErrCorrupt, "read %d", n)
+		require.Equal(t, []string{path.Base(bad.Load().(block).file)}, s.damages.record.Names(), "read %d", n)
 	}
-	if err != nil { // or else the read was for the statistics of the new sstable
+	if errors.Is(err, syscall.EIO) {
 		require.ErrorIs(t, p.Read(new(Fetch), 5, 1), ErrFailed, "read %d", n)
 	}
 	require.ErrorIs(t, s.Close(), s.Failure())

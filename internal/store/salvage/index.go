@@ -18,6 +18,10 @@ func (r *refill) index(doubts spans) error {
 	return r.eachPartition(doubts, func(id base.PartitionID) error {
 		x := &indexer{refill: r, id: id, shard: r.members[id]}
 		err := errors.Join(r.need(ownerSpan(keys.KindData, id)), r.need(ownerSpan(keys.KindState, id)), r.decodeState(keys.Partition(keys.KindState, id), &x.state))
+		record, failed := r.shardRecord(x.shard)
+		if err = errors.Join(err, failed); err == nil && record.Importing { // its batches and its index need not agree
+			return r.loseReplica(x.shard)
+		}
 		for _, s := range doubts.within(ownerSpan(keys.KindIndex, id)) {
 			switch {
 			case err != nil:
