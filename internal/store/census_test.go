@@ -180,7 +180,7 @@ func TestGarbageInPartlyUsedBlobFiles(t *testing.T) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Close()) }()
 		garbageAfter := func(overwritten int) int64 {
-			writeKeys(t, s, keys.KindRows, overwritten, 1)
+			writeKeys(t, s, keys.KindProducers, overwritten, 1)
 			for range 3 {
 				sweepAfter(t, s, time.Minute)
 				require.NoError(t, s.ReclaimDue(t.Context()))
@@ -188,7 +188,7 @@ func TestGarbageInPartlyUsedBlobFiles(t *testing.T) {
 			}
 			return s.Metrics().GarbageBytes
 		}
-		writeKeys(t, s, keys.KindRows, 128, value)
+		writeKeys(t, s, keys.KindProducers, 128, value)
 		require.NoError(t, s.Flush())
 		require.InEpsilon(t, 48*value, garbageAfter(48), 0.01, "too little to rewrite the file")
 		require.Zero(t, garbageAfter(96))

@@ -453,6 +453,7 @@ func (i *importer) cut(b *pebble.Batch, m *mergedPartition, upTo base.RaftIndex)
 		b.DeleteRange(keys.Position(m.id, m.installedPosition+1), keys.Position(m.id, upTo+1), nil),
 		b.Delete(keys.Tombstones(m.id), nil), // the sender may have removed others
 		b.Delete(keys.Revisit(m.id), nil),
+		b.Delete(keys.StateCopy(m.id), nil),
 	)
 	if i.s.HasShares() { // a snapshot has them whole
 		err = errors.Join(err, b.DeleteRange(keys.Partition(keys.KindShare, m.id), keys.PartitionEnd(keys.KindShare, m.id), nil))

@@ -75,7 +75,7 @@ func contentKeys(t testing.TB, s *Store) map[string]string {
 		case keys.KindMeta, keys.KindRaftMeta, keys.KindRaftEntry, keys.KindDeferred:
 			continue
 		case keys.KindProducers:
-			if id := entryPartition(it.Key()); k == string(keys.Revisit(id)) || k == string(keys.Tombstones(id)) {
+			if id := entryPartition(it.Key()); k == string(keys.Revisit(id)) || k == string(keys.Tombstones(id)) || k == string(keys.StateCopy(id)) {
 				continue // describes this replica's compaction
 			}
 		case keys.KindData:

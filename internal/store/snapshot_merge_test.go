@@ -123,7 +123,12 @@ func TestSalvageMarksReplicaWithInterruptedInstall(t *testing.T) {
 	sh, err := x.to.shard(16)
 	require.NoError(t, errors.Join(err, x.to.Flush()))
 	levels, err := x.to.db.SSTables()
-	require.NoError(t, errors.Join(err, (&importer{s: x.to, sh: sh, applied: r.last}).clear(r.last, nil)))
+	require.NoError(t, err)
+	i := &importer{s: x.to, sh: sh, applied: r.last}
+	i.staged, i.dir, err = x.to.staged(16, r.last)
+	require.NoError(t, err)
+	i.kept = map[base.PartitionID]*mergedPartition{7: &i.staged.merged[0]}
+	require.NoError(t, i.clear(r.last, nil))
 	disk = disk.CrashClone(vfs.CrashCloneCfg{})
 	for _, table := range slices.Concat(levels...) {
 		if name := table.BackingSSTNum.String() + ".sst"; table.Smallest.UserKey[0] == keys.KindIndex {
