@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,9 +25,14 @@ type DataShard struct{ *Shard }
 // to another replica. Remove them first with RemoveReplicaData and the store's RemoveShard.
 var ErrOtherReplica = errors.New("local shard data belongs to another replica")
 
-// StartData starts a replica of a data shard.
+// StartData starts a replica of a data shard. It returns store.ErrReplicaLost for a replica that has lost more than
+// applied batches. Such a replica must be replaced, and the store lists its shard as damaged.
 func (n *Node) StartData(c ShardConfig) (*DataShard, error) {
-	applied, err := n.cfg.Store.AppliedIndex(c.Shard)
+	lost := n.cfg.Store.CheckReplica(c.Shard, c.Replica)
+	applied, err := n.cfg.Store.AppliedIndex(c.Shard) // also for a lost replica, because that lists its shard as damaged
+	if err = cmp.Or(lost, err); err == nil {
+		err = n.checkUnapplied(c, applied)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("replication: start shard %d: %w", c.Shard, err)
 	}
@@ -57,6 +63,24 @@ func (n *Node) StartData(c ShardConfig) (*DataShard, error) {
 	n.followers.add(c.Shard, c.Replica, snapshot)
 	s.markObsolete(below(snapshot, n.cfg.LogTailEntries))
 	return &DataShard{s}, nil
+}
+
+// checkUnapplied returns store.ErrReplicaLost if a damaged replica cannot read an entry that it has yet to apply. The
+// replica would otherwise fail its node at every start.
+func (n *Node) checkUnapplied(c ShardConfig, applied base.RaftIndex) error {
+	s := n.cfg.Store
+	if !s.KnownCorrupt(c.Shard) {
+		return nil
+	}
+	first, last, err := s.LogBounds(c.Shard, c.Replica)
+	if err != nil {
+		return err
+	}
+	err = s.LogEntries(c.Shard, c.Replica, max(first, applied+1), last+1, math.MaxUint64, func(store.LogEntry) (bool, error) { return true, nil })
+	if errors.Is(err, store.ErrCorrupt) && s.Failure() == nil {
+		return fmt.Errorf("%w: %w", store.ErrReplicaLost, err)
+	}
+	return err
 }
 
 // Applied returns the Raft index that the local partitions have applied.

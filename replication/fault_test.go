@@ -358,3 +358,117 @@ func TestIterateEntriesOnClosedNodeReturnsFullRange(t *testing.T) {
 		}
 	}
 }
+
+// A store can stop for damage that a reader has found, while Raft writes nothing.
+func TestStoppedStoreFailsAnIdleNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newDataCluster(t, 3, nil)
+		c.createPartition(100)
+		leader := c.dataLeader()
+		time.Sleep(time.Second)
+		leader.store.Stop(store.ErrSalvageDue)
+		synctest.Wait()
+		if err := leader.node.Err(); !errors.Is(err, store.ErrSalvageDue) {
+			t.Fatalf("Err is %v", err)
+		}
+		leader.data = nil // no longer usable
+		c.produce(100, 0, 1, 10)
+	})
+}
+
+// Every read of a closed store fails, as does that of a store that has stopped during a compaction. Here that happens at
+// many points of writing, applying, compacting the log and catching up from a snapshot. No node may panic or hang.
+func TestFailedReadsFailOnlyTheirNode(t *testing.T) {
+	t.Parallel()
+	for step := range 4 {
+		for _, isLeader := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				c := newDataCluster(t, 3, func(c *Config) { c.SnapshotEntries, c.LogTailEntries = 4, 2 })
+				c.createPartition(100)
+				leader := c.dataLeader()
+				behind := c.nodes[int(leader.id)%3]
+				behind.close()
+				c.produce(100, 0, 20, 10)
+				behind.open()
+				behind.startData(ShardConfig{Replica: base.ReplicaID(behind.id)})
+				broken := behind
+				if isLeader {
+					broken = leader
+				}
+				time.Sleep(time.Duration(step) * 20 * time.Millisecond)
+				if err := broken.store.Close(); err != nil {
+					t.Fatal(err)
+				}
+				leading := leader.data
+				broken.data = nil // no longer usable
+				waitFor(t, "the node fails", func() bool {
+					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+					defer cancel()
+					_ = leading.Barrier(ctx) // gives the node work, and may fail with it
+					return broken.node.Err() != nil
+				})
+				broken.close()
+				c.produce(100, 20, 5, 10)
+			})
+		}
+	}
+}
+
+// dragonboat reads the record of the latest snapshot before it removes the previous file, and panics if that fails.
+func TestFailedNodeReportsASnapshotAndKeepsItsFiles(t *testing.T) {
+	t.Parallel()
+	s, err := store.Open(store.Options{Dir: "store", FS: faultdisk.New(1).FS()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	f := newFault(func() {})
+	files, err := newRaftFS(storeFS{vfs.NewMem()}, "/dir", f)
+	if err == nil {
+		err = files.MkdirAll("/dir/snapshot-1", 0o755)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := newLogDB(s, f, "/dir/")
+	if got, err := l.GetSnapshot(16, 1); err != nil || got.Index < math.MaxInt64 || !got.Dummy || f.err() == nil {
+		t.Fatalf("got %+v, %v; the node's error is %v", got, err, f.err())
+	}
+	if _, err := l.ReadRaftState(16, 1, math.MaxInt64); !errors.Is(err, store.ErrFailed) {
+		t.Fatalf("a replica would start from that snapshot: %v", err)
+	}
+	if err := files.RemoveAll("/dir/snapshot-1"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := files.Stat("/dir/snapshot-1"); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// dragonboat reads the log while it starts a replica, under a lock that Close needs.
+func TestFailedReadDuringStartDoesNotBlock(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newDataCluster(t, 1, nil)
+		c.createPartition(100)
+		m := c.nodes[0]
+		m.close()
+		m.open()
+		_, err := m.node.start(ShardConfig{Shard: dataShard, Replica: 1}, partitionShard, func(map[uint64]dragonboat.Target, config.Config) error {
+			_, last, err := m.store.LogBounds(dataShard, 1)
+			if err := errors.Join(err, m.store.Close()); err != nil {
+				t.Fatal(err)
+			}
+			if entries, _, err := m.node.logs.IterateEntries(nil, 0, uint64(dataShard), 1, uint64(last), uint64(last)+1, 0); err != nil || entries[0].Term == 0 {
+				t.Errorf("got %v, %v", entries, err)
+			}
+			return store.ErrClosed
+		})
+		if !errors.Is(err, store.ErrClosed) {
+			t.Fatalf("started with %v", err)
+		}
+	})
+}

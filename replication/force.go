@@ -33,6 +33,14 @@ type replicaLog struct {
 	changes  []pb.Entry  // membership changes
 }
 
+// readIntactLog is readReplicaLog, but returns store.ErrReplicaLost for a replica that a salvage has marked.
+func readIntactLog(s *store.Store, r store.LogReplica) (replicaLog, error) {
+	if err := s.CheckReplica(r.Shard, r.Replica); err != nil {
+		return replicaLog{}, err
+	}
+	return readReplicaLog(s, r)
+}
+
 func readReplicaLog(s *store.Store, r store.LogReplica) (p replicaLog, err error) {
 	v, ok, err := s.LogState(r.Shard, r.Replica)
 	if err == nil && ok {
@@ -79,9 +87,10 @@ func readReplicaLog(s *store.Store, r store.LogReplica) (p replicaLog, err error
 	})
 }
 
-// Stand returns the end position of a replica's Raft log.
+// Stand returns the end position of a replica's Raft log. Like Force and ReadMeta, it returns store.ErrReplicaLost for a
+// replica that a salvage has marked.
 func Stand(s *store.Store, r store.LogReplica) (Standing, error) {
-	p, err := readReplicaLog(s, r)
+	p, err := readIntactLog(s, r)
 	if err != nil {
 		err = fmt.Errorf("shard %d, replica %d: %w", r.Shard, r.Replica, err)
 	}
@@ -110,7 +119,7 @@ func Force(s *store.Store, r store.LogReplica, addr string, partitions bool) (f 
 		}
 	}()
 	f.LogReplica = r
-	p, err := readReplicaLog(s, r)
+	p, err := readIntactLog(s, r)
 	if err != nil {
 		return f, err
 	}
@@ -170,7 +179,7 @@ func ReadMeta(s *store.Store, r store.LogReplica, fs *FS, dir string, m MetaMach
 	if fs == nil {
 		fs = osFS()
 	}
-	p, err := readReplicaLog(s, r)
+	p, err := readIntactLog(s, r)
 	if err == nil && p.snapshot.Index > 0 {
 		err = restoreMeta(fs.fs, dir, &p.snapshot, m)
 	}

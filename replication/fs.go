@@ -215,8 +215,16 @@ type isDir struct{ os.FileInfo }
 
 func (isDir) IsDir() bool { return true }
 
-func (r *raftFS) Remove(name string) error    { return r.failSilently(r.FS.Remove(r.name(name))) }
-func (r *raftFS) RemoveAll(name string) error { return r.failSilently(r.FS.RemoveAll(r.name(name))) }
+func (r *raftFS) Remove(name string) error    { return r.remove(r.FS.Remove, name) }
+func (r *raftFS) RemoveAll(name string) error { return r.remove(r.FS.RemoveAll, name) }
+
+// remove does nothing on a failed node, which may not have recorded the snapshot that replaces the file.
+func (r *raftFS) remove(remove func(string) error, name string) error {
+	if r.fault.err() != nil {
+		return nil
+	}
+	return r.failSilently(remove(r.name(name)))
+}
 
 func (r *raftFS) Rename(oldname, newname string) error {
 	if strings.HasSuffix(oldname, generating) {

@@ -294,18 +294,26 @@ func (l *logDB) endTerm(shard, replica, index uint64) (term uint64, ok bool) {
 	return end.term, ok && end.index == index
 }
 
-// foundEnd caches e if it is the last entry of a log that has not been written since startup.
-func (l *logDB) foundEnd(shard, replica uint64, e *pb.Entry) {
-	_, last, err := l.store.LogBounds(base.ShardID(shard), base.ReplicaID(replica))
-	if err != nil || uint64(last) != e.Index {
-		return
+// loadEnd caches the last entry of a replica that is about to start. dragonboat asks for its term during the start, under
+// the lock of all shards. If that read failed, it would wait for Close, and Close for the lock.
+func (l *logDB) loadEnd(shard base.ShardID, replica base.ReplicaID) error {
+	first, last, err := l.store.LogBounds(shard, replica)
+	var end pb.Entry
+	if err == nil && first <= last {
+		err = l.store.LogEntries(shard, replica, last, last+1, 0, func(le store.LogEntry) (_ bool, err error) {
+			end, err = decodeLogHead(le)
+			return false, err
+		})
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	id := raftio.GetNodeInfo(shard, replica)
-	if _, ok := l.ends[id]; !ok { // an entry saved concurrently is newer
-		l.ends[id] = logEnd{e.Index, e.Term}
+	if err == nil && end.Index > 0 {
+		id := raftio.GetNodeInfo(uint64(shard), uint64(replica))
+		l.mu.Lock()
+		if _, ok := l.ends[id]; !ok { // the replica has run before, or is running
+			l.ends[id] = logEnd{end.Index, end.Term}
+		}
+		l.mu.Unlock()
 	}
+	return l.failAndReturn("read Raft log", uint64(shard), err)
 }
 
 func (s *saveScratch) add(kind shardKind, e *pb.Entry) error {
@@ -349,9 +357,6 @@ func (l *logDB) IterateEntries(entries []pb.Entry, size, shard, replica, low, hi
 	if size > catchUpBurstBytes && uint64(len(entries)) < high-low {
 		size = max(size, maxSize+1) // dragonboat would mistake fewer entries than fit for a gap
 	}
-	if termOnly && err == nil && len(entries) == 1 {
-		l.foundEnd(shard, replica, &entries[0])
-	}
 	if errors.Is(err, store.ErrLogRange) {
 		return entries, size, nil // compacted concurrently; dragonboat falls back to a snapshot
 	}
@@ -383,6 +388,9 @@ func placeholderEntries(low, high, term uint64) []pb.Entry {
 
 // ReadRaftState returns the Raft state and the range of entries after the given snapshot index.
 func (l *logDB) ReadRaftState(shard, replica, snapshot uint64) (raftio.RaftState, error) {
+	if err := l.fault.err(); err != nil { // see GetSnapshot
+		return raftio.RaftState{}, err
+	}
 	v, ok, err := l.store.LogState(base.ShardID(shard), base.ReplicaID(replica))
 	if err == nil && !ok {
 		return raftio.RaftState{}, raftio.ErrNoSavedLog
@@ -463,6 +471,11 @@ func (l *logDB) SaveSnapshots(updates []pb.Update) error {
 	return nil
 }
 
+// GetSnapshot returns a replica's latest Raft snapshot.
+//
+// dragonboat also calls it on its own goroutines, before it shrinks or removes the file of a snapshot, and panics on an
+// error or an older snapshot. A failed node therefore reports a snapshot that is newer than all, and has no file. Such a
+// node removes no files, and a replica that is starting ends at its next call, which is ReadRaftState.
 func (l *logDB) GetSnapshot(shard, replica uint64) (pb.Snapshot, error) {
 	v, _, ok, err := l.store.LogSnapshot(base.ShardID(shard), base.ReplicaID(replica))
 	var out pb.Snapshot
@@ -470,7 +483,10 @@ func (l *logDB) GetSnapshot(shard, replica uint64) (pb.Snapshot, error) {
 		out, err = l.decodeSnapshot(v)
 		out.Dummy = out.Dummy || l.installed(shard, &out)
 	}
-	return out, l.failAndReturn("read Raft snapshot record", shard, err)
+	if l.failAndReturn("read Raft snapshot record", shard, err) != nil || l.fault.err() != nil {
+		return pb.Snapshot{Index: math.MaxInt64, Dummy: true}, nil
+	}
+	return out, nil
 }
 
 // installed reports whether the store has the data of a received snapshot. dragonboat would read and rewrite
@@ -479,8 +495,8 @@ func (l *logDB) installed(shard uint64, s *pb.Snapshot) bool {
 	if kind, err := l.kind(shard); err != nil || kind == machineShard {
 		return false
 	}
-	applied, err := l.store.AppliedIndex(base.ShardID(shard)) // opening the machine reports an error
-	return err == nil && uint64(applied) >= s.OnDiskIndex
+	applied, err := l.store.AppliedIndex(base.ShardID(shard))
+	return l.failAndReturn("read applied index", shard, err) == nil && uint64(applied) >= s.OnDiskIndex
 }
 
 func (l *logDB) RemoveNodeData(shard, replica uint64) error {

@@ -32,8 +32,12 @@ type MetaMachine interface {
 type MetaShard struct{ *Shard }
 
 // StartMeta starts a replica of a shard whose state is m. On a restart m must be a new, empty
-// machine; it is restored from the latest Raft snapshot and the log after it.
+// machine; it is restored from the latest Raft snapshot and the log after it. StartMeta returns store.ErrReplicaLost
+// for a replica that a salvage has marked.
 func (n *Node) StartMeta(c ShardConfig, m MetaMachine) (*MetaShard, error) {
+	if err := n.cfg.Store.CheckReplica(c.Shard, c.Replica); err != nil {
+		return nil, fmt.Errorf("replication: start shard %d: %w", c.Shard, err)
+	}
 	host := &metaHost{machine: m, fault: n.fault, closed: make(chan struct{})}
 	s, err := n.start(c, machineShard, func(members map[uint64]dragonboat.Target, rc config.Config) error {
 		return n.host.StartReplica(members, c.Join, func(uint64, uint64) statemachine.IStateMachine { return host }, rc)

@@ -162,6 +162,8 @@ func (n *Node) watchFault() {
 	defer n.wg.Done()
 	select {
 	case <-n.fault.failed:
+	case <-n.cfg.Store.Failed(): // an idle leader writes nothing, and would keep its shard
+		n.fault.fail(n.cfg.Store.Failure())
 	case <-n.done:
 		return
 	}

@@ -63,6 +63,9 @@ func (n *Node) start(c ShardConfig, kind shardKind, do func(members map[uint64]d
 	if err == nil {
 		err = n.logs.begin(c.Shard, kind)
 	}
+	if err == nil {
+		err = n.logs.loadEnd(c.Shard, c.Replica)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("replication: start shard %d, replica %d: %w", c.Shard, c.Replica, err)
 	}

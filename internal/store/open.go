@@ -107,6 +107,7 @@ func newStore(opts Options) (_ *Store, err error) {
 	s = &Store{
 		plainFS:    &integrity.ReadsFS{FS: retrying},
 		closing:    make(chan struct{}),
+		failed:     make(chan struct{}),
 		opts:       opts,
 		volume:     space,
 		files:      files,

@@ -71,6 +71,7 @@ type Store struct {
 	opened     atomic.Bool   // OnFail may be called
 	compacting atomic.Bool   // compactions may start
 	closing    chan struct{} // closed by Close
+	failed     chan struct{} // closed by the first failure
 	wedged     atomic.Bool   // a panic left Pebble's commit pipeline locked
 
 	mu         sync.Mutex
@@ -244,6 +245,9 @@ func (s *Store) fail(cause error) error {
 // ErrFailed.
 func (s *Store) Stop(cause error) { _ = s.failWith(stopError{cause}, cause) }
 
+// Failed returns a channel that is closed once the store has failed; see Failure.
+func (s *Store) Failed() <-chan struct{} { return s.failed }
+
 type stopError struct{ error }
 
 func (e stopError) Unwrap() []error { return []error{e.error, ErrFailed} }
@@ -257,6 +261,7 @@ func (s *Store) failWith(err, cause error) error {
 		if s.opts.OnFail != nil && s.opened.Load() {
 			s.opts.OnFail(err)
 		}
+		close(s.failed)
 	}
 	return *s.failure.Load()
 }
