@@ -1,11 +1,13 @@
 package kafka
 
 import (
+	"context"
 	"errors"
 	"runtime"
 	"sync"
 	"sync/atomic"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -44,6 +46,11 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 		if one.remoteFailed { // in the previous pass
 			one.code, one.remoteFailed = None, false
 		}
+		if one.isAtHole() && f.conn.isNode() { // the node then asks the other replicas by itself
+			one.code, one.failed, urgent = CorruptMessage, nil, true
+		} else if one.isAtHole() {
+			f.readHole(one, capacity)
+		}
 		if one.failed != nil && len(one.fetch.Batches) == 0 {
 			// A failure of the bucket lasts, and clients repeat the Fetch at once. A node pauses by itself.
 			one.code, one.remoteFailed = f.conn.code(one.failed), errors.Is(one.failed, store.ErrRemote) && !f.conn.isNode()
@@ -58,6 +65,25 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 		total += one.fetch.Bytes
 	}
 	return total, urgent
+}
+
+// holeReader is a Topic that can read from other nodes. ReadHole completes a Replica.Read that has failed at a corrupt
+// batch, and reports whether another replica had the batch.
+type holeReader interface {
+	ReadHole(ctx context.Context, partition int32, f *store.Fetch, from base.Offset, maxBytes int) bool
+}
+
+// isAtHole reports whether the last read began at a batch that the local replica cannot read.
+func (one *fetched) isAtHole() bool {
+	return one.failed != nil && len(one.fetch.Batches) == 0 && errors.Is(one.failed, store.ErrCorrupt) && !errors.Is(one.failed, store.ErrFailed)
+}
+
+// readHole replaces a failed read with the batches of another replica, if there is one that has them.
+func (f *fetcher) readHole(one *fetched, capacity int) {
+	others, ok := one.topic.(holeReader)
+	if ok && others.ReadHole(f.conn.ctx, one.number, &one.fetch, one.from, min(capacity, one.maxBytes)) {
+		one.failed = nil
+	}
 }
 
 // hasBacklog reports whether the last read left out readable records. Batches are returned whole, so such a

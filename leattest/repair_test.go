@@ -3,6 +3,7 @@ package leattest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -296,33 +297,74 @@ func TestDeadNode(t *testing.T) {
 	})
 }
 
-// TestFailingDisk corrupts more replicas on a node than may be rebuilt within an hour. The
-// remaining replicas wait, and the disk alarm is raised.
-func TestFailingDisk(t *testing.T) {
+// produceTo appends value i to partition i.
+func produceTo(t *testing.T, l *leat.Log, i int) {
+	t.Helper()
+	p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
+	require.NoError(t, err)
+	_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: int32(i), Value: large(i)})
+	require.NoError(t, err)
+	require.NoError(t, p.Close())
+}
+
+// TestOneDamagedFileIsOneRepair finds the holes of four shards in one file, one after another.
+func TestOneDamagedFileIsOneRepair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r repairs
 		c := NewCluster(t, 3, r.config(nil))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 4})
 		require.NoError(t, err)
-		p, err := c.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
+		for i := range 4 {
+			produceTo(t, c.Node(1), i)
+		}
+		c.Restart(2)
+		for i := range 4 {
+			time.Sleep(time.Second)
+			c.rot(t, 2, i)
+			r.readUntilDetected(t, c, 2, 4, i)
+			r.await(t, 1, fmt.Sprintf("replaced on 2: [t/%d]", i))
+		}
+		require.False(t, c.Node(2).Metrics().Cluster.DiskAlarm)
+		require.Empty(t, c.Node(2).Alerts())
+	})
+}
+
+// TestFailingDisk damages four files of a node within an hour. The node stops, and completes the repair once it is
+// opened again.
+func TestFailingDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r repairs
+		c := NewCluster(t, 3, r.config(func(cfg *leat.Config) {
+			cfg.Hooks.StorageFailed = func(err error) { r.record("stopped: %t", errors.Is(err, leat.ErrStorageFailed)) }
+		}))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 4})
 		require.NoError(t, err)
 		for i := range 4 {
-			_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Partition: int32(i), Value: large(i)})
-			require.NoError(t, err)
-		}
-		require.NoError(t, p.Close())
-		c.rotStopped(t, 2, 0, 1, 2, 3)
-		r.readUntilDetected(t, c, 2, 4, 0, 1, 2, 3)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		for m := c.Node(2).Metrics().Cluster; !m.DiskAlarm || m.ReplicasReplaced < 3; m = c.Node(2).Metrics().Cluster {
-			select {
-			case <-ctx.Done():
-				t.Fatalf("no alarm: %+v", m)
-			case <-time.After(10 * time.Millisecond):
+			require.False(t, c.Node(2).Metrics().Cluster.DiskAlarm)
+			produceTo(t, c.Node(1), i)
+			awaitFollowers()
+			c.Restart(2) // which starts another file
+			time.Sleep(time.Second)
+			c.rot(t, 2, i)
+			if i < 3 {
+				r.readUntilDetected(t, c, 2, i+1, i)
+				r.await(t, 1, fmt.Sprintf("replaced on 2: [t/%d]", i))
 			}
 		}
-		awaitAlert(t, c.Node(2), "disk of node 2 is failing")
-		require.EqualValues(t, 3, c.Node(2).Metrics().Cluster.ReplicasReplaced)
+		consumer, err := c.Node(2).NewConsumer(leat.Assign("t", 3), leat.StartAt(leat.Earliest))
+		require.NoError(t, err)
+		if _, err := consumer.Poll(t.Context(), 1); err != nil { // the node may stop before another one has responded
+			require.ErrorIs(t, err, leat.ErrStorageFailed)
+		}
+		r.await(t, 1, "stopped: true")
+		require.True(t, c.Node(2).Metrics().Cluster.DiskAlarm)
+		require.Contains(t, fmt.Sprint(c.Node(2).Alerts()), "disk of node 2 is failing")
+
+		c.Restart(2)
+		time.Sleep(30 * time.Second)
+		require.True(t, c.Node(2).Metrics().Cluster.DiskAlarm)
+		require.Len(t, awaitAlert(t, c.Node(2), "disk of node 2 is failing").Alerts, 1)
+		c.Stop(3)
+		produceTo(t, c.Node(2), 3)
 	})
 }

@@ -112,7 +112,8 @@ func (img *Image) checkReplaceable(s *Shard, damaged Replica) *Error {
 	}
 	switch {
 	case others == 0:
-		return reject(Unrecoverable, "shard %d has a corrupt replica on node %d and no other replica: its unreadable data is lost", s.ID, damaged.Node)
+		return reject(Unrecoverable, "shard %d has a corrupt replica on node %d and no other replica: stop the node, "+
+			"and run \"leat salvage\" to see and accept the loss", s.ID, damaged.Node)
 	case live <= others/2:
 		return reject(Unrecoverable, "shard %d has a corrupt replica on node %d, which cannot be replaced without a quorum of the other "+
 			"replicas: start the nodes that are down (%s)", s.ID, damaged.Node, join10(img.down([]ShardID{s.ID})))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/simcluster"
@@ -22,6 +23,7 @@ type rotting struct {
 	ctx     context.Context
 	records int
 	samples [][]byte // a part of the first value of each partition
+	all     [][]byte // a part of each value
 }
 
 // newRotting stores records of 256 KiB in each partition.
@@ -46,6 +48,7 @@ func newRotting(t *testing.T, topic leat.TopicConfig, records int, scrubDelay ti
 		_, err = random.Read(value)
 		require.NoError(t, err)
 		c.produce(1, int32(i/records), value)
+		c.all = append(c.all, value[1000:1064])
 		if i%records == 0 {
 			c.samples = append(c.samples, value[1000:1064])
 		}
@@ -64,10 +67,13 @@ func (c *rotting) produce(node int, partition int32, value []byte) {
 }
 
 // rot empties a node's caches, and corrupts its first record of each partition.
-func (c *rotting) rot(node int) {
+func (c *rotting) rot(node int) { c.rotValues(node, c.samples...) }
+
+// rotValues empties a node's caches, and corrupts the records that contain the samples.
+func (c *rotting) rotValues(node int, samples ...[]byte) {
 	c.Restart(node)
 	time.Sleep(8 * time.Second)
-	for _, sample := range c.samples {
+	for _, sample := range samples {
 		files, err := c.Disk(node).Rot(simcluster.Dir, sample, ".log")
 		require.NoError(c.t, err)
 		require.NotEmpty(c.t, files)
@@ -87,9 +93,14 @@ func (c *rotting) awaitFactor(factor int) {
 	}
 }
 
-func (c *rotting) requireAllRecords() {
-	consumer, err := c.Node(2).NewConsumer(leat.Assign("t"), leat.StartAt(leat.AtOffset(0)))
+func (c *rotting) alerts(node int) string { return fmt.Sprint(c.Node(node).Alerts()) }
+
+func (c *rotting) requireAllRecords() { c.requireAllRecordsAt(2) }
+
+func (c *rotting) requireAllRecordsAt(node int) {
+	consumer, err := c.Node(node).NewConsumer(leat.Assign("t"), leat.StartAt(leat.AtOffset(0)))
 	require.NoError(c.t, err)
+	defer consumer.Close()
 	read := 0
 	for _, err := range consumer.RecordsToEnd(c.ctx) {
 		require.NoError(c.t, err)
@@ -123,82 +134,59 @@ func TestDrainOfACorruptOnlyReplicaRaisesAnAlert(t *testing.T) {
 	})
 }
 
-// Node 2 rebuilds the first three shards, and is the preferred leader of one of the others.
-func TestCorruptReplicaLeadsOnlyAsALastResort(t *testing.T) {
+// Each voter has a hole at another offset, and only the reads that precede a removal find two of them.
+func TestVotersWithHolesAllStayAndServeEveryRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newRotting(t, leat.TopicConfig{Partitions: 6}, 1, 10*time.Second)
-		c.rot(2)
-		requireLeaders := func(nodes ...uint64) {
-			time.Sleep(25 * time.Second)
-			for _, s := range c.shards()[3:] {
-				require.Contains(t, nodes, s.Leader, "shard %d", s.ID)
+		c := newRotting(t, leat.TopicConfig{Partitions: 1}, 4, time.Hour)
+		outsider := c.AddNode()
+		for node := 1; node <= 3; node++ {
+			c.rotValues(node, c.all[node])
+		}
+		c.requireAllRecordsAt(1)
+		time.Sleep(10 * time.Second)
+		require.Contains(t, c.alerts(1)+c.alerts(2)+c.alerts(3), "no live, intact replica to rebuild it from")
+		for node := 1; node <= outsider; node++ {
+			c.requireAllRecordsAt(node)
+			require.Zero(t, c.Node(node).Metrics().Cluster.ReplicasReplaced)
+		}
+
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.ConsumeTopics("t"),
+			kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		require.NoError(t, err)
+		defer client.Close()
+		for next := 0; next < c.records; {
+			fetches := client.PollFetches(c.ctx)
+			require.NoError(t, fetches.Err())
+			for _, r := range fetches.Records() {
+				require.Equal(t, c.all[next], r.Value[1000:1064])
+				next++
 			}
 		}
-		requireLeaders(1, 3)
-		c.Network().Cut(c.Host(1), c.Host(3))
-		requireLeaders(2)
-		require.NoError(t, c.Node(2).SetDefaultReplicationFactor(c.ctx, 1))
-		time.Sleep(25 * time.Second)
-		for partition := range int32(6) {
-			c.produce(2, partition, []byte("value"))
-		}
 	})
 }
 
-func TestCorruptLeaderDoesNotAlternateWithASlowDisk(t *testing.T) {
-	for own, other := range map[time.Duration]time.Duration{0: 700 * time.Millisecond, 300 * time.Millisecond: 3500 * time.Millisecond} {
-		t.Run(other.String(), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := newRotting(t, leat.TopicConfig{Partitions: 6}, 1, 10*time.Second)
-				c.rot(2)
-				c.Disk(1).Occupy()
-				time.Sleep(20 * time.Second)
-				c.Disk(2).SlowSync(own)
-				defer c.Disk(2).Repair()
-				c.Disk(3).SlowSync(other)
-				defer c.Disk(3).Repair()
-				terms := func() (terms []uint64) {
-					for i := range int32(18) {
-						c.produce(1, i%6, []byte("value"))
-					}
-					for _, s := range c.shards() {
-						terms = append(terms, s.Term)
-					}
-					return terms
-				}
-				terms()
-				settled := terms()
-				require.InDeltaSlice(t, settled, terms(), 8) // the slow node can still lose an election
-			})
-		})
-	}
-}
-
-func TestCorruptLeaderStepsAsideIfAllDisksAreSlow(t *testing.T) {
+func TestHoleOfAnOnlyReplicaFailsAConsumerOnAnotherNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newRotting(t, leat.TopicConfig{Partitions: 6}, 1, 30*time.Second)
-		c.rot(2)
-		for node := 1; node <= 3; node++ {
-			c.Disk(node).SlowSync(300 * time.Millisecond)
-			defer c.Disk(node).Repair()
+		c := newRotting(t, leat.TopicConfig{Partitions: 1, ReplicationFactor: 1}, 2, time.Hour)
+		node := int(c.shards()[0].Preferred)
+		c.rot(node)
+		consumer, err := c.Node(node%3+1).NewConsumer(leat.Assign("t"), leat.StartAt(leat.AtOffset(0)))
+		require.NoError(t, err)
+		for range 2 {
+			_, err = consumer.Poll(c.ctx, 10)
+			var corrupt *leat.CorruptRecordsError
+			require.ErrorAs(t, err, &corrupt)
+			require.Equal(t, []leat.Offset{0, 1}, []leat.Offset{corrupt.Offset, corrupt.Next})
 		}
-		for start := time.Now(); time.Since(start) < time.Minute; time.Sleep(time.Second) {
-			c.produce(1, int32(c.records%6), []byte("value")) // an idle disk does not count as slow
-		}
-		for _, s := range c.shards()[3:] {
-			require.Contains(t, []uint64{1, 3}, s.Leader, "shard %d", s.ID)
-		}
+		require.Contains(t, c.alerts(node), `run "leat salvage"`)
 	})
 }
 
+// Node 2 is to keep the only replica of one shard, and nobody has read its holes.
 func TestLowerFactorKeepsAnIntactReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newRotting(t, leat.TopicConfig{Partitions: 6}, 1, 10*time.Second)
+		c := newRotting(t, leat.TopicConfig{Partitions: 3}, 1, time.Hour)
 		c.rot(2)
-		time.Sleep(20 * time.Second)
-		c.Restart(2)
-		time.Sleep(time.Second) // the scrub has not begun
-		require.True(t, c.Node(2).Metrics().Cluster.DiskAlarm)
 		require.NoError(t, c.Node(1).SetDefaultReplicationFactor(c.ctx, 1))
 		c.awaitFactor(1)
 		c.requireAllRecords()
@@ -217,17 +205,19 @@ func TestRestartRemembersARefusedRebuild(t *testing.T) {
 	})
 }
 
-// Otherwise the alert would outlast the deletion of the corrupt data.
-func TestRestartForgetsACorruptOnlyReplica(t *testing.T) {
+func TestAlertOfAnOnlyReplicaLastsAsLongAsItsHole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRotting(t, leat.TopicConfig{Partitions: 1, ReplicationFactor: 1}, 1, 30*time.Second)
 		node := int(c.shards()[0].Preferred)
 		c.rot(node)
 		time.Sleep(30 * time.Second)
-		require.Contains(t, fmt.Sprint(c.Node(node).Alerts()), "corrupt replica")
+		require.Contains(t, c.alerts(node), "corrupt replica")
 		c.Restart(node)
 		time.Sleep(5 * time.Second)
-		require.NotContains(t, fmt.Sprint(c.Node(node).Alerts()), "corrupt replica")
+		require.Contains(t, c.alerts(node), "corrupt replica")
+		require.NoError(t, c.Node(node).DeleteTopic(c.ctx, "t"))
+		time.Sleep(20 * time.Second)
+		require.NotContains(t, c.alerts(node), "corrupt replica")
 	})
 }
 

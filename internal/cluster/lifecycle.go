@@ -23,7 +23,7 @@ func Open(ctx context.Context, host engine.Host, m engine.Machine, cfg core.Conf
 	err := n.start(ctx)
 	stop()
 	if err != nil {
-		err = cmp.Or(n.Core.ReplicationError(), n.Parts.Joiner.ExplainWait(err)) // a failure is why the wait ended
+		err = cmp.Or(n.Core.StoreFailure(), n.Core.ReplicationError(), n.Parts.Joiner.ExplainWait(err)) // a failure is why the wait ended
 		return nil, errors.Join(err, n.Close())
 	}
 	return n, nil

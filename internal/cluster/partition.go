@@ -23,6 +23,11 @@ func (h *partitionHandle) Reader(wake chan<- struct{}, maxBytes int, committed b
 	return h.parts.Fetcher.Reader(h.Partition, wake, maxBytes, committed)
 }
 
+// ReadHole is Fetcher.ReadHole, for Kafka clients.
+func (h *partitionHandle) ReadHole(ctx context.Context, f *store.Fetch, from base.Offset, maxBytes int) bool {
+	return h.parts.Fetcher.ReadHole(ctx, h.Partition, f, from, maxBytes)
+}
+
 // Row implements engine.Partition.
 func (h *partitionHandle) Row(ctx context.Context, key []byte) (store.Row, bool, error) {
 	return h.parts.Tables.Row(ctx, h.Partition, key)

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/raftmeta"
 )
 
 func TestCorruptOnlyReplicaRaisesAnAlert(t *testing.T) {
@@ -35,51 +36,103 @@ func TestCorruptOnlyReplicaRaisesAnAlert(t *testing.T) {
 		require.NoError(t, err)
 		time.Sleep(time.Minute)
 		require.Contains(t, fmt.Sprint(l.Alerts()), "node 1 cannot rebuild a corrupt replica")
+		require.Contains(t, fmt.Sprint(l.Alerts()), `run "leat salvage"`)
 		require.False(t, l.Metrics().Cluster.DiskAlarm)
 	})
 }
 
-func TestCorruptPartitionListEndsLeadershipAndRaisesAlerts(t *testing.T) {
+// rotKeys stops a node, and corrupts its sstables that begin with the first data shard's key of a kind.
+func (c *rotting) rotKeys(node int, kind byte) {
+	c.rotKey(node, keys.Shard(kind, base.ShardID(c.shards()[0].ID)))
+}
+
+func (c *rotting) rotKey(node int, key []byte) {
+	c.Stop(node)
+	rotten, err := c.Disk(node).Rot(simcluster.Dir, key, "", ".log", ".values", ".blob", ".gbsnap")
+	require.NoError(c.t, err)
+	require.NotEmpty(c.t, rotten)
+}
+
+// startSalvaging starts a node, and opens it again if it stops at the damage.
+func (c *rotting) startSalvaging(node int) {
+	c.Start(node)
+	time.Sleep(5 * time.Second)
+	if c.Node(node).Metrics().Storage.Failed {
+		c.Restart(node)
+	}
+	time.Sleep(30 * time.Second)
+}
+
+func TestSalvageRestoresThePartitionListWithoutARepair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := simcluster.New(t, 3, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(_ int, cfg *leat.Config) {
-			cfg.Machine.ScrubDelay = 10 * time.Second
-			cfg.Cluster = &leat.ClusterConfig{} // with default timeouts, node 2 leads again before it finds the corruption
-		}}})
-		c.Start(1, 2, 3)
-		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6, DedicatedShards: 6}) // only three are rebuilt
-		require.NoError(t, err)
-		info, err := c.Node(1).ClusterInfo(t.Context())
-		require.NoError(t, err)
-		shards := []uint64{info.Shards[1].ID, info.Shards[2].ID, info.Shards[3].ID}
-		time.Sleep(time.Second)
-		c.Stop(2)
+		c := newRotting(t, leat.TopicConfig{Partitions: 3}, 1, time.Second)
+		c.rotKeys(2, keys.KindMember)
+		c.startSalvaging(2)
+		require.Empty(t, c.Node(2).Alerts())
+		require.NotZero(t, c.Node(2).Metrics().Storage.Damages)
+		require.Zero(t, c.Node(2).Metrics().Cluster.ReplicasReplaced)
+		c.requireAllRecords()
+	})
+}
 
-		// A rebuild cannot remove a replica without the list of its partitions.
-		rotten, err := c.Disk(2).Rot(simcluster.Dir, keys.Shard(keys.KindMember, base.ShardID(shards[0])), "", ".log")
-		require.NoError(t, err)
-		require.Len(t, rotten, 1)
-		c.Start(2)
+// The applied indexes of all shards are in one file.
+func TestLostReplicasAreReplacedAsOneRepair(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRotting(t, leat.TopicConfig{Partitions: 5}, 1, time.Hour)
+		c.rotKeys(2, keys.KindShard)
+		c.startSalvaging(2)
+		require.Empty(t, c.Node(2).Alerts())
+		require.EqualValues(t, 5, c.Node(2).Metrics().Cluster.ReplicasReplaced)
+		require.False(t, c.Node(2).Metrics().Cluster.DiskAlarm)
+		c.Stop(3)
+		c.produce(2, 0, []byte("needs the new replica's vote"))
+		c.requireAllRecords()
+	})
+}
+
+func TestLostReplicaWaitsForAQuorumWithoutVoting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRotting(t, leat.TopicConfig{Partitions: 1}, 1, time.Hour)
+		c.rotKeys(2, keys.KindShard)
+		c.Stop(3)
+		c.startSalvaging(2)
+		require.Contains(t, c.alerts(2), "start the nodes that are down (3)")
+		require.Zero(t, c.shards()[0].Leader)
+		c.Start(3)
+		c.requireAllRecords() // from other nodes
 		time.Sleep(30 * time.Second)
-		alerts := fmt.Sprint(c.Node(2).Alerts())
-		require.Contains(t, alerts, fmt.Sprint("node 2 cannot start its replicas of shards ", shards))
-		require.NotContains(t, alerts, "\n")
-		terms := func() (all []uint64) {
-			info, err := c.Node(1).ClusterInfo(t.Context())
-			require.NoError(t, err)
-			for _, s := range info.Shards[1:] {
-				require.Contains(t, []uint64{1, 3}, s.Leader, "shard %d", s.ID)
-				all = append(all, s.Term)
-			}
-			return all
-		}
-		before := terms()
-		time.Sleep(10 * time.Second)
-		require.Equal(t, before, terms(), "leadership has returned to the preferred node")
+		require.EqualValues(t, 1, c.Node(2).Metrics().Cluster.ReplicasReplaced)
+		require.Empty(t, c.Node(2).Alerts())
+	})
+}
 
-		require.NoError(t, c.Node(1).DeleteTopic(t.Context(), "t"))
-		time.Sleep(5 * time.Second)
-		alerts = fmt.Sprint(c.Node(2).Alerts())
-		require.Contains(t, alerts, "node 2 cannot remove its replicas")
-		require.NotContains(t, alerts, "cannot start")
+func TestLostReplicaThatCannotBeReplacedRaisesAnAlert(t *testing.T) {
+	for factor, remedy := range map[int]string{1: `run "leat salvage"`, 2: `run "leat cluster recover"`} {
+		t.Run(fmt.Sprint("factor ", factor), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newRotting(t, leat.TopicConfig{Partitions: 1, ReplicationFactor: factor}, 1, time.Hour)
+				node := int(c.shards()[0].Preferred)
+				c.rotKeys(node, keys.KindShard)
+				c.startSalvaging(node)
+				require.Contains(t, c.alerts(node), remedy)
+				require.Zero(t, c.Node(node).Metrics().Cluster.ShardReplicas)
+				require.NoError(t, c.Node(node).DeleteTopic(c.ctx, "t"))
+				time.Sleep(20 * time.Second)
+				require.Empty(t, c.Node(node).Alerts())
+			})
+		})
+	}
+}
+
+func TestLostMetadataReplicaRebuildsTheNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRotting(t, leat.TopicConfig{Partitions: 1}, 1, time.Hour)
+		c.rotKey(2, keys.Shard(keys.KindRaftMeta, raftmeta.MetadataShard))
+		c.startSalvaging(2)
+		require.NotZero(t, c.Node(2).Metrics().Storage.Damages)
+		require.Empty(t, c.Node(2).Alerts())
+		c.Stop(3)
+		c.produce(2, 0, []byte("needs the new replica's vote"))
+		c.requireAllRecords()
 	})
 }

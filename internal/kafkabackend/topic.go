@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/kafka"
@@ -37,6 +39,21 @@ func (t topic) Locate(partition int32) (kafka.Location, error) {
 		return kafka.Location{Leader: t.b.Broker.NodeID()}, err
 	}
 	return t.b.Broker.Locate(p.At)
+}
+
+// holeReader is an engine.Partition that has replicas on other nodes.
+type holeReader interface {
+	ReadHole(ctx context.Context, f *store.Fetch, from base.Offset, maxBytes int) bool
+}
+
+// ReadHole reads from another node what the local replica cannot, and reports whether that has succeeded.
+func (t topic) ReadHole(ctx context.Context, partition int32, f *store.Fetch, from base.Offset, maxBytes int) bool {
+	p, err := t.entry.Partition(partition)
+	if err != nil {
+		return false
+	}
+	others, ok := p.At.(holeReader)
+	return ok && others.ReadHole(ctx, f, from, maxBytes)
 }
 
 func (t topic) Resting(partition int32) (kafka.Resting, bool) {

@@ -27,9 +27,6 @@ type Partition struct {
 	Shard  base.ShardID
 	handle engine.Partition
 	stored atomic.Pointer[store.Partition]
-	// damaged is the value of stored in which a reader hit corruption. Reads go to other nodes from
-	// then on.
-	damaged atomic.Pointer[store.Partition]
 
 	mu       sync.Mutex
 	watchers []chan<- struct{}
@@ -66,14 +63,14 @@ func (p *Partition) keepStored(sh *Shard, r *store.Partition) *store.Partition {
 }
 
 // Coming reports whether this node holds an initial replica of the shard. Until that replica has
-// the partition, the partition is empty.
+// the partition, the partition is empty. A damaged replica does not count, because it may never start.
 func (p *Partition) Coming() bool {
 	s := p.c.Machine.Image().Shard(p.Shard)
 	if s == nil {
 		return false
 	}
 	own, ok := s.On(p.c.Self)
-	return ok && !s.Joins(own.ID)
+	return ok && !s.Joins(own.ID) && !p.c.Store.KnownCorrupt(p.Shard)
 }
 
 // HighWatermark implements engine.Partition. Like LogStart, it returns the local replica's value,
@@ -275,12 +272,6 @@ func PartitionOf(handle engine.Partition) *Partition {
 }
 
 func (p *Partition) embedded() *Partition { return p }
-
-// MarkCorrupt records that a reader has hit corruption in the local replica.
-func (p *Partition) MarkCorrupt(local *store.Partition) { p.damaged.Store(local) }
-
-// IsCorrupt reports whether MarkCorrupt was called for the local replica.
-func (p *Partition) IsCorrupt(local *store.Partition) bool { return p.damaged.Load() == local }
 
 // Opened implements engine.Partition.
 func (p *Partition) Opened() *store.Partition { return p.stored.Load() }

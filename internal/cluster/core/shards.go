@@ -20,8 +20,6 @@ type Shard struct {
 	ID      base.ShardID
 	Replica base.ReplicaID
 	Raft    *replication.DataShard
-	// Damaged is set once the store has found corruption in the replica. The metadata marks it only when it can be rebuilt.
-	Damaged atomic.Bool
 
 	wake chan struct{} // capacity 1; see Kick
 	// applied is the last term in which this node, as leader, had applied all earlier entries.

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,7 +56,7 @@ func (c *Core) StartRaft(ctx context.Context, logReaders func(context.Context, b
 		Transacts:       func() bool { return c.Machine.Image().Transacts() },
 		OnFail: func(err error) {
 			c.fail()
-			c.Host.StorageFailed(err)
+			c.Host.StorageFailed(cmp.Or(c.StoreFailure(), err))
 		},
 	})
 	if err != nil {
@@ -130,4 +131,11 @@ func (c *Core) ReplicationError() error {
 		return nil
 	}
 	return fmt.Errorf("leat: node %d: %w", c.Self, mapStoreError(c.Raft.Err()))
+}
+
+// StoreFailure returns the reason that the store has stopped, or nil. It precedes other errors, because only it tells
+// whether another Open would salvage a file.
+func (c *Core) StoreFailure() error {
+	_, err := c.Store.DamagedShards() // which stops the store if a damaged blob file has more than batches
+	return err
 }

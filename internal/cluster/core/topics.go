@@ -234,7 +234,6 @@ func (c *Core) ReplicasChanged(id base.ShardID) {
 	for _, p := range c.table.unboundIn(id, left) {
 		if left {
 			p.stored.Store(nil)
-			p.damaged.Store(nil)
 		}
 		if p.settle() {
 			c.table.markBound(p)

@@ -72,6 +72,9 @@ type fetchState struct {
 	alone      bool // starved in a shared fetch, so fetch separately
 	notBefore  time.Time
 	pause      time.Duration // current backoff
+
+	holes []base.NodeID // the other nodes that cannot read the batch at the offset
+	turn  int           // counts failures, to try each node that may have that batch
 }
 
 // source is the key by which readers share a fetch.
@@ -155,7 +158,7 @@ func (x *Fetcher) wantLocked(r *reader, at base.Offset) {
 	x.dropLocked(r)
 	s := &r.remote
 	if s.at != at {
-		s.leaderOnly, s.alone, s.pause, s.notBefore = false, false, 0, time.Time{}
+		s.leaderOnly, s.alone, s.pause, s.notBefore, s.holes = false, false, 0, time.Time{}, nil
 	}
 	s.at, s.flight = at, nil // the response for the old offset will be ignored
 	x.queueLocked(r)
@@ -282,7 +285,7 @@ func (x *Fetcher) leadersChanged() {
 	for from, flights := range x.flights {
 		for _, f := range flights {
 			if slices.ContainsFunc(f.readers, func(r *reader) bool {
-				return r.remote.flight == f && x.nearest(r.part, r.remote.leaderOnly) != from.node
+				return r.remote.flight == f && x.nodeForLocked(r) != from.node
 			}) {
 				f.joined = true
 				f.cancel()
@@ -309,7 +312,11 @@ func (x *Fetcher) dispatch() (next time.Duration) {
 			later(r)
 			continue
 		}
-		node := x.nearest(r.part, r.remote.leaderOnly)
+		node := x.nodeForLocked(r)
+		if node == 0 && r.isAtHoleLocked() {
+			x.giveUpLocked(r)
+			continue
+		}
 		if node == 0 {
 			r.remote.fail(now)
 			later(r)
@@ -349,6 +356,7 @@ func (x *Fetcher) dispatch() (next time.Duration) {
 func (s *fetchState) fail(now time.Time) {
 	s.pause = base.NextDelay(s.pause, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	s.notBefore = now.Add(s.pause)
+	s.turn++
 }
 
 func (x *Fetcher) sendLocked(f *flight) {
@@ -484,6 +492,11 @@ func abortedIn(f *peer.Fetched) (list []store.AbortedTransaction) {
 func (x *Fetcher) failedLocked(r *reader, node base.NodeID, err error, now time.Time) {
 	s := &r.remote
 	s.flight = nil
+	if errors.Is(err, kerr.CorruptMessage) {
+		s.holes = append(s.holes, node)
+		x.queueLocked(r)
+		return
+	}
 	if engine.IsRetriable(err) {
 		x.rejectedLocked(r, node, err)
 		s.leaderOnly = !s.leaderOnly

@@ -28,6 +28,8 @@ type reader struct {
 	away atomic.Bool
 	// bypassing is Fetcher.bypasses as of the last AtEnd, so that the Read that follows uses the same replica.
 	bypassing atomic.Bool
+	// hole is the offset at which the local replica could not be read, until the reader moves on.
+	hole atomic.Pointer[base.Offset]
 	// tombstonesFrom is that of the replica that served the last Read.
 	tombstonesFrom atomic.Int64
 
@@ -73,7 +75,7 @@ func (r *reader) HighWatermark() base.Offset {
 	return hw
 }
 
-// local returns the local replica, or nil if it is missing, corrupt or bypassed. elsewhere reports that
+// local returns the local replica, or nil if it is missing or bypassed, or if the reader is at a hole. elsewhere reports that
 // another node must be read.
 func (r *reader) local() (p *store.Partition, elsewhere bool) {
 	p = r.part.Here()
@@ -82,7 +84,7 @@ func (r *reader) local() (p *store.Partition, elsewhere bool) {
 		return nil, true
 	case p == nil:
 		return nil, !r.part.Coming()
-	case r.part.IsCorrupt(p):
+	case r.hole.Load() != nil:
 		return nil, true
 	}
 	return p, false
@@ -113,6 +115,7 @@ func (r *reader) AtEnd(at base.Offset) bool {
 	if now := r.fetcher.bypasses(r.part); now != r.bypassing.Load() {
 		r.bypassing.Store(now)
 	}
+	r.leaveHole(at)
 	p, elsewhere := r.local()
 	if elsewhere {
 		r.away.Store(true)
@@ -175,19 +178,19 @@ func (r *reader) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
 }
 
 func (r *reader) read(f *store.Fetch, from base.Offset, maxBytes int) error {
+	r.leaveHole(from)
 	p, _ := r.local()
 	if p == nil {
-		return r.fetcher.take(r, f, from)
+		err := r.fetcher.take(r, f, from)
+		if err != nil {
+			r.hole.Store(nil) // the next attempt starts again with the local replica
+		}
+		return err
 	}
 	err := p.Read(f, from, maxBytes)
 	r.tombstonesFrom.Store(int64(p.TombstonesFrom()))
-	if errors.Is(err, store.ErrCorrupt) && r.fetcher.nearest(r.part, false) != 0 {
-		r.part.MarkCorrupt(p) // until the replica is rebuilt
-		r.wakeConsumer()
-		if len(f.Batches) == 0 {
-			f.Bytes, f.HighWatermark, f.LastStable = 0, from, from
-		}
-		return nil
+	if errors.Is(err, store.ErrCorrupt) {
+		return r.readFailed(f, from, err)
 	}
 	if errors.Is(err, store.ErrShardImporting) || errors.Is(err, store.ErrPartitionDropped) && r.part.Here() != p {
 		// The replica is being replaced by a Raft snapshot, or has just left this node.

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// checkMetaFiles returns store.ErrCorrupt if the snapshot or the log of the metadata replica is unreadable. Other
-// errors are no reason for a rebuild, and starting the replica reports them.
+// checkMetaFiles returns store.ErrCorrupt if the snapshot or the log of the metadata replica is unreadable, or if a
+// salvage has marked the replica as lost. Other errors are no reason for a rebuild, and starting the replica reports them.
 func (j *Joiner) checkMetaFiles() error {
 	c := j.core
 	replica := store.LogReplica{Shard: raftmeta.MetadataShard, Replica: j.MetaReplica()}

@@ -319,6 +319,9 @@ func othersNeeded(nodes int) int {
 // started in a partition, or with the config of another cluster, does not disturb the original.
 func (j *Joiner) checkNotStale(ctx context.Context) error {
 	moves, corruption := &j.locations, j.checkMetaFiles()
+	if err := j.core.StoreFailure(); err != nil {
+		return err // a salvage may restore the file
+	}
 	pause := base.NewBackoff(j.core.Clock, 50*time.Millisecond, time.Second)
 	log := waitLog{clock: j.core.Clock}
 	for {

@@ -146,6 +146,8 @@ func Recover(ctx context.Context, cfg Config) (_ *Report, err error) {
 	case !ok:
 		return nil, &engine.DirectoryError{Dir: cfg.Dir, Rule: "directory contains no log"}
 	}
+	// Without Options.Salvage, because a dry run must change nothing. A node salvages its files when it starts, even
+	// without a quorum.
 	s, err := store.Open(store.Options{Dir: cfg.Dir, FS: cfg.FS, Clock: cfg.Clock, Logger: cfg.Logger})
 	if err != nil {
 		return nil, err

@@ -244,8 +244,14 @@ func (r *recovery) survey() error {
 		if !ok || f.Runs && !r.last[s.ID] {
 			continue
 		}
+		// This also fails for a replica that a salvage has marked as lost. loadState has checked that of the metadata.
 		if _, err := r.store.AppliedIndex(s.ID); err != nil {
 			r.cfg.Logger.Warn("replica is corrupt and cannot be recovered", "shard", s.ID, "err", err)
+			if f.Runs { // otherwise compare lists them, if no other node has the shard
+				for _, ref := range img.PartitionsOf(s.ID) {
+					f.Gone = append(f.Gone, RemainingPartition{Topic: img.TopicByID(ref.Topic).Name, Partition: ref.Number, NewestMs: -1})
+				}
+			}
 			continue
 		}
 		stand, err := replication.Stand(r.store, store.LogReplica{Shard: s.ID, Replica: here.ID})

@@ -1,4 +1,4 @@
-// Package repair has a node's corrupt replicas rebuilt from the other replicas, and reports repairs to
-// the Log. Its goroutine limits the rate of rebuilds, and raises an alarm if the disk appears to be
-// failing.
+// Package repair has a node's damaged replicas replaced, and reports repairs to the Log. A replica with holes keeps
+// running until it has left its shard, and a lost one stays stopped. The package's goroutine asks the controller to
+// replace either, and asks again if that is refused. It stops the node if the disk appears to be failing.
 package repair

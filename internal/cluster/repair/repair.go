@@ -2,12 +2,10 @@ package repair
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
-	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,26 +17,15 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-const (
-	// repairsMax is how many corrupt replicas a node rebuilds within repairsWithin. More than that
-	// indicates a failing disk, which would also corrupt the rebuilt data.
-	repairsMax    = 3
-	repairsWithin = time.Hour
-	// repairRetry is the retry interval for a corrupt replica that could not be rebuilt yet.
-	repairRetry = 15 * time.Second
-)
-
-// repairsSetting stores the times of this node's recent rebuilds, as a JSON list of Unix
-// milliseconds, so that restarts do not reset the count.
-const repairsSetting = "cluster-repairs"
+// repairRetry is the retry interval for a corrupt replica that could not be rebuilt yet.
+const repairRetry = 15 * time.Second
 
 // Repairer has the node's corrupt replicas rebuilt.
 type Repairer struct {
 	core   *core.Core
 	tasks  core.Tasks
 	signal chan struct{} // capacity 1; see Check
-	// alarm describes a fault that needs an operator; nil if there is none.
-	alarm atomic.Pointer[string]
+	disk   diskWatch
 	// blocked is the reason that the last attempt to request rebuilds failed; nil if it succeeded.
 	blocked atomic.Pointer[error]
 	// replaced counts the local replicas rebuilt after corruption.
@@ -52,7 +39,7 @@ type Repairer struct {
 
 // New returns a Repairer.
 func New(c *core.Core) *Repairer {
-	return &Repairer{core: c, signal: make(chan struct{}, 1), found: make(map[base.ShardID]base.ReplicaID)}
+	return &Repairer{core: c, disk: diskWatch{core: c, atOpen: damagedFiles(c.Store)}, signal: make(chan struct{}, 1), found: make(map[base.ShardID]base.ReplicaID)}
 }
 
 // Start starts requesting rebuilds.
@@ -64,20 +51,21 @@ func (rp *Repairer) Wait() { rp.tasks.Wait() }
 // Check looks for corrupt replicas, after the store has found corruption or a replica has started. It does not block.
 func (rp *Repairer) Check() { base.Signal(rp.signal) }
 
-// Alarm describes a fault that needs an operator, or returns "".
+// Alarm describes the faults that need an operator, or returns "".
 func (rp *Repairer) Alarm() string {
-	if text := rp.alarm.Load(); text != nil {
-		return *text
+	var all []string
+	if rp.disk.isFailing() {
+		all = append(all, rp.disk.describe())
 	}
 	if err := rp.blocked.Load(); err != nil {
-		return fmt.Sprintf("node %d cannot rebuild a corrupt replica: %v", rp.core.Self, *err)
+		all = append(all, fmt.Sprintf("node %d cannot rebuild a corrupt replica: %v", rp.core.Self, *err))
 	}
-	return ""
+	return strings.ReplaceAll(strings.Join(all, "\n"), "\n", "; ")
 }
 
 // CollectMetrics fills in the metrics of rebuilds.
 func (rp *Repairer) CollectMetrics(m *engine.ClusterMetrics) {
-	m.ReplicasReplaced, m.DiskAlarm = rp.replaced.Load(), rp.alarm.Load() != nil
+	m.ReplicasReplaced, m.DiskAlarm = rp.replaced.Load(), rp.disk.isFailing()
 }
 
 // run requests rebuilds of corrupt local replicas until the node closes.
@@ -95,84 +83,92 @@ func (rp *Repairer) run() {
 		case <-rp.core.Ctx.Done():
 			return
 		}
-		again, err := rp.runOnce(rp.core.Ctx)
-		if rp.core.Ctx.Err() != nil {
+		err := rp.runOnce(rp.core.Ctx)
+		if rp.core.Ctx.Err() != nil || rp.core.Store.Failure() != nil {
 			return
 		}
 		rp.core.ReportBlocked("cannot rebuild a corrupt replica", err)
 		if err != nil {
 			rp.blocked.Store(&err)
+			retry.Reset(repairRetry)
 		} else {
 			rp.blocked.Store(nil)
 		}
-		if again || err != nil {
-			retry.Reset(repairRetry)
-		}
 	}
 }
 
-// runOnce reports newly found corrupt replicas to the controller. again is set if some remain.
-func (rp *Repairer) runOnce(ctx context.Context) (again bool, err error) {
-	// Listed first: a replica that starts after the store is asked replaces a corrupt one, and is intact.
-	running := rp.core.Shards.All()
-	damaged, err := rp.core.Store.DamagedShards()
-	if err != nil {
-		return false, err
-	}
-	errs := rp.mark(running, damaged) // before any wait for the controller
-	var late []base.ShardID
-	for _, id := range slices.Sorted(maps.Keys(damaged)) {
-		if id == raftmeta.MetadataShard {
-			errs = append(errs, fmt.Errorf("metadata Raft log on this node is corrupt: stop the node, empty its directory and restart it: %w", damaged[id]))
+// runOnce asks the controller to replace each damaged replica that is not being replaced yet. All of them count as one repair.
+func (rp *Repairer) runOnce(ctx context.Context) error {
+	damaged, err := rp.damagedReplicas()
+	errs, repaired := []error{err}, false
+	for _, d := range damaged {
+		img := rp.core.Machine.Image()
+		if d.Shard == raftmeta.MetadataShard {
+			if !errors.Is(d.cause, store.ErrReplicaLost) { // Open has replaced a lost one
+				errs = append(errs, fmt.Errorf("metadata Raft log on this node is corrupt: stop the node, empty its directory and restart it: %w", d.cause))
+			}
 			continue
 		}
-		s, sh := rp.core.Machine.Image().Shard(id), rp.core.Shards.Get(id)
-		if s == nil || !slices.Contains(running, sh) {
-			again = again || s != nil // the replica is about to start or be removed
+		s := img.Shard(d.Shard)
+		if s == nil {
 			continue
 		}
 		// A replica that moves away is still the source of its successor.
-		r, ok := s.Replica(sh.Replica)
-		if !ok || !r.State.Stays() && r.State != raftmeta.ReplicaRemoving {
+		if r, ok := s.Replica(d.Replica); !ok || !r.State.Stays() && r.State != raftmeta.ReplicaRemoving {
 			continue
 		}
-		rp.foundDamage(rp.core.Machine.Image(), id, sh.Replica)
-		left, err := rp.repairsLeft()
-		if err == nil && left <= 0 && len(s.Replicas) > 1 && !blocksMove(s, r) {
-			late = append(late, id)
-			continue
-		}
+		rp.foundDamage(img, d.Shard, d.Replica)
+		err := checkQuorumWithout(s, d)
 		if err == nil {
-			err = rp.loseReplica(ctx, sh, damaged[id])
+			err = rp.loseReplica(ctx, d)
 		}
-		errs = append(errs, err)
+		errs, repaired = append(errs, err), repaired || err == nil
 	}
-	rp.updateDiskAlarm(late)
-	return again || len(late) > 0, errors.Join(errs...)
+	return errors.Join(append(errs, rp.disk.update(repaired))...)
 }
 
-// mark records the corruption of running replicas, first in memory and then durably.
-func (rp *Repairer) mark(running []*core.Shard, damaged map[base.ShardID]error) (errs []error) {
-	for _, sh := range running {
-		if damaged[sh.ID] != nil && !sh.Damaged.Swap(true) {
-			sh.Kick()
-		}
-	}
-	return errs
+// damagedReplica is a local replica that has holes, or is lost and does not run.
+type damagedReplica struct {
+	store.LogReplica
+	cause error
 }
 
-// blocksMove reports whether a shard is about to drop a replica, and would then have no quorum without the corrupt r.
-// The move waits for its rebuild, and meanwhile counts against the limit of moves.
-func blocksMove(s *raftmeta.Shard, r raftmeta.Replica) bool {
-	return r.State == raftmeta.ReplicaVoter && len(s.Target) <= 2 &&
-		slices.ContainsFunc(s.Replicas, func(o raftmeta.Replica) bool { return o.State == raftmeta.ReplicaRemoving })
+// damagedReplicas returns the damaged replicas that have data on this node.
+func (rp *Repairer) damagedReplicas() (all []damagedReplica, err error) {
+	if shards, err := rp.core.Store.DamagedShards(); len(shards) == 0 || err != nil {
+		return nil, err
+	}
+	// The replicas are listed before their damage. In the other order, a replica that has just replaced a damaged one
+	// would be taken for it.
+	replicas, err := rp.core.Store.Replicas()
+	if err != nil {
+		return nil, err
+	}
+	shards, err := rp.core.Store.DamagedShards()
+	for _, r := range replicas {
+		if cause := shards[r.Shard]; cause != nil {
+			all = append(all, damagedReplica{r, cause})
+		}
+	}
+	return all, err
+}
+
+// checkQuorumWithout returns an error for a lost replica that is one of two voters. Its shard can commit nothing, not
+// even its removal.
+func checkQuorumWithout(s *raftmeta.Shard, d damagedReplica) error {
+	r, _ := s.Replica(d.Replica)
+	if !errors.Is(d.cause, store.ErrReplicaLost) || r.State != raftmeta.ReplicaVoter || s.Moving() || len(s.Voters()) != 2 {
+		return nil
+	}
+	return fmt.Errorf("shard %d has two voters, and no quorum without the lost replica on node %d: stop that node permanently, "+
+		"and run \"leat cluster recover\" on the node of the other voter", s.ID, r.Node)
 }
 
 // loseReplica marks a local replica as corrupt in the metadata.
-func (rp *Repairer) loseReplica(ctx context.Context, sh *core.Shard, cause error) error {
+func (rp *Repairer) loseReplica(ctx context.Context, d damagedReplica) error {
 	for told := false; !told; {
 		_, _, err := rp.core.ChangeMetadata(ctx, func(img *raftmeta.Image) (cmd raftmeta.Command, err error) {
-			cmd, err = raftmeta.PlanLoseReplica(img, sh.ID, sh.Replica)
+			cmd, err = raftmeta.PlanLoseReplica(img, d.Shard, d.Replica)
 			_, told = cmd.(*raftmeta.LoseReplica)
 			told = told || cmd == nil
 			return cmd, err
@@ -181,53 +177,8 @@ func (rp *Repairer) loseReplica(ctx context.Context, sh *core.Shard, cause error
 			return err
 		}
 	}
-	rp.core.Logger.Warn("replica is corrupt; rebuilding it from other replicas", "shard", sh.ID, "replica", sh.Replica, "err", cause)
-	return rp.noteRepair()
-}
-
-// repairTimes returns the times of the rebuilds within repairsWithin.
-func (rp *Repairer) repairTimes() (times []int64, err error) {
-	v, ok, err := rp.core.Store.Get(repairsSetting)
-	if err != nil || !ok {
-		return nil, err
-	}
-	if err := json.Unmarshal(v, &times); err != nil {
-		return nil, fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, repairsSetting, err)
-	}
-	now := rp.core.Clock.Now().UnixMilli()
-	return slices.DeleteFunc(times, func(ms int64) bool { return ms > now || now-ms >= repairsWithin.Milliseconds() }), nil
-}
-
-func (rp *Repairer) repairsLeft() (int, error) {
-	times, err := rp.repairTimes()
-	return repairsMax - len(times), err
-}
-
-func (rp *Repairer) noteRepair() error {
-	times, err := rp.repairTimes()
-	if err != nil {
-		return err
-	}
-	v, err := json.Marshal(append(times, rp.core.Clock.Now().UnixMilli()))
-	if err != nil {
-		return err
-	}
-	return rp.core.Store.Update(func(tx *store.Tx) error { return tx.Set(repairsSetting, v) })
-}
-
-// updateDiskAlarm raises the alarm if rebuilds are being deferred, and clears it otherwise.
-func (rp *Repairer) updateDiskAlarm(late []base.ShardID) {
-	const key = "the disk"
-	if len(late) == 0 {
-		rp.alarm.Store(nil)
-		rp.core.Faults.End(key)
-		return
-	}
-	text := fmt.Sprintf("disk of node %d is failing: %d unreadable replicas were rebuilt within an hour, and the corrupt "+
-		"replicas of shards %v are still waiting. Replace the disk, and start the node with an empty directory, "+
-		"but not while another node is down or its replicas are being rebuilt", rp.core.Self, repairsMax, late)
-	rp.alarm.Store(&text)
-	rp.core.Faults.Begin(slog.LevelError, key, "", errors.New(text), "replica rebuilds suspended")
+	rp.core.Logger.Warn("replica is corrupt; rebuilding it from other replicas", "shard", d.Shard, "replica", d.Replica, "err", d.cause)
+	return nil
 }
 
 // foundDamage reports a corrupt local replica to the Host, once.
@@ -244,9 +195,6 @@ func (rp *Repairer) foundDamage(img *raftmeta.Image, shard base.ShardID, replica
 // Notify reports repairs to the Host, by comparing img with the previous image and with found.
 // Events on other nodes from before this node started are not reported.
 func (rp *Repairer) Notify(img *raftmeta.Image) {
-	if rp.alarm.Load() != nil {
-		rp.Check() // see blocksMove
-	}
 	for s := range img.ShardsOn(rp.core.Self) {
 		for _, r := range s.Replicas {
 			if r.Node == rp.core.Self && r.State == raftmeta.ReplicaDamaged {

@@ -2,6 +2,8 @@
 // and removes them. Each replica has another, which reconciles the shard's partitions, members and
 // leadership while the replica leads.
 //
+// A leader never drops the last intact copy of a shard. One goroutine reads the replicas that leaders ask about.
+//
 // LogRetainer decides how much of the Raft logs is kept for lagging replicas, and has a goroutine that
 // releases the rest.
 //

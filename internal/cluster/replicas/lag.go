@@ -83,7 +83,7 @@ func (s *managedShard) probeFollowers() {
 // reaches waits until a replica has applied index. It returns false if ctx ends first.
 func (mgr *Manager) reaches(ctx context.Context, shard base.ShardID, r raftmeta.Replica, index base.RaftIndex) bool {
 	for range mgr.core.Attempts(ctx) {
-		reply, err := rpc.Call[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{shard, r.ID})
+		reply, err := rpc.Call[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{Shard: shard, Replica: r.ID})
 		if err == nil && reply.Applied >= index {
 			return true
 		}

@@ -121,7 +121,7 @@ func (lr *LogRetainer) LogReaders(ctx context.Context, id base.ShardID, first ba
 	for i, r := range others {
 		if b := img.Broker(r.Node); b != nil && b.Live() {
 			probes.Go(func() {
-				if reply, err := rpc.Ask[progressReply](ctx, lr.core.Transport, b.RaftAddr, rpc.KindProgress, progressRequest{id, r.ID}); err == nil {
+				if reply, err := rpc.Ask[progressReply](ctx, lr.core.Transport, b.RaftAddr, rpc.KindProgress, progressRequest{Shard: id, Replica: r.ID}); err == nil {
 					replies[i] = &reply
 				}
 			})

@@ -34,6 +34,7 @@ type Manager struct {
 	forcer   quorumForcer
 	again    chan struct{} // capacity 1; wakes follow
 	adopted  chan struct{} // capacity 1; wakes saveFloors
+	verify   chan struct{} // capacity 1; wakes verifyReplicas
 	// leftovers is set if data of removed replicas may remain on disk. It is owned by follow.
 	leftovers bool
 	// unremoved has only corruption, which also makes the next Open fail.
@@ -46,7 +47,7 @@ type Manager struct {
 // NewManager returns a Manager, and registers the calls that it serves.
 func NewManager(c *core.Core, joiner *join.Joiner, health *health.Monitor, disks *health.Disks, repairer *repair.Repairer) *Manager {
 	mgr := &Manager{core: c, joiner: joiner, health: health, disks: disks, repairer: repairer,
-		arrivals: newArrivals(), again: make(chan struct{}, 1), adopted: make(chan struct{}, 1), leftovers: true}
+		arrivals: newArrivals(), again: make(chan struct{}, 1), adopted: make(chan struct{}, 1), verify: make(chan struct{}, 1), leftovers: true}
 	mgr.forcer.core, mgr.forcer.manager = c, mgr
 	c.Handle(rpc.KindProgress, rpc.ToMembers, rpc.JSONHandler(mgr.serveProgress))
 	c.Handle(rpc.KindElect, rpc.ToMembersOnceServing, rpc.JSONHandler(mgr.serveElect))
@@ -59,6 +60,7 @@ func (mgr *Manager) Load() error { return cmp.Or(mgr.forcer.load(), mgr.loadFloo
 // Start starts following the metadata. No replica starts before the node has registered.
 func (mgr *Manager) Start() {
 	mgr.tasks.Go(mgr.follow)
+	mgr.tasks.Go(mgr.verifyReplicas)
 	mgr.tasks.Go(func() { mgr.saveFloors(mgr.storeFloors) })
 }
 
@@ -196,8 +198,9 @@ func (mgr *Manager) applyImage(img *raftmeta.Image) (again bool) {
 // wakeFollow makes follow recheck the local replicas.
 func (mgr *Manager) wakeFollow() { base.Signal(mgr.again) }
 
-// startShards starts the local replicas of the data shards. It returns false if any has failed.
-func (mgr *Manager) startShards(img *raftmeta.Image) bool {
+// startShards starts the local replicas of the data shards. It returns false if a start is worth another attempt.
+func (mgr *Manager) startShards(img *raftmeta.Image) (done bool) {
+	done = true
 	failed := make(map[base.ShardID]error)
 	for s := range img.ShardsOn(mgr.core.Self) {
 		r, ok := s.On(mgr.core.Self)
@@ -206,10 +209,11 @@ func (mgr *Manager) startShards(img *raftmeta.Image) bool {
 		}
 		if err := mgr.startShard(s, r); err != nil {
 			failed[s.ID] = err
+			done = done && errors.Is(err, store.ErrReplicaLost)
 		}
 	}
 	mgr.unstarted.replace(failed)
-	return len(failed) == 0
+	return done
 }
 
 // startShard starts a local replica.
@@ -241,12 +245,16 @@ func (mgr *Manager) startShard(s *raftmeta.Shard, r raftmeta.Replica) error {
 	}
 	if err != nil {
 		mgr.core.Faults.Begin(slog.LevelError, s.ID, err.Error(), err, "starting replica failed", "shard", s.ID, "replica", r.ID)
+		mgr.leftovers = true // the replica may leave its shard without ever running
+		if errors.Is(err, store.ErrReplicaLost) {
+			mgr.core.ReplicasChanged(s.ID) // readers that wait for it turn to other nodes
+			mgr.repairer.Check()
+		}
 		return err
 	}
 	mgr.core.Faults.End(s.ID)
 	sh := &managedShard{Shard: core.NewShard(s.ID, r.ID, raft), core: mgr.core, manager: mgr, done: make(chan struct{})}
 	sh.ctx, sh.cancel = context.WithCancel(mgr.core.Ctx)
-	sh.Damaged.Store(mgr.core.Store.KnownCorrupt(s.ID)) // the leader may ask before the repairer runs
 	mgr.shards.Put(s.ID, sh)
 	mgr.core.Shards.Put(s.ID, sh.Shard)
 	if leader, term, ok := raft.Leader(); ok {
@@ -341,7 +349,10 @@ func (mgr *Manager) clearLeftovers(img *raftmeta.Image) bool {
 		}
 		if s != nil {
 			if known, ok := s.Replica(r.Replica); ok && known.Node == mgr.core.Self && known.State.Runs() {
-				continue // about to start
+				continue // about to start, or lost and not replaced yet
+			}
+			if _, ok := s.On(mgr.core.Self); ok && r.Replica == 0 {
+				continue // the mark of a lost replica whose id is unknown; without it, the replica would start empty
 			}
 		}
 		if err := mgr.removeData(r.Shard, r.Replica); err != nil {

@@ -28,16 +28,20 @@ func (mgr *Manager) nextStep(ctx context.Context, raft *replication.Shard, meta 
 	var cause error
 	isMetadata := meta.Kind == raftmeta.ShardMetadata
 	members.Down, cause = mgr.downVoters(ctx, meta, m, isMetadata && slices.ContainsFunc(meta.Replicas, departs))
-	unprobed := members // a voter that lags for a moment still has its data
 	step := raftmeta.NextStep(&ranked, members)
 	if !isMetadata && departs(step.Replica) && slices.Contains(members.Voters, step.Replica.ID) {
 		members.Down, cause = mgr.downVoters(ctx, meta, m, true)
 		step = raftmeta.NextStep(&ranked, members)
 	}
-	if dropped, ok := droppedVoter(meta, unprobed, step); ok && !isMetadata {
-		unfit, err := mgr.corruptVoters(ctx, meta, members, dropped)
-		members.Down, cause = append(members.Down, unfit...), errors.Join(cause, err)
+	if dropped, ok := droppedVoter(meta, members, step); ok && !isMetadata {
+		stopped, err := mgr.stoppedVoters(ctx, meta, members, dropped)
+		members.Down, cause = append(members.Down, stopped...), errors.Join(cause, err)
 		step = raftmeta.NextStep(&ranked, members)
+	}
+	if dropped, ok := droppedVoter(meta, members, step); ok && !isMetadata {
+		if intact, err := mgr.hasIntactCopy(ctx, meta, members, dropped); !intact {
+			step, cause = raftmeta.Step{}, err
+		}
 	}
 	// A corrupt leader without a successor removes itself, and the others must then elect one.
 	if r := step.Replica; step.Kind == raftmeta.StepPropose && r.ID == members.Leader && r.State == raftmeta.ReplicaDamaged &&
@@ -79,24 +83,26 @@ func (mgr *Manager) downVoters(ctx context.Context, meta *raftmeta.Shard, m repl
 	return failedReplicas(meta, errs)
 }
 
-// droppedVoter returns the working voter whose removal begins with step.
+// droppedVoter returns the voter whose removal begins with step. Its node deletes the data afterwards.
 func droppedVoter(meta *raftmeta.Shard, m raftmeta.Membership, step raftmeta.Step) (raftmeta.Replica, bool) {
 	r := step.Replica
-	if step.Kind == raftmeta.StepTransfer {
+	switch step.Kind {
+	case raftmeta.StepTransfer:
 		r, _ = meta.Replica(m.Leader)
+		return r, r.State == raftmeta.ReplicaRemoving
+	case raftmeta.StepPropose:
+		return r, (r.State == raftmeta.ReplicaRemoving || r.State == raftmeta.ReplicaDamaged) && slices.Contains(m.Voters, r.ID)
 	}
-	return r, r.State == raftmeta.ReplicaRemoving && works(m, r)
+	return r, false
 }
 
-// corruptVoters returns the working voters that cannot stand in for dropped, and why. There are none if dropped is corrupt too.
-func (mgr *Manager) corruptVoters(ctx context.Context, meta *raftmeta.Shard, m raftmeta.Membership, dropped raftmeta.Replica) ([]base.ReplicaID, error) {
-	if errors.Is(mgr.checkIntact(ctx, meta.ID, dropped), errCorrupt) {
-		return nil, nil
-	}
+// stoppedVoters returns the voters other than dropped that seem to work but do not run, and why. A replica that has lost
+// its state stays stopped on a live node.
+func (mgr *Manager) stoppedVoters(ctx context.Context, meta *raftmeta.Shard, m raftmeta.Membership, dropped raftmeta.Replica) ([]base.ReplicaID, error) {
 	errs := make([]error, len(meta.Replicas))
 	fanout.Each(len(errs), func(i int) {
 		if r := meta.Replicas[i]; r.ID != dropped.ID && works(m, r) {
-			errs[i] = mgr.checkIntact(ctx, meta.ID, r)
+			_, errs[i] = mgr.probe(ctx, r.Node, progressRequest{Shard: meta.ID, Replica: r.ID})
 		}
 	})
 	return failedReplicas(meta, errs)

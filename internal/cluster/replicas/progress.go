@@ -18,6 +18,8 @@ const caughtUpEntries = 256
 type progressRequest struct {
 	Shard   base.ShardID   `json:"shard"`
 	Replica base.ReplicaID `json:"replica"`
+	// Verify, if not 0, is a version of the shard. The replica reads all its data, unless it has done so for that version.
+	Verify uint64 `json:"verify,omitempty"`
 }
 
 type progressReply struct {
@@ -31,6 +33,8 @@ type progressReply struct {
 	Serves bool `json:"serves,omitempty"`
 	// Corrupt is set if the replica is known to be corrupt.
 	Corrupt bool `json:"corrupt,omitempty"`
+	// Unverified is set until the read that Verify asks for has succeeded. Earlier releases never set it.
+	Unverified bool `json:"unverified,omitempty"`
 }
 
 // follows reports whether a replica recognizes this leader and its node accepts requests. A
@@ -41,7 +45,7 @@ func (s *managedShard) follows(ctx context.Context, r raftmeta.Replica) (bool, e
 	if !ok || leader != s.Replica {
 		return false, nil
 	}
-	reply, err := rpc.Ask[progressReply](ctx, s.core.Transport, s.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{s.ID, r.ID})
+	reply, err := rpc.Ask[progressReply](ctx, s.core.Transport, s.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{Shard: s.ID, Replica: r.ID})
 	return reply.Serves && reply.Leader == leader && reply.Term == term, err
 }
 
@@ -61,7 +65,7 @@ func (mgr *Manager) readyToLead(id base.ShardID, r raftmeta.Replica) func(contex
 		if err != nil {
 			return false, err
 		}
-		reply, err := rpc.Ask[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{id, r.ID})
+		reply, err := rpc.Ask[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{Shard: id, Replica: r.ID})
 		return err == nil && reply.Applied >= own, err
 	}
 }
@@ -94,7 +98,7 @@ func (mgr *Manager) progressOf(ctx context.Context, id base.ShardID, r raftmeta.
 	if err != nil {
 		return reply, false, err
 	}
-	reply, err = rpc.Ask[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{id, r.ID})
+	reply, err = rpc.Ask[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{Shard: id, Replica: r.ID})
 	return reply, err == nil && reply.Applied+caughtUpEntries >= own, err
 }
 
@@ -103,20 +107,14 @@ func (mgr *Manager) probeTimeout() time.Duration {
 	return max(mgr.core.Config.SessionTimeout/4, mgr.pollTimeout())
 }
 
-// checkIntact returns an error unless a replica responds, and is not known to be corrupt.
-func (mgr *Manager) checkIntact(ctx context.Context, id base.ShardID, r raftmeta.Replica) (err error) {
+// probe asks a node, which may be this one, for the progress of a replica.
+func (mgr *Manager) probe(ctx context.Context, node base.NodeID, req progressRequest) (progressReply, error) {
+	if node == mgr.core.Self {
+		return mgr.serveProgress(ctx, req)
+	}
 	ctx, cancel := context.WithTimeout(ctx, mgr.probeTimeout())
 	defer cancel()
-	var reply progressReply
-	if r.Node == mgr.core.Self {
-		reply, err = mgr.serveProgress(ctx, progressRequest{id, r.ID})
-	} else {
-		reply, _, err = mgr.progressOf(ctx, id, r)
-	}
-	if reply.Corrupt || r.State == raftmeta.ReplicaDamaged {
-		return errCorrupt
-	}
-	return err
+	return rpc.Ask[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(node), rpc.KindProgress, req)
 }
 
 // checkMetadata returns an error unless a node responds, and has applied an index. A node whose disk hung or failed before
@@ -124,7 +122,7 @@ func (mgr *Manager) checkIntact(ctx context.Context, id base.ShardID, r raftmeta
 func (mgr *Manager) checkMetadata(ctx context.Context, addr string, id base.ReplicaID, index base.RaftIndex) error {
 	ctx, cancel := context.WithTimeout(ctx, mgr.probeTimeout())
 	defer cancel()
-	reply, err := rpc.Ask[progressReply](ctx, mgr.core.Transport, addr, rpc.KindProgress, progressRequest{raftmeta.MetadataShard, id})
+	reply, err := rpc.Ask[progressReply](ctx, mgr.core.Transport, addr, rpc.KindProgress, progressRequest{Shard: raftmeta.MetadataShard, Replica: id})
 	if err != nil {
 		return err
 	}
@@ -148,7 +146,8 @@ func (mgr *Manager) serveProgress(_ context.Context, req progressRequest) (progr
 	reply := progressReply{Applied: at, Serves: mgr.core.IsServing()}
 	if s != nil {
 		reply.Leader, reply.Term, _ = s.Raft.Leader()
-		reply.Corrupt = s.isCorrupt()
+		reply.Corrupt = mgr.core.Store.KnownCorrupt(s.ID)
+		reply.Unverified = !reply.Corrupt && !mgr.isVerified(s, req.Verify)
 		for _, t := range mgr.core.Transport.Transfers() {
 			active := t.State == replication.TransferRunning || t.State == replication.TransferDone
 			if t.Incoming && active && t.Shard == s.ID && t.Replica == s.Replica && t.Index > at {

@@ -41,6 +41,8 @@ func (mgr *Manager) CheckCaughtUp(ctx context.Context) error {
 			behind.Add(1)
 		case !routing.HasQuorum(img, s, unwell...):
 			// Nothing to catch up with, and no quorum to lose.
+		case len(s.Replicas) == 1 && mgr.core.Store.KnownCorrupt(s.ID):
+			// Likewise, and the replica may not start until its owner accepts the loss.
 		case s.ID == raftmeta.MetadataShard, r.State == raftmeta.ReplicaAdding, r.State == raftmeta.ReplicaLeaving:
 			// Checked above, or the shard has its voters without this replica.
 		case !mgr.staysCaughtUp(s.ID, r.ID):

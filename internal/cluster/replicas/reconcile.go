@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/listen"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -41,15 +40,10 @@ type managedShard struct {
 
 	// caughtUp is the result of the last confirmCaughtUp.
 	caughtUp atomic.Bool
-	// corruptList is set if corruption has failed the last reconcilePartitions.
-	corruptList atomic.Bool
+	// verification tracks the full reads that leaders have asked for.
+	verification verification
 	// erasing counts the calls of ReleaseLogs that wait for this replica.
 	erasing atomic.Int32
-}
-
-// isCorrupt reports whether the replica is known to be corrupt. s may be nil.
-func (s *managedShard) isCorrupt() bool {
-	return s != nil && (s.Damaged.Load() || s.corruptList.Load())
 }
 
 // run is the shard's reconciliation loop. On the leader, it makes the partitions, members and
@@ -106,13 +100,10 @@ func (s *managedShard) reconcileAsLeader(ctx context.Context) (again bool, err e
 		return false, nil
 	}
 	img := s.core.Machine.Image()
-	err = s.reconcilePartitions(ctx, img)
-	s.corruptList.Store(errors.Is(err, store.ErrCorrupt))
-	if err != nil && !s.corruptList.Load() {
+	if err := s.reconcilePartitions(ctx, img); err != nil {
 		return true, err
 	}
-	again, roleErr := s.reconcileRoles(ctx, img)
-	return again, errors.Join(err, roleErr)
+	return s.reconcileRoles(ctx, img)
 }
 
 // reconcileRoles performs the next change of the shard's leader or members.

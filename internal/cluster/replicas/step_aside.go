@@ -16,26 +16,19 @@ import (
 type fitness int
 
 const (
-	full    fitness = iota // accepts no records
-	corrupt                // fails some reads, or cannot create partitions
+	full fitness = iota // accepts no records
 	sick
 	distant
 	fit fitness = math.MaxInt32 // less twice the node's Cuts
 )
 
-// fitness ranks a node without asking it, and so takes the replicas of other nodes to be intact.
+// fitness ranks a node without asking it.
 func (mgr *Manager) fitness(node base.NodeID, shard base.ShardID) fitness {
-	return mgr.rank(node, shard, node == mgr.core.Self && mgr.shards.Get(shard).isCorrupt())
-}
-
-func (mgr *Manager) rank(node base.NodeID, shard base.ShardID, isCorrupt bool) fitness {
 	connected := fit - 2*fitness(mgr.health.Links().Cuts(node))
 	var impaired fitness
 	switch {
 	case shard != raftmeta.MetadataShard && mgr.disks.Full(node) != nil:
 		return full
-	case isCorrupt:
-		impaired = corrupt
 	case mgr.core.Vitals.Sick(node):
 		impaired = sick
 	case mgr.core.Vitals.Distant(node):
@@ -43,7 +36,7 @@ func (mgr *Manager) rank(node base.NodeID, shard base.ShardID, isCorrupt bool) f
 	default:
 		return connected
 	}
-	if mgr.cutAmongOthers(node, shard, !isCorrupt && mgr.core.Vitals.Recovering(node)) {
+	if mgr.cutAmongOthers(node, shard, mgr.core.Vitals.Recovering(node)) {
 		return connected - 1 // an impaired leader is better than one that a voter cannot reach
 	}
 	return impaired
@@ -76,27 +69,23 @@ func (mgr *Manager) StepAside(ctx context.Context, raft *replication.Shard) (lef
 	}
 	for _, node := range mgr.fittestFirst(nodes, id) {
 		r, ok := img.Shard(id).On(node)
-		// A replica that is being removed would return the leadership, which only a full disk or corruption justifies.
-		if !ok || mgr.fitness(node, id) <= own || own > corrupt && r.State != raftmeta.ReplicaVoter {
+		// A replica that is being removed would return the leadership, which only a full disk justifies.
+		if !ok || mgr.fitness(node, id) <= own || own > full && r.State != raftmeta.ReplicaVoter {
 			continue
 		}
-		if err = mgr.transferIfFitter(ctx, raft, r, own); err == nil {
+		if err = mgr.transferIfNear(ctx, raft, r); err == nil {
 			return true, nil
 		}
 	}
 	return false, err
 }
 
-// transferIfFitter first asks the replica. That avoids hopeless transfers, each of which would block the shard's writes.
-func (mgr *Manager) transferIfFitter(ctx context.Context, raft *replication.Shard, to raftmeta.Replica, than fitness) error {
+// transferIfNear first asks the replica. That avoids hopeless transfers, each of which would block the shard's writes. A
+// damaged replica would return the leadership.
+func (mgr *Manager) transferIfNear(ctx context.Context, raft *replication.Shard, to raftmeta.Replica) error {
 	check, cancel := context.WithTimeout(ctx, max(preferredCheck, mgr.pollTimeout()))
 	defer cancel()
-	reply, near, err := mgr.progressOf(check, raft.ID(), to)
-	slower := mgr.core.Vitals.SlowSync(to.Node) > 2*mgr.core.Vitals.SlowSync(mgr.core.Self)
-	switch {
-	case !near, mgr.rank(to.Node, raft.ID(), reply.Corrupt || to.State == raftmeta.ReplicaDamaged) <= than,
-		than == corrupt && slower, // it would lose the leadership again
-		than == corrupt && reply.Corrupt && to.State != raftmeta.ReplicaVoter: // it would return the leadership
+	if _, near, err := mgr.progressOf(check, raft.ID(), to); !near || to.State == raftmeta.ReplicaDamaged {
 		return errors.Join(replication.ErrNotReady, err)
 	}
 	return raft.Transfer(ctx, to.ID, mgr.readyToLead(raft.ID(), to))
