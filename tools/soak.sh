@@ -8,15 +8,16 @@
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 
-all_parts=(tests availability dialed modules race torture processes power clients console dashboard deploy upgrade builds pebble platforms scale fuzz)
+all_parts=(tests damage availability dialed modules race torture processes power clients console dashboard deploy upgrade builds pebble platforms scale fuzz)
 logs="soak-logs"
 seed=${SEED:-0}
 ((seed != 0)) || seed=$((RANDOM << 15 | RANDOM | 1))
 soak="LEAT_SOAK=1 LEAT_SEED=$seed"
 # These tests need both CPUs and run as separate parts.
-exclusive='^Test(Torture|Years|NetworkNamespaces|Power|Prometheus|HealthyNodesProgress)$'
+exclusive='^Test(Torture|Years|NetworkNamespaces|Power|Prometheus|HealthyNodesProgress|Damage)$'
 
 part_tests() { go_test tests "$soak go test -count=1 -timeout 40m -skip '$exclusive'"; }
+part_damage() { go_test damage "$soak go test -count=1 -v -timeout 3h" ./internal/test/damage; }
 part_availability() { go_test availability "$soak go test -count=1 -v -timeout 1h" ./internal/test/availability; }
 part_dialed() { step dialed "LEAT_SEED=$seed make dialed"; }
 
