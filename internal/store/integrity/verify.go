@@ -253,6 +253,9 @@ func (v *verifier) openReadOnly(names []string) (err error) {
 	if file, ok := errors.AsType[*FileError](err); ok {
 		damaged = file.Path
 	}
+	if id, _ := parseName(view.opened); damaged == "" && id.kind == kindBlob {
+		damaged = view.opened // Pebble has no event for the wrong checksum of a value in a blob file
+	}
 	if damaged == "" {
 		return corrupt(view.opened, "has unreadable metadata: %w", err)
 	}
