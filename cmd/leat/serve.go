@@ -231,8 +231,22 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 			}
 		}()
 		r.Listen = ln.Addr().String()
+		damaged := make(chan error, 1)
+		cfg.Hooks.StorageFailed = func(err error) { // called at most once
+			if errors.Is(err, leat.ErrCorrupt) { // after a failed write, the server still serves reads
+				damaged <- err
+			}
+		}
 		serveClients = func(ctx context.Context, log *leat.Log, ready func()) error {
-			return c.serveStandalone(ctx, log, ln, tlsConfig, ready)
+			ctx, cancel := context.WithCancel(ctx)
+			ended := make(chan error, 1)
+			go func() {
+				defer cancel()
+				ended <- awaitEnd(ctx, damaged)
+			}()
+			err := c.serveStandalone(ctx, log, ln, tlsConfig, ready)
+			cancel()
+			return errors.Join(<-ended, err)
 		}
 	}
 	r.Listeners = c.readyListeners()

@@ -150,8 +150,10 @@ func (c *serveCluster) explainOpen(err error) error {
 	return err
 }
 
-// awaitEnd blocks until ctx is done or the node fails. A cluster node's Log runs its own listener,
-// and after a failure it stays out of the cluster until it is reopened.
+// restartHint follows a stop for a damaged file.
+const restartHint = "restart the server, which salvages the damaged file, and check the disk"
+
+// awaitEnd blocks until ctx is done or the Log fails. The server must then exit, because only a restart reopens the Log.
 func awaitEnd(ctx context.Context, failed <-chan error) error {
 	select {
 	case <-ctx.Done():
@@ -159,6 +161,9 @@ func awaitEnd(ctx context.Context, failed <-chan error) error {
 	case err := <-failed:
 		if errors.Is(err, base.ErrAddressConflict) || errors.Is(err, leat.ErrNodeRemoved) {
 			return err // these match ErrStorageFailed too, but the disk is healthy
+		}
+		if errors.Is(err, leat.ErrCorrupt) {
+			return hintf(err, restartHint)
 		}
 		return hintf(err, "free disk space and restart the node, or start it with an empty directory on another disk")
 	}
