@@ -137,7 +137,7 @@ func (a *app) root() *cobra.Command {
 	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON")
 	a.client.addFlags(root.PersistentFlags(), a.getenv)
 	a.dir.addFlags(root.PersistentFlags())
-	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.tableCommand(), a.groupCommand(), a.queueCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.eraseCommand(), a.mirrorCommand(), a.benchCommand())
+	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.tableCommand(), a.groupCommand(), a.queueCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.eraseCommand(), a.salvageCommand(), a.mirrorCommand(), a.benchCommand())
 	root.InitDefaultCompletionCmd() // cobra would add it too late for the calls below
 	decimalCommand(root)
 	noStrayArguments(root)
