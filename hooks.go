@@ -111,7 +111,7 @@ type Damage struct {
 	// File is the corrupt file, or "" if Err names it.
 	File string
 	// Partitions lists the partitions that may have lost data. If it is empty, the corruption is in
-	// the Log's internal data.
+	// the Log's internal data, or Open has salvaged the file and reports any loss separately.
 	Partitions []TopicPartition
 	// Err describes the corruption.
 	Err error
