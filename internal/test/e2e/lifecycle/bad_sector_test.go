@@ -44,13 +44,13 @@ func TestScrubReportsAndSkipsBadSector(t *testing.T) {
 		require.Greater(t, fixture.Store(l).Metrics().ScrubbedBytes, int64(behindBytes))
 		require.Contains(t, strings.Join(l.Alerts(), "\n"), syscall.EIO.Error())
 
+		// Open reads the recorded file again, and gives up nothing that has become readable.
 		bad.Store("")
 		require.NoError(t, l.Close())
 		l = fixture.Open(t, cfg)
 		time.Sleep(15 * time.Minute)
-		require.Len(t, l.Alerts(), 1, "after a restart")
-		time.Sleep(24 * time.Hour)
 		require.Empty(t, l.Alerts())
+		require.Equal(t, []string{strings.Repeat("v", 2000)}, fixture.CommittedValues(t, l, "first"))
 	})
 }
 
@@ -71,6 +71,6 @@ func TestScrubReportsBadSectorUnderItsProgress(t *testing.T) {
 		time.Sleep(time.Second)
 		bad.Store(true)
 		time.Sleep(20 * time.Minute)
-		require.Regexp(t, "the scrub could not read", l.Alerts())
+		require.Regexp(t, `corrupt data was found.*\.sst: `+syscall.EIO.Error(), l.Alerts())
 	})
 }

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -15,9 +17,11 @@ import (
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
-// This test flips a bit in each file of a closed Log. At most one topic is affected, and it is
-// reported. That topic can be deleted and recreated.
-func TestCorruptionAffectsOneTopic(t *testing.T) {
+// This test flips a bit in each file of a closed Log. The first run may stop, and the second salvages the file. At most one
+// topic is then affected, and it is reported. That topic can be deleted and recreated.
+func TestCorruptionAffectsOneTopic(t *testing.T) { synctest.Test(t, testCorruptionAffectsOneTopic) }
+
+func testCorruptionAffectsOneTopic(t *testing.T) {
 	disk := faultdisk.New(7)
 	names := []string{"a", "b", "c"}
 	old := slices.Repeat([]string{string(make([]byte, 400))}, 3)
@@ -44,18 +48,27 @@ func TestCorruptionAffectsOneTopic(t *testing.T) {
 		at, err := disk.Flip(file)
 		require.NoError(t, err)
 		what := fmt.Sprintf("%s at %d", file, at)
+		// A compaction could meet damage that no read has found, and stop a later run.
+		uncompacted := seam.Machine{FS: disk.FS(), HoldCompactions: func() bool { return true }}
+		l, err := leat.Open(t.Context(), leat.Config{Machine: uncompacted})
+		require.NoError(t, err, what)
+		synctest.Wait() // Pebble reads the properties of all sstables
+		for _, name := range names {
+			if _, err := readSix(t, l, name); err != nil {
+				require.ErrorIs(t, err, leat.ErrCorrupt, what)
+			}
+		}
+		if err := l.Close(); err != nil {
+			require.ErrorIs(t, err, leat.ErrStorageFailed, what)
+			require.Equal(t, ".sst", path.Ext(file), "a hole stops nothing: %s", what)
+		}
+
 		reported := make(chan leat.Damage, 100)
-		l, err := leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: disk.FS()}, Hooks: leat.Hooks{DataDamaged: func(d leat.Damage) { reported <- d }}})
+		l, err = leat.Open(t.Context(), leat.Config{Machine: uncompacted, Hooks: leat.Hooks{DataDamaged: func(d leat.Damage) { reported <- d }}})
 		require.NoError(t, err, what)
 		bad := ""
 		for _, name := range names {
-			var rs []leat.Record
-			c, err := l.NewConsumer(leat.Assign(name))
-			for err == nil && len(rs) < 6 {
-				var more []leat.Record
-				more, err = c.Poll(fixture.Context(t), 10)
-				rs = append(rs, slices.Clone(more)...)
-			}
+			rs, err := readSix(t, l, name)
 			if err != nil {
 				require.ErrorIs(t, err, leat.ErrCorrupt, what)
 				require.Empty(t, bad, "%s: a second topic suffers: %s", what, name)
@@ -71,6 +84,9 @@ func TestCorruptionAffectsOneTopic(t *testing.T) {
 			if d.File != "" { // File is empty if leat's own checksum found the corruption, or Pebble names no file
 				require.Equal(t, path.Base(file), path.Base(d.File), what)
 			}
+			if strings.Contains(d.Err.Error(), "Open has salvaged") { // the report of its holes follows
+				d = <-reported
+			}
 			require.Equal(t, []leat.TopicPartition{{Topic: bad}}, d.Partitions, what)
 			require.NoError(t, l.DeleteTopic(t.Context(), bad), what)
 			fixture.CreateTopic(t, l, bad, leat.TopicConfig{})
@@ -78,7 +94,7 @@ func TestCorruptionAffectsOneTopic(t *testing.T) {
 		}
 		require.NoError(t, l.Close(), what)
 
-		l, err = leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: disk.FS()}})
+		l, err = leat.Open(t.Context(), leat.Config{Machine: uncompacted})
 		require.NoError(t, err, what)
 		for _, name := range names {
 			infos, err := fixture.Topic(t, l, name).PartitionInfos(t.Context())
@@ -92,4 +108,14 @@ func TestCorruptionAffectsOneTopic(t *testing.T) {
 		require.NoError(t, l.Close(), what)
 	}
 	require.Len(t, suffered, len(names))
+}
+
+func readSix(t *testing.T, l *leat.Log, topic string) (rs []leat.Record, _ error) {
+	c, err := l.NewConsumer(leat.Assign(topic))
+	for err == nil && len(rs) < 6 {
+		var more []leat.Record
+		more, err = c.Poll(fixture.Context(t), 10)
+		rs = append(rs, slices.Clone(more)...)
+	}
+	return rs, err
 }

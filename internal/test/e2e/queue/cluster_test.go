@@ -68,14 +68,17 @@ func (x *queueTest) openCluster() {
 }
 
 func (x *queueTest) openNode(i int) (err error) {
-	c, name := x.cluster, queueNodeName(i)
-	fs := c.disks[i].FS()
-	c.engines[i] = new(engineSpy)
-	c.logs[i], err = leat.Open(x.ctx, leat.Config{Dir: "/leat", Logger: slog.New(slog.DiscardHandler), Groups: leat.GroupsConfig{OffsetsPartitions: 1},
-		Machine: seam.Machine{FS: fs, Network: c.net.Node(name).Process(), WrapEngine: c.engines[i].observe},
-		Cluster: &leat.ClusterConfig{NodeID: uint64(i + 1), RaftAddr: name + ":7001", ClientAddr: name + ":9092", Insecure: true,
-			Seeds: map[uint64]string{1: "node1:7001", 2: "node2:7001"}, ReplicationFactor: 1, ShardsPerFactor: 1, DisableBalancing: true}})
+	x.cluster.engines[i] = new(engineSpy)
+	x.cluster.logs[i], err = leat.Open(x.ctx, x.nodeConfig(i))
 	return err
+}
+
+func (x *queueTest) nodeConfig(i int) leat.Config {
+	c, name := x.cluster, queueNodeName(i)
+	return leat.Config{Dir: "/leat", Logger: slog.New(slog.DiscardHandler), Groups: leat.GroupsConfig{OffsetsPartitions: 1},
+		Machine: seam.Machine{FS: c.disks[i].FS(), Network: c.net.Node(name).Process(), WrapEngine: c.engines[i].observe},
+		Cluster: &leat.ClusterConfig{NodeID: uint64(i + 1), RaftAddr: name + ":7001", ClientAddr: name + ":9092", Insecure: true,
+			Seeds: map[uint64]string{1: "node1:7001", 2: "node2:7001"}, ReplicationFactor: 1, ShardsPerFactor: 1, DisableBalancing: true}}
 }
 
 // crashNode restarts the test's node after a power loss, and waits until its locks have expired.

@@ -246,13 +246,12 @@ func TestDeleteQueueWithCorruptCopies(t *testing.T) {
 		w := x.worker("q", "t")
 		x.take(w, "a")
 		require.NoError(x, w.Close())
-		exists := x.corruptState(disk, []byte(unrepeated(300)[20:36]))
-		require.Equal(x, leat.QueueCounts{Ready: 1, Delayed: 600}, x.counts())
-
-		require.ErrorIs(x, x.leader().Alter(x.ctx, share.Change{Kind: share.Reset}), leat.ErrCorrupt)
+		x.loseState(disk, []byte(unrepeated(300)[20:36]), func() {
+			require.Equal(x, leat.QueueCounts{Ready: 1, Delayed: 600}, x.counts())
+			require.ErrorIs(x, x.leader().Alter(x.ctx, share.Change{Kind: share.Reset}), leat.ErrCorrupt)
+		})
 		require.NoError(x, x.l.DeleteQueue(x.ctx, "q"))
 		x.settle()
-		require.False(x, exists())
 		x.take(x.worker("q", "t"), "a")
 	})
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -156,6 +155,8 @@ func TestQueueWithCorruptState(t *testing.T) {
 
 		require.ErrorIs(x, x.l.Work(x.ctx, "q", []string{"t"}, func(context.Context, *leat.Job) error { return nil }), leat.ErrCorrupt)
 		x.take(x.worker("unaffected", "other"), "b")
+		x.restart() // salvages the file
+		require.ErrorIs(x, x.l.Work(x.ctx, "q", []string{"t"}, func(context.Context, *leat.Job) error { return nil }), leat.ErrCorrupt)
 		require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
 		fixture.CreateTopic(x, x.l, "t", leat.TopicConfig{})
 		x.produce(jobRecord("new"))
@@ -165,8 +166,6 @@ func TestQueueWithCorruptState(t *testing.T) {
 
 // deleteAndReuse deletes the queue, and checks that its name and its topic work again.
 func (x *queueTest) deleteAndReuse() {
-	_, err := x.l.DescribeQueue(x.ctx, "q")
-	require.ErrorIs(x, err, leat.ErrCorrupt)
 	require.NoError(x, x.l.DeleteQueue(x.ctx, "q"))
 	x.settle()
 	queues, err := x.l.Queues(x.ctx)
@@ -177,34 +176,40 @@ func (x *queueTest) deleteAndReuse() {
 	require.Equal(x, 1, x.take(x.worker("q", "t"), "a")[0].Attempt)
 }
 
-// corruptState corrupts the one sstable that has some bytes, on the node that stores "t". It returns a function
-// that reports whether the file still exists.
-func (x *queueTest) corruptState(disk *faultdisk.Disk, at []byte) (exists func() bool) {
-	dir, restart := volumeDir, func(stopped func()) {
-		require.NoError(x, fixture.Close(x.l))
-		stopped()
-		x.open()
-	}
+// loseState corrupts the one sstable that has some bytes, on the node that stores "t", and accepts that the queue has lost its
+// state. Before that it calls damaged on a standalone Log, which unlike a node keeps running.
+func (x *queueTest) loseState(disk *faultdisk.Disk, at []byte, damaged func()) {
+	var cfg leat.Config
+	stop, start := func() error { return fixture.Close(x.l) }, x.open
 	if c := x.cluster; c != nil {
 		i := 1 - c.used
-		disk, dir, restart = c.disks[i], "/leat", func(stopped func()) {
-			require.NoError(x, c.logs[i].Close())
-			stopped()
-			require.NoError(x, x.openNode(i))
+		disk, cfg = c.disks[i], x.nodeConfig(i)
+		stop, start = c.logs[i].Close, func() { require.NoError(x, x.openNode(i)) }
+	} else {
+		x.change(&cfg)
+	}
+	require.NoError(x, stop())
+	files, err := disk.Rot(cfg.Dir, at, ".log", ".blob", "") // also spares the Raft log
+	require.NoError(x, err)
+	require.Len(x, files, 1)
+	if x.cluster == nil {
+		change := x.change
+		x.change = func(c *leat.Config) {
+			change(c)
+			c.Machine.HoldCompactions = func() bool { return true } // a compaction that met the damage would stop the Log
 		}
+		start()
+		damaged()
+		require.NoError(x, stop())
+		x.change = change
 	}
-	var file string
-	restart(func() {
-		files, err := disk.Rot(dir, at, ".log", ".blob", "") // also spares the Raft log
-		require.NoError(x, err)
-		require.Len(x, files, 1)
-		file = files[0]
-	})
-	return func() bool {
-		files, err := disk.Files(dir, "")
-		require.NoError(x, err)
-		return slices.Contains(files, file)
-	}
+	report, err := leat.Salvage(x.ctx, cfg, leat.SalvageConfig{Execute: true})
+	require.NoError(x, err)
+	require.Equal(x, []leat.LostQueue{{Queue: "q", Topic: "t"}}, report.Queues)
+	left, err := disk.Files(cfg.Dir, "")
+	require.NoError(x, err)
+	require.NotContains(x, left, files[0])
+	start()
 }
 
 // unrepeated returns a text that stays as it is in a queue's sstables, but not in a batch with Zstd.
@@ -224,7 +229,11 @@ func TestDeleteQueueWithCorruptFile(t *testing.T) {
 		// The error is long enough to put the Raft entry in a blob file.
 		require.NoError(x, w.Finish(x.ctx, leat.RetryAfter(time.Second, errors.New(unrepeated(1)+unrepeated(2)+unrepeated(3))), x.take(w, "a")...))
 		require.NoError(x, w.Close())
-		x.corruptState(disk, []byte(unrepeated(1)[20:36]))
+		x.loseState(disk, []byte(unrepeated(1)[20:36]), func() {
+			_, err := x.l.DescribeQueue(x.ctx, "q")
+			require.ErrorIs(x, err, leat.ErrCorrupt)
+		})
+		require.Equal(x, leat.QueueCounts{Ready: 1}, x.counts())
 		x.deleteAndReuse()
 	})
 }
@@ -237,6 +246,9 @@ func TestDeleteQueueWithSharedCorruptBlock(t *testing.T) {
 		w := x.worker("q", "t")
 		require.NoError(x, w.Finish(x.ctx, leat.RetryAfter(time.Second, errors.New("stored error")), x.take(w, "a")...))
 		x.corrupt(disk, "stored error")
+		_, err := x.l.DescribeQueue(x.ctx, "q")
+		require.ErrorIs(x, err, leat.ErrCorrupt)
+		x.restart() // salvages the file
 		for _, group := range []string{"q", "r"} {
 			require.NoError(x, x.l.DeleteQueue(x.ctx, group))
 			x.restart()
@@ -252,6 +264,8 @@ func TestDeleteQueueWithMalformedHead(t *testing.T) {
 		w := queue.Write{Sequence: queue.AnySequence, Ops: []queue.Op{{Key: queue.HeadKey(), Value: []byte("malformed")}}}
 		require.NoError(x, fixture.StoredPartition(x, x.l, "t", 0).Share("q").Write(w, nil))
 		x.restart()
+		_, err := x.l.DescribeQueue(x.ctx, "q")
+		require.ErrorIs(x, err, leat.ErrCorrupt)
 		x.deleteAndReuse()
 	})
 }
