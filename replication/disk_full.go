@@ -64,7 +64,7 @@ func (t *Transport) Stalled() bool {
 	return r != nil && r.stalls.recent()
 }
 
-// dropUnstorable truncates each message before the first batch for which the store has no space,
+// dropUnstorable truncates each message before the first entry for which the store has no space,
 // and drops messages that become empty. Raft sees a lost message: the replica lags, and the leader
 // resends the entries. An entry that reaches the log is always applied.
 func (r *raftTransport) dropUnstorable(messages []pb.Message) []pb.Message {
@@ -74,10 +74,7 @@ func (r *raftTransport) dropUnstorable(messages []pb.Message) []pb.Message {
 	kept := messages[:0]
 	for _, m := range messages {
 		if m.Type == pb.Replicate && len(m.Entries) > 0 && r.hasPartitions(m.ShardID) {
-			n := slices.IndexFunc(m.Entries, func(e pb.Entry) bool {
-				out, err := payloadOf(partitionShard, &e)
-				return err == nil && len(out.Payload) > 0 && r.store.AdmitEntry(&out, len(e.Cmd), e.Index <= m.Commit) != nil
-			})
+			n := slices.IndexFunc(m.Entries, func(e pb.Entry) bool { return !r.fits(&e, e.Index <= m.Commit) })
 			if n >= 0 {
 				r.stalls.note(m.ShardID)
 			}
@@ -91,6 +88,20 @@ func (r *raftTransport) dropUnstorable(messages []pb.Message) []pb.Message {
 		kept = append(kept, m)
 	}
 	return kept
+}
+
+// fits admits an entry that stores batches or changes a queue. All other entries are small, and may delete data.
+func (r *raftTransport) fits(e *pb.Entry, committed bool) bool {
+	out, err := payloadOf(partitionShard, e)
+	switch {
+	case err != nil:
+		return true // saving the entry reports the error
+	case len(out.Payload) > 0:
+		return r.store.AdmitEntry(&out, len(e.Cmd)-len(out.Payload), committed) == nil
+	case e.Type == pb.EncodedEntry && len(e.Cmd) > 1 && commandKind(e.Cmd[1]) == kindShare:
+		return r.store.AdmitEntry(&out, store.ReplicatedStepCost(len(e.Cmd)), committed) == nil
+	}
+	return true
 }
 
 // hasPartitions reports whether shard was started as a data shard.

@@ -49,7 +49,7 @@ func (t *topic) becomeTable(commit func() error) error {
 	}
 	t.rows.Lock()
 	defer t.rows.Unlock()
-	if t.table.Load() || len(parts) == 1 {
+	if t.table.Load() {
 		return commit()
 	}
 	for i, p := range parts {
@@ -57,6 +57,9 @@ func (t *topic) becomeTable(commit func() error) error {
 		r.SetPlacement(at)
 		if err := r.KeepRows(true); err != nil {
 			return err
+		}
+		if len(parts) == 1 {
+			break // it holds every key
 		}
 		key, err := r.MisplacedKey(at)
 		if err != nil {

@@ -64,7 +64,7 @@ type Append struct {
 	// epoch, which the producer must not have used in this partition. The first batch of an unknown
 	// producer must have sequence 0; otherwise an earlier batch was rejected and will be retried.
 	NewEpoch bool
-	// Records marks a producer's batch, which is rejected while the disk is full, unless it OnlyDeletes:
+	// Records marks a producer's batch, which is rejected while the disk is full, unless it only deletes:
 	// *DiskFullError.
 	Records bool
 	// With is the number of following batches in the same call that form an atomic group with this

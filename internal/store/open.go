@@ -54,7 +54,7 @@ func Open(opts Options) (_ *Store, err error) {
 	s.direct = &batchPool{db: s.db, spareMax: maxSpareDirect, bytesMax: opts.Memory.Scale(maxSpareDirectBytes)}
 	// Steps that delete data must follow the format check.
 	steps := []func() error{s.diskErr, s.syncSettingsCopy, s.checkFormat, s.watcher.Start, s.diskErr, s.loadLostShares, s.findMissingValueFiles,
-		s.loadGarbage, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables, s.measureBlobs,
+		s.loadGarbage, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables, s.holdAllPendingRows, s.measureBlobs,
 		func() error { return s.checkValueFiles(context.Background()) }, s.salvageDue}
 	if opts.salvaging {
 		steps = []func() error{s.diskErr, s.watcher.Start, s.groupTables, s.measureBlobs}
@@ -134,6 +134,7 @@ func newStore(opts Options) (_ *Store, err error) {
 	s.garbage.emptied = s.partitionEmptied
 	s.committer.idle.L = &s.committer.mu
 	s.rows.init()
+	s.held.init(s.volume)
 	return s, nil
 }
 

@@ -84,6 +84,7 @@ func (s *Store) BeginApply(id base.ShardID) (*Apply, error) {
 	if !sh.importing() { // an import may hold sh.mu for a long time
 		sh.mu.Lock()
 		if !sh.importing() {
+			s.volume.CommitsBegan()
 			return &Apply{s: s, sh: sh, b: s.direct.get(), last: base.RaftIndex(sh.applied.Load())}, nil
 		}
 		sh.mu.Unlock()
@@ -274,6 +275,7 @@ func (a *Apply) end() {
 		_ = a.rows.Close() // only releases memory
 		a.rows = nil
 	}
+	a.s.volume.CommitsEnded()
 	a.sh.mu.Unlock()
 	a.s.endRead()
 }

@@ -247,7 +247,10 @@ func (a *Apply) writeRows(t *touched, c *AppendCommand, kind layout.TxnKind, at 
 		return nil
 	}
 	if kind.IsMarker() {
-		return a.resolveTxnRows(t, h.ProducerID, at, kind == layout.TxnCommit)
+		before := a.RowBytes()
+		err := a.resolveTxnRows(t, h.ProducerID, at, kind == layout.TxnCommit)
+		a.s.held.release(p.id, h.ProducerID, a.RowBytes()-before)
+		return err
 	}
 	if rows == nil {
 		return nil
@@ -265,6 +268,7 @@ func (a *Apply) writeRows(t *touched, c *AppendCommand, kind layout.TxnKind, at 
 	if err != nil || kind == layout.TxnNone {
 		return err
 	}
+	a.s.held.add(p.id, h.ProducerID, rows)
 	return a.lockReads(p, c)
 }
 

@@ -287,11 +287,16 @@ func (p *Partition) Shard() base.ShardID {
 func (p *Partition) reload() (err error) {
 	defer p.recoverPanic(&err)
 	p.app.reset()
-	return p.load()
+	if err := p.load(); err != nil {
+		return err
+	}
+	p.store.held.releaseAll(p.id)
+	return p.store.holdPendingRows(keys.Partition(keys.KindRows, p.id), keys.PartitionEnd(keys.KindRows, p.id))
 }
 
 // removeKeys deletes a partition's keys, including its batches if data is set.
 func (s *Store) removeKeys(b *pebble.Batch, id base.PartitionID, data bool) (err error) {
+	s.held.releaseAll(id)
 	for _, kind := range s.kinds() {
 		if data || kind != keys.KindData {
 			err = errors.Join(err, b.DeleteRange(keys.Partition(kind, id), keys.PartitionEnd(kind, id), nil))

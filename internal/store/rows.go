@@ -126,6 +126,7 @@ func (p *Partition) dropRows() error {
 		}
 		p.rows.Store(nil)
 		p.store.rows.forget(p.id)
+		p.store.held.releaseAll(p.id)
 		return b.DeleteRange(keys.Partition(keys.KindRows, p.id), keys.PartitionEnd(keys.KindRows, p.id), nil)
 	})
 }

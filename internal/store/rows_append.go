@@ -19,12 +19,18 @@ type batchRows struct {
 	// records is positioned at the first record. It is valid until its Decompressor is reused.
 	records recordbatch.Iterator
 	bytes   int // total size of keys, headers and values
+	keys    int // total size of keys
 	count   int // number of records
 	err     error
+
+	transactional bool
 }
 
 // storedBytes returns the most that the rows add to a commit.
 func (r *batchRows) storedBytes() int { return r.bytes + r.count*(keys.OpenRowLen+layout.RowHeadBytes) }
+
+// commitBytes returns the most that the commit of a transaction writes for the rows.
+func (r *batchRows) commitBytes() int { return r.storedBytes() + r.keys + r.count*keys.OpenRowLen }
 
 // readRows validates and measures the records of a batch, once. A nil d decompresses into a new buffer.
 func (a *Append) readRows(d *recordbatch.Decompressor) *batchRows {
@@ -36,7 +42,7 @@ func (a *Append) readRows(d *recordbatch.Decompressor) *batchRows {
 	if r.err = r.records.Reset(a.Batch, d); r.err != nil {
 		return r
 	}
-	r.count = r.records.Left()
+	r.count, r.transactional = r.records.Left(), r.records.Header().IsTransactional()
 	var at recordbatch.Placement
 	if a.Partition != nil {
 		if set := a.Partition.placement.Load(); set != nil {
@@ -51,6 +57,7 @@ func (a *Append) readRows(d *recordbatch.Decompressor) *batchRows {
 			return r
 		}
 		r.bytes += len(x.Key) + len(x.Value) + len(x.RawHeaders)
+		r.keys += len(x.Key)
 	}
 	r.err = it.Err()
 	return r
@@ -95,7 +102,7 @@ func (a *Append) rowBytes() int {
 		return a.rows.storedBytes()
 	}
 	if a.Header.IsControl() {
-		return a.Partition.store.rows.open[a.Header.ProducerID]
+		return a.Partition.store.held.of(a.Partition.id, a.Header.ProducerID).rows
 	}
 	return 0
 }
@@ -109,8 +116,9 @@ func (p *Partition) writeRows(b *pebble.Batch, a *Append, kind layout.TxnKind) e
 	}
 	l := &p.store.rows
 	if kind.IsMarker() {
-		delete(l.open, a.Header.ProducerID)
+		before := b.Len()
 		err := p.resolveTxnRows(r, b, a, kind == layout.TxnCommit)
+		p.store.held.release(p.id, a.Header.ProducerID, b.Len()-before)
 		if errors.Is(err, ErrCorrupt) {
 			return p.markRowsLost(r, b)
 		}
@@ -118,10 +126,7 @@ func (p *Partition) writeRows(b *pebble.Batch, a *Append, kind layout.TxnKind) e
 	}
 	l.bytes += a.rows.storedBytes()
 	if kind != layout.TxnNone {
-		if l.open == nil {
-			l.open = make(map[int64]int)
-		}
-		l.open[a.Header.ProducerID] += a.rows.storedBytes()
+		p.store.held.add(p.id, a.Header.ProducerID, a.rows)
 	}
 	it, err := a.rowRecords()
 	if err != nil {
@@ -290,7 +295,7 @@ func (s *Store) checkRowBytes(group []*Append) error {
 		if bytes += a.rows.storedBytes(); bytes > s.rows.bytesMax {
 			return fmt.Errorf("%w: batches sent together would write more than %d bytes of table rows: send fewer", recordbatch.ErrTooLarge, s.rows.bytesMax)
 		}
-		if a.Header.IsTransactional() && s.rows.open[a.Header.ProducerID]+a.rows.storedBytes() > s.rows.bytesMax {
+		if a.Header.IsTransactional() && s.held.rowsOf(a.Header.ProducerID)+a.rows.storedBytes() > s.rows.bytesMax {
 			return fmt.Errorf("%w: a transaction may write at most %d bytes of table rows: end it earlier", recordbatch.ErrTooLarge, s.rows.bytesMax)
 		}
 	}

@@ -36,6 +36,7 @@ func (p *Partition) beginRows() error {
 			}
 		}
 		s.rows.forget(p.id)
+		s.held.releaseAll(p.id)
 		r := s.newPartitionRows()
 		r.Built, r.End, r.Swept = p.app.LogStart, p.app.Next, p.app.LogStart
 		r.fresh = r.Built == r.End
@@ -136,6 +137,9 @@ func (c *rowBuilder) commit() (done bool, err error) {
 		r := p.rows.Load()
 		if r.Lost {
 			return ErrRowsLost
+		}
+		if err := c.admit(); err != nil {
+			return err
 		}
 		for _, row := range c.rows {
 			if now, err := s.rowNow(p.id, row.key, c.asOf, row.read); err != nil {

@@ -35,6 +35,16 @@ type UpdateConditions struct {
 
 func (c *UpdateConditions) readsRows() bool { return len(c.Rows) > 0 || c.Ranges }
 
+// KeyBytes returns the size of the keys that were read. c may be nil.
+func (c *UpdateConditions) KeyBytes() (bytes int) {
+	if c != nil {
+		for i := range c.Rows {
+			bytes += len(c.Rows[i].Key)
+		}
+	}
+	return bytes
+}
+
 // RowCondition is a row that was read. Offset is the row's offset, or -1 if the row did not exist.
 type RowCondition struct {
 	Key    []byte

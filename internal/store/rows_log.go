@@ -67,10 +67,9 @@ type rowLog struct {
 	decompressors      chan *recordbatch.Decompressor
 	leaderDecompressor recordbatch.Decompressor
 
-	piece    int           // bytes of rows per buildRows call; chunkWriteBytes, except in tests
-	bytesMax int           // rowsBytesMax, except in tests
-	bytes    int           // bytes of rows in the current commit
-	open     map[int64]int // bytes of pending rows by producer, counting only writes since Open
+	piece    int // bytes of rows per buildRows call; chunkWriteBytes, except in tests
+	bytesMax int // rowsBytesMax, except in tests
+	bytes    int // bytes of rows in the current commit
 }
 
 // rowName identifies a row's key within a commit. A collision would confuse two rows, so the hash

@@ -206,6 +206,7 @@ func (tx *Tx) DropPartition(p *Partition) error {
 	tx.ordered = append(tx.ordered, func() {
 		p.app.dropped = true
 		p.leaving.Store(true)
+		tx.s.held.releaseAll(p.id)
 	})
 	tx.OnDurable(func() {
 		p.mu.Lock()

@@ -168,6 +168,9 @@ func (x Share) Admit(w queue.Write) error {
 	if size == 0 {
 		return nil
 	}
+	if x.p.sh != nil {
+		size = ReplicatedStepCost(size)
+	}
 	return x.p.store.volume.Admit(int64(size), priority)
 }
 

@@ -4,27 +4,79 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/volume"
 )
 
-// AdmitRecords returns a *DiskFullError if the volume has no space for that many bytes of records.
+// A write is admitted once, for its cost: all the bytes that the store writes because of it. The standalone Log, a
+// leader and its followers compute the same cost. What has been admitted is never rejected later, so a Raft entry
+// in the log is always applied, and a transaction can always end.
+
+// entryKeyBytes is the approximate size of the keys that logging and applying a Raft entry write for a batch.
+const entryKeyBytes = 256
+
+// cost returns the bytes that a store writes for a batch: the batch and, in a table, its uncompressed rows. The commit
+// of a transaction writes those rows again. rows is nil if the batch has none.
+func cost(batch []byte, rows *batchRows) int {
+	switch {
+	case rows == nil || rows.err != nil: // a table rejects an invalid batch
+		return len(batch)
+	case rows.transactional:
+		return len(batch) + rows.storedBytes() + rows.commitBytes()
+	default:
+		return len(batch) + rows.storedBytes()
+	}
+}
+
+// replicatedCost returns the cost of a batch in a Raft entry, which it may have to decompress. p is nil if the
+// partition is not open, and may then be a table.
+func replicatedCost(p *Partition, batch []byte) int {
+	if p != nil && p.rows.Load() == nil {
+		return entryKeyBytes + cost(batch, nil)
+	}
+	return entryKeyBytes + cost(batch, (&Append{Batch: batch}).readRows(nil))
+}
+
+// ReplicatedStepCost returns the cost of a queue's step of the given size, which is stored in the Raft log and as keys.
+func ReplicatedStepCost(bytes int) int { return 2 * bytes }
+
+// ProposalCost returns the cost of batches that a leader is about to propose. To save their decompression, it
+// returns only their size if this store has plenty of space and othersLow is false.
+func (s *Store) ProposalCost(batches []*Append, othersLow bool) (bytes int) {
+	measure := othersLow || s.volume.Low()
+	for _, a := range batches {
+		if measure {
+			bytes += replicatedCost(a.Partition, a.Batch)
+		} else {
+			bytes += len(a.Batch)
+		}
+	}
+	return bytes
+}
+
+// AdmitRecords returns a *DiskFullError if the volume has no space for records of the given cost.
 func (s *Store) AdmitRecords(bytes int) error {
 	return s.volume.Admit(int64(bytes), volume.PriorityRecords)
 }
 
-// AdmitTombstones is AdmitRecords for a batch that OnlyDeletes.
+// AdmitTombstones is AdmitRecords for batches that OnlyDelete.
 func (s *Store) AdmitTombstones(bytes int) error {
 	return s.volume.Admit(int64(bytes), volume.PriorityTombstones)
 }
 
-// OnlyDeletes reports whether a batch has only tombstones, for a partition in which they free space.
-func (a *Append) OnlyDeletes() bool {
-	if p := a.Partition; p == nil || p.rows.Load() == nil && p.CompactedTo() <= p.LogStart() {
+// OnlyDelete reports whether batches have only tombstones, for partitions in which they free space.
+func OnlyDelete(batches []*Append) bool {
+	return !slices.ContainsFunc(batches, func(a *Append) bool { return !onlyDeletes(a.Partition, a.Batch) })
+}
+
+func onlyDeletes(p *Partition, batch []byte) bool {
+	if p == nil || p.rows.Load() == nil && p.CompactedTo() <= p.LogStart() {
 		return false
 	}
 	var it recordbatch.Iterator
-	if it.Reset(a.Batch, nil) != nil {
+	if it.Reset(batch, nil) != nil {
 		return false
 	}
 	for it.Next() {
@@ -41,55 +93,99 @@ func (s *Store) AdmitInternal(bytes int) error {
 	return s.volume.Admit(int64(bytes), volume.PriorityInternal)
 }
 
-// entryKeyBytes is the approximate size of the keys that logging and applying a Raft entry write.
-const entryKeyBytes = 256
-
-// AdmitEntry is AdmitInternal for a follower's Raft entry of the given size.
+// AdmitEntry is AdmitInternal for a follower's Raft entry. otherBytes is what the entry writes besides the batches
+// of its payload. A transaction marker is always admitted, because its space is held.
 //
-// As on the leader, the estimate of the entry's rows and keys counts only against later writes. Rejecting an entry
-// that fits would block the deletions behind it. For the same reason, only committed entries that add rows must leave
-// space for a Raft snapshot.
-func (s *Store) AdmitEntry(e *LogEntry, bytes int, committed bool) error {
-	derived, priority := int64(0), volume.PriorityEntries
-	if s.volume.Low() {
-		for id, batch := range e.batches {
-			s.mu.Lock()
-			p := s.partitions[id]
-			s.mu.Unlock()
-			derived += entryKeyBytes + rowSpace(p, batch)
-			if committed && s.volume.Full() && p != nil && p.rows.Load() != nil && !(&Append{Partition: p, Batch: batch}).OnlyDeletes() {
-				priority = volume.PriorityCatchUp
-			}
+// A committed entry shows that the follower is catching up. Its backlog may then be of any size, so its rows are
+// measured even with plenty of space, and must leave space for a Raft snapshot.
+func (s *Store) AdmitEntry(e *LogEntry, otherBytes int, committed bool) error {
+	if h, err := recordbatch.ParseHeader(e.Payload); err == nil && e.Parts == nil && h.IsControl() {
+		return nil
+	}
+	if !committed && !s.volume.Low() {
+		return s.volume.AdmitEntry(int64(otherBytes+len(e.Payload)), volume.PriorityInternal)
+	}
+	bytes, priority := otherBytes, volume.PriorityInternal
+	for id, batch := range e.batches {
+		p := s.openPartition(id)
+		bytes += replicatedCost(p, batch)
+		addsRows := committed && s.volume.Low() && p != nil && p.rows.Load() != nil && !onlyDeletes(p, batch)
+		if addsRows {
+			priority = volume.PriorityCatchUp
 		}
 	}
-	err := s.volume.Admit(int64(bytes), priority)
-	if err == nil {
-		s.volume.Expect(derived)
-	}
-	return err
+	return s.volume.AdmitEntry(int64(bytes), priority)
 }
 
-// ExpectRows counts the rows of a batch that a leader has admitted against later writes.
-func (s *Store) ExpectRows(a *Append) {
-	if s.volume.Low() {
-		s.volume.Expect(rowSpace(a.Partition, a.Batch))
-	}
+// openPartition returns a partition if it is open, and otherwise nil.
+func (s *Store) openPartition(id base.PartitionID) *Partition {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.partitions[id]
 }
 
-// rowSpace returns the bytes of rows that a replica writes for a batch. p is nil if the partition is not open, and
-// may then be a table. rowSpace decompresses the batch, so its callers skip it while there is plenty of space.
-func rowSpace(p *Partition, batch []byte) int64 {
-	if p != nil && p.rows.Load() == nil {
-		return 0
+// admit admits the rows that a build is about to write, and holds the space of the pending ones.
+func (c *rowBuilder) admit() error {
+	pending, bytes := make(map[int64]*batchRows), c.bytes
+	for _, row := range c.rows {
+		if !keys.IsRow(row.key) {
+			addPendingRow(pending, row.key, row.value.Size())
+		}
 	}
-	switch rows := (&Append{Batch: batch}).readRows(nil); {
-	case rows.err != nil:
-		return 0 // a table rejects the batch
-	case rows.records.Header().IsTransactional():
-		return 2 * int64(rows.storedBytes()) // pending, and then committed
-	default:
-		return int64(rows.storedBytes())
+	for _, rows := range pending {
+		bytes += rows.commitBytes()
 	}
+	if bytes == 0 {
+		return nil // an empty table can be created on a full disk
+	}
+	if err := c.p.store.AdmitRecords(bytes); err != nil {
+		return err
+	}
+	for producer, rows := range pending {
+		c.p.store.held.add(c.p.id, producer, rows)
+	}
+	return nil
+}
+
+// Room is the disk space that a store has for more writes. Nodes send it to each other.
+type Room struct {
+	Dir        string `json:"dir"`
+	Free       int64  `json:"free"`
+	Records    int64  `json:"records"`
+	Tombstones int64  `json:"tombstones"`
+	// Recycled is the size up to which a write finds its space in the existing files of the write-ahead log.
+	Recycled int64 `json:"recycled"`
+}
+
+// Room returns the space at the last probe, or nil if there was plenty.
+func (s *Store) Room() *Room {
+	if !s.volume.Low() {
+		return nil
+	}
+	u := s.volume.Usage()
+	return &Room{Dir: s.opts.Dir, Free: u.Free, Recycled: s.opts.MemTableBytes,
+		Records: u.Available(volume.PriorityRecords), Tombstones: u.Available(volume.PriorityTombstones)}
+}
+
+// Lacks returns why records or tombstones of the given cost do not fit, or nil. A nil r has plenty of space.
+func (r *Room) Lacks(bytes int, tombstones bool) *DiskFullError {
+	if r == nil {
+		return nil
+	}
+	missing := volume.Space(int64(bytes)) - r.Records
+	if tombstones {
+		missing = volume.Space(int64(bytes)) - r.Tombstones
+	}
+	if missing <= 0 {
+		return nil
+	}
+	return &DiskFullError{Dir: r.Dir, FreeBytes: r.Free, NeededBytes: r.Free + missing}
+}
+
+// Take subtracts the space that stays in use after a write of the given cost.
+func (r *Room) Take(bytes int) {
+	used := volume.Space(int64(bytes)) - min(int64(bytes), r.Recycled)
+	r.Records, r.Tombstones = r.Records-used, r.Tombstones-used
 }
 
 // DiskFull returns why records are rejected, or nil, and a channel that is closed when that changes.
@@ -122,14 +218,14 @@ func (s *Store) admitSpace(group []*Append) bool {
 	bytes := 0
 	for _, a := range group {
 		if a.Records {
-			bytes += len(a.Batch) + a.rowBytes()
+			bytes += cost(a.Batch, a.rows)
 		}
 	}
 	if bytes == 0 {
 		return true
 	}
 	err := s.AdmitRecords(bytes)
-	if err != nil && !slices.ContainsFunc(group, func(a *Append) bool { return a.Records && !a.OnlyDeletes() }) {
+	if err != nil && !slices.ContainsFunc(group, func(a *Append) bool { return a.Records && !onlyDeletes(a.Partition, a.Batch) }) {
 		err = s.AdmitTombstones(bytes)
 	}
 	if err != nil {

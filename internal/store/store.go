@@ -49,6 +49,7 @@ type Store struct {
 	damages    damages
 	lostShares layout.LostShares
 	rows       rowLog
+	held       heldRows
 	rowViews   rowViews
 	retired    retiredSnapshot
 	rowChanges rowChanges

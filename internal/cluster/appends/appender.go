@@ -132,7 +132,7 @@ func (ap *Appender) send(ctx context.Context, s *sentAppend) (err error) {
 
 // ProposeBatch is ProposeAppend for a producer's batch. a.Partition is the local replica, if it exists.
 func (ap *Appender) ProposeBatch(ctx context.Context, shard base.ShardID, to base.PartitionID, epoch base.LeaderEpoch, a *store.Append) (*replication.PendingAppend, error) {
-	return ap.propose(ctx, shard, epoch, []*store.Append{a}, func() (*replication.PendingAppend, error) {
+	return ap.propose(ctx, shard, epoch, []*store.Append{a}, a.Update.KeyBytes(), func() (*replication.PendingAppend, error) {
 		return ap.core.ProposeAppend(shard, replication.AppendCommand{Partition: to, Epoch: epoch, Batch: a.Batch, Ended: a.Ended, NewEpoch: a.NewEpoch, Update: a.Update})
 	})
 }
@@ -140,7 +140,11 @@ func (ap *Appender) ProposeBatch(ctx context.Context, shard base.ShardID, to bas
 // ProposeCommit is ProposeBatch for a one-phase commit. batches are those of its parts that have users' records.
 // Only an abort is proposed after ctx has ended.
 func (ap *Appender) ProposeCommit(ctx context.Context, at routing.Leadership, c *store.ShardCommit, batches []*store.Append) (*replication.PendingAppend, error) {
-	return ap.propose(ctx, at.Shard, at.Epoch(), batches, func() (*replication.PendingAppend, error) {
+	keyBytes := 0
+	for _, part := range c.Parts {
+		keyBytes += part.Conditions.KeyBytes()
+	}
+	return ap.propose(ctx, at.Shard, at.Epoch(), batches, keyBytes, func() (*replication.PendingAppend, error) {
 		if err := ctx.Err(); err != nil && !c.Abort {
 			return nil, err
 		}
@@ -148,20 +152,17 @@ func (ap *Appender) ProposeCommit(ctx context.Context, at routing.Leadership, c 
 	})
 }
 
-// propose checks that batches fit on the disks, and calls send. With LogAppendTime, a partition's timestamps
-// never decrease. The timestamp is part of the command, so applying it reads no clock.
-func (ap *Appender) propose(ctx context.Context, shard base.ShardID, epoch base.LeaderEpoch, batches []*store.Append, send func() (*replication.PendingAppend, error)) (*replication.PendingAppend, error) {
+// propose checks that batches and the keys of their conditions fit on the disks, and calls send. With LogAppendTime, a
+// partition's timestamps never decrease. The timestamp is part of the command, so applying it reads no clock.
+func (ap *Appender) propose(ctx context.Context, shard base.ShardID, epoch base.LeaderEpoch, batches []*store.Append, keyBytes int, send func() (*replication.PendingAppend, error)) (*replication.PendingAppend, error) {
+	if err := ap.disks.AdmitRecords(shard, batches, keyBytes); err != nil {
+		return nil, err
+	}
 	var stamped []*store.Append
 	for _, a := range batches {
-		if err := ap.disks.AdmitRecords(shard, a); err != nil {
-			return nil, err
-		}
 		if a.Header.TimestampType() == recordbatch.LogAppendTime && a.Partition != nil {
 			stamped = append(stamped, a)
 		}
-	}
-	for _, a := range batches {
-		ap.core.Store.ExpectRows(a)
 	}
 	slices.SortFunc(stamped, func(a, b *store.Append) int { return cmp.Compare(a.Partition.ID(), b.Partition.ID()) }) // the lock order
 	for _, a := range stamped {

@@ -1,7 +1,6 @@
 package health
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,14 +19,15 @@ import (
 )
 
 // A shard accepts records as long as a majority of its voters has space for them. A full leader transfers
-// its leadership, and a full follower lags. Otherwise the leader rejects records before it proposes them.
+// its leadership, and a full follower lags. Otherwise the leader rejects records before it proposes them: an entry
+// that no majority can store would block the deletions behind it.
 
 // Disks tracks which nodes have full disks.
 type Disks struct {
 	core  *core.Core
 	tasks core.Tasks
 
-	mu      sync.Mutex                                 // held to replace reports
+	mu      sync.Mutex                                 // held to replace reports, and to use their Room
 	reports atomic.Pointer[map[base.NodeID]diskReport] // of the other nodes; nil for none
 }
 
@@ -44,8 +44,8 @@ func (d *Disks) Start() { d.tasks.Go(d.reportDisk) }
 // Wait waits for the goroutines of d, which end once the core is canceled.
 func (d *Disks) Wait() { d.tasks.Wait() }
 
-// diskReport is sent to all peers at every heartbeat interval while a node's disk is full or too small for an
-// incoming replica, and once more when it has space again.
+// diskReport is sent to all peers at every heartbeat interval while a node's disk is low on space or too small for an
+// incoming replica, and once more when it has plenty again.
 type diskReport struct {
 	Node        base.NodeID `json:"node"`
 	Full        bool        `json:"full"`
@@ -56,29 +56,35 @@ type diskReport struct {
 	Stalled bool `json:"stalled,omitempty"`
 	// Rejected lists the shards whose Raft snapshots the node has rejected for lack of space.
 	Rejected []base.ShardID `json:"rejected,omitempty"`
+	// Room is nil if the node has plenty of space, or an earlier version. The receiver subtracts what it proposes.
+	Room *store.Room `json:"room,omitempty"`
 
 	expires time.Time
 }
 
 func (r *diskReport) isShort() bool { return r.Full || len(r.Rejected) > 0 }
 
-// reportDisk sends disk reports to the peers while this node is short of space.
+func (r *diskReport) isLow() bool { return r.isShort() || r.Room != nil }
+
+// reportDisk sends disk reports to the peers while this node is low on space.
 func (d *Disks) reportDisk() {
 	timer := d.core.Clock.NewTimer(d.core.Config.HeartbeatInterval)
 	defer timer.Stop()
-	for wasShort := false; ; {
+	for last := (diskReport{}); ; {
 		full, changed := d.core.Store.DiskFull()
 		report := diskReport{Node: d.core.Self}
 		if full != nil {
 			report = diskReport{Node: d.core.Self, Full: true, Dir: full.Dir, FreeBytes: full.FreeBytes, NeededBytes: full.NeededBytes, Stalled: d.core.Transport.Stalled()}
 		}
-		report.Rejected = d.rejected()
+		report.Rejected, report.Room = d.rejected(), d.core.Store.Room()
 		timer.Reset(d.core.Config.HeartbeatInterval)
-		if report.isShort() || wasShort {
+		if report.isLow() || last.isLow() {
 			d.sendDiskReport(report)
+		}
+		if report.isShort() || last.isShort() {
 			kickLeaders(d.core)
 		}
-		wasShort = report.isShort()
+		last = report
 		select {
 		case <-changed:
 		case <-timer.C():
@@ -110,7 +116,9 @@ func (d *Disks) sendDiskReport(report diskReport) {
 // serveDisk records a report. It expires with the node's session, so a stopped node blocks nothing.
 func (d *Disks) serveDisk(_ context.Context, report diskReport) (struct{}, error) {
 	now := d.core.Clock.Now()
-	defer kickLeaders(d.core)
+	if last := d.diskReportOf(report.Node); report.isShort() || last.isShort() {
+		defer kickLeaders(d.core)
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	next := make(map[base.NodeID]diskReport)
@@ -119,7 +127,7 @@ func (d *Disks) serveDisk(_ context.Context, report diskReport) (struct{}, error
 	}
 	report.expires = now.Add(d.core.Config.SessionTimeout)
 	next[report.Node] = report
-	maps.DeleteFunc(next, func(_ base.NodeID, r diskReport) bool { return !r.isShort() || now.After(r.expires) })
+	maps.DeleteFunc(next, func(_ base.NodeID, r diskReport) bool { return !r.isLow() || now.After(r.expires) })
 	if len(next) == 0 {
 		d.reports.Store(nil)
 	} else {
@@ -220,29 +228,79 @@ func (d *Disks) VotersWithSpace(img *raftmeta.Image, shard base.ShardID) (nodes 
 	return nodes, err
 }
 
-// AdmitRecords returns an error if a shard that this node leads cannot store a producer's batch: a
-// *store.DiskFullError, or a retriable error while the leadership moves to a node with space.
-func (d *Disks) AdmitRecords(shard base.ShardID, a *store.Append) error {
-	own := d.onThisNode(d.core.Store.AdmitRecords(len(a.Batch)))
-	if own == nil && d.reports.Load() == nil {
+// AdmitRecords returns an error if a shard that this node leads cannot store producers' batches, and otherBytes beside
+// them: a *store.DiskFullError, or a retriable error while the leadership moves to a node with space.
+func (d *Disks) AdmitRecords(shard base.ShardID, batches []*store.Append, otherBytes int) error {
+	if len(batches) == 0 {
 		return nil
 	}
-	if a.OnlyDeletes() { // full followers store it from their headroom too
-		if own != nil {
-			own = d.onThisNode(d.core.Store.AdmitTombstones(len(a.Batch)))
-		}
-		if own == nil {
+	bytes := otherBytes + d.core.Store.ProposalCost(batches, d.reports.Load() != nil)
+	err := d.admit(shard, bytes, false)
+	if err == nil {
+		return nil
+	}
+	if store.OnlyDelete(batches) {
+		if err = d.admit(shard, bytes, true); err == nil {
 			return nil
 		}
 	}
-	nodes, err := d.VotersWithSpace(d.core.Machine.Image(), shard)
-	switch {
-	case err != nil:
-		return cmp.Or(own, err)
-	case own != nil && len(nodes) > 0 && !slices.Contains(nodes, d.core.Self):
-		return fmt.Errorf("%w: leadership transfer in progress: %v", replication.ErrDropped, own)
+	full := d.Full(d.core.Self)
+	if full == nil {
+		return err
 	}
-	return own
+	if nodes, err := d.VotersWithSpace(d.core.Machine.Image(), shard); err == nil && len(nodes) > 0 {
+		return fmt.Errorf("%w: leadership transfer in progress: %v", replication.ErrDropped, full)
+	}
+	return full
+}
+
+// admit admits records or tombstones of the given cost if they fit on this node and, with it, on a majority of the voters.
+func (d *Disks) admit(shard base.ShardID, bytes int, tombstones bool) error {
+	admitHere := d.core.Store.AdmitRecords
+	if tombstones {
+		admitHere = d.core.Store.AdmitTombstones
+	}
+	if d.reports.Load() == nil {
+		return d.onThisNode(admitHere(bytes))
+	}
+	img := d.core.Machine.Image()
+	voters := img.LeaderPreference(shard)
+	if err := d.lacksMajority(img, voters, bytes, tombstones); err != nil {
+		return err
+	}
+	if err := admitHere(bytes); err != nil {
+		return d.onThisNode(err)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, node := range voters {
+		if room := d.diskReportOf(node).Room; room != nil {
+			room.Take(bytes)
+		}
+	}
+	return nil
+}
+
+// lacksMajority returns the error of a voter that has reported too little space, unless a majority is live and has not.
+func (d *Disks) lacksMajority(img *raftmeta.Image, voters []base.NodeID, bytes int, tombstones bool) (err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	fitting := 0
+	for _, node := range voters {
+		r, b := d.diskReportOf(node), img.Broker(node)
+		switch lacks := r.Room.Lacks(bytes, tombstones); {
+		case r.Full && !tombstones:
+			err = &store.DiskFullError{Node: uint64(node), Dir: r.Dir, FreeBytes: r.FreeBytes, NeededBytes: r.NeededBytes}
+		case lacks != nil:
+			lacks.Node, err = uint64(node), lacks
+		case b != nil && b.Live():
+			fitting++
+		}
+	}
+	if 2*fitting > len(voters) {
+		return nil
+	}
+	return err
 }
 
 // kickLeaders makes the local shard leaders reevaluate their leadership.

@@ -5,9 +5,12 @@
 //   - Tombstones can use the headroom and half of the reserve. They leave the rest to what
 //     frees their space: compaction, and the outcomes of jobs.
 //   - A follower that catches up on rows leaves an eighth of the reserve for the Raft snapshot that frees its space.
-//   - A follower's other Raft entries can use as much as internal writes, once the earlier writes are done.
-//   - Internal writes, such as committed offsets and compactions, can use the headroom and most of the reserve.
-//   - All other writes, such as deletions, flushes and Raft's state, can use everything.
+//   - Internal writes, such as committed offsets, compactions and a follower's other Raft entries, can use the
+//     headroom and most of the reserve.
+//   - All other writes, such as deletions, transaction markers, flushes and Raft's state, can use everything.
+//
+// Every admission leaves the space that earlier ones still need: for the bytes that are not written yet, for the flush
+// of the write-ahead log, and for the commits of open transactions.
 //
 // An admission costs a few atomic operations. The file system is asked again when the writes
 // since the last probe have used their allowance, or after probeInterval.
@@ -21,9 +24,8 @@
 // # Limits of the reserve
 //
 // The reserve's size is 1 MiB plus twice the size of the stored data other than large batches, but at most the
-// headroom. If a file system does not report its size, leat keeps neither a reserve nor headroom.
+// headroom. It grows by the space of open transactions and, on a volume that is Low, by that of large writes in progress.
+// If a file system does not report its size, leat keeps neither a reserve nor headroom.
 //
-// Delaying or retrying a queue's jobs, or returning them to the queue, continues until a quarter of the reserve is
-// used. Writes can fail if one transaction's table rows exceed the free space plus the reserve. So can a cluster
-// follower's writes, if it receives that much at once in uncompressed rows or delayed jobs.
+// Delaying or retrying a queue's jobs, or returning them to the queue, continues until a quarter of the reserve is used.
 package volume

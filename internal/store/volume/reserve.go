@@ -14,7 +14,7 @@ import (
 
 const (
 	reservePrefix = "RESERVE-"
-	// reserveFiles is the number of files in a reserve of the largest size. They are released one
+	// reserveFiles is the number of files in a reserve as large as the headroom. They are released one
 	// at a time, so that a program that keeps filling the volume cannot take all of it at once.
 	reserveFiles = 32
 )
@@ -38,7 +38,7 @@ func (r *reserve) bytes() int64 { return int64(r.files) * r.fileBytes }
 func (r *reserve) adopt(names []string) {
 	for _, name := range names {
 		if digits, ok := strings.CutPrefix(name, reservePrefix); ok {
-			if n, err := strconv.Atoi(digits); err == nil && n <= 2*reserveFiles {
+			if n, err := strconv.Atoi(digits); err == nil && n <= max(2*reserveFiles, len(names)) {
 				r.files = max(r.files, n)
 			}
 		}

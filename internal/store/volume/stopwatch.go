@@ -5,29 +5,36 @@ import (
 	"time"
 )
 
-// stopwatch adds up the time between calls of resume and pause, which must alternate. The zero value is paused.
+// stopwatch adds up the time since start during which every call of pause has had its call of resume.
 type stopwatch struct {
 	mu      sync.Mutex
 	total   time.Duration
-	resumed time.Time // zero while paused
+	pauses  int
+	resumed time.Time // when pauses last became 0
 }
+
+func (w *stopwatch) start() { w.resumed = time.Now() }
 
 func (w *stopwatch) resume() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.resumed = time.Now()
+	if w.pauses--; w.pauses == 0 {
+		w.resumed = time.Now()
+	}
 }
 
 func (w *stopwatch) pause() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.total, w.resumed = w.total+time.Since(w.resumed), time.Time{}
+	if w.pauses++; w.pauses == 1 {
+		w.total += time.Since(w.resumed)
+	}
 }
 
 func (w *stopwatch) elapsed() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.resumed.IsZero() {
+	if w.pauses > 0 {
 		return w.total
 	}
 	return w.total + time.Since(w.resumed)

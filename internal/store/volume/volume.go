@@ -27,6 +27,8 @@ const (
 	minReserveBytes = 1 << 20
 	// ProbeInterval is how long a measurement of the free space is trusted.
 	ProbeInterval = time.Second
+	// stalledPeriod is how long a volume is full after it has rejected a Raft entry. The leader resends the entry sooner.
+	stalledPeriod = 10 * time.Second
 )
 
 // Options configure a Volume.
@@ -55,11 +57,12 @@ type Volume struct {
 	state     atomic.Pointer[Usage]
 	allowance atomic.Int64 // bytes that can be admitted before the next probe
 	inFlight  atomic.Int64 // bytes that are admitted and not written yet
+	held      atomic.Int64 // bytes that the commits of open transactions will write
 	// logged counts the bytes written to the write-ahead log, and flushed those of them that are in tables.
 	logged, flushed atomic.Int64
 	// dbBytes plus logged estimates the size of the database, without the value log.
 	dbBytes atomic.Int64
-	idle    stopwatch // runs while no commit is in progress
+	idle    stopwatch // runs while no write is in progress
 	probes  base.Meter
 	// abandonedBlobs counts the blob files that have run out of space; see outputFile.
 	abandonedBlobs atomic.Int64
@@ -67,6 +70,9 @@ type Volume struct {
 	mu      sync.Mutex // taken under Pebble's locks, so its holder must not call Pebble
 	reserve reserve
 	aged    time.Duration // the idle time at which inFlight was last aged
+	// The volume is full until stalledUntil, since opened, because a Raft entry lacks stalledBytes.
+	stalledUntil time.Duration
+	stalledBytes int64
 }
 
 // Priority is that of a write which can be rejected; see the package documentation.
@@ -78,13 +84,12 @@ const (
 	PriorityCopies
 	PriorityTombstones
 	PriorityCatchUp
-	PriorityEntries
 	PriorityInternal
 )
 
 // Usage is the result of a probe. Free and Spare are math.MaxInt64 until the first one.
 type Usage struct {
-	Free  int64 // without the reserve and the admitted bytes
+	Free  int64 // without the reserve, the admitted bytes and the space of open transactions
 	Total int64 // the size of the volume; 0 if unknown
 	Spare int64 // bytes available to internal writes
 	// Depleted reports that the reserve is smaller than it should be.
@@ -94,15 +99,39 @@ type Usage struct {
 
 	at     time.Duration // since Volume.opened
 	freed  time.Time     // when Full last became nil, by Options.Clock
+	flush  int64         // the part of Free that the flush of earlier writes will take
 	keep   int64         // the part of the reserve that internal writes must leave
 	margin int64         // the part of Spare that PriorityTombstones must leave; PriorityCopies leaves twice as much
 }
+
+// Available returns the space that a write of the given priority may take.
+func (u *Usage) Available(p Priority) int64 {
+	switch p {
+	case PriorityRecords:
+		if u.Full != nil {
+			return 0
+		}
+		return min(u.Free-u.flush, u.Spare)
+	case PriorityCopies: // they would otherwise block the tombstones that free the disk
+		return u.Spare - 2*u.margin
+	case PriorityTombstones:
+		return u.Spare - u.margin
+	case PriorityCatchUp:
+		return u.Spare - u.margin/2
+	default:
+		return u.Spare
+	}
+}
+
+// Space returns the most disk space that a write of the given bytes takes: they go to the write-ahead log, and
+// from there to a table.
+func Space(bytes int64) int64 { return 2 * bytes }
 
 // New measures the volume. The reserve is created by the first probe.
 func New(o Options) *Volume {
 	v := &Volume{fs: o.FS, dir: o.Dir, clock: o.Clock, faults: statelog.New(o.Logger, o.Clock), opened: time.Now(), reclaimSignal: make(chan struct{}, 1)}
 	v.reserve = reserve{fs: o.FS, dir: o.Dir}
-	v.idle.resume()
+	v.idle.start()
 	v.state.Store(&Usage{Free: math.MaxInt64, Spare: math.MaxInt64, Changed: make(chan struct{})})
 	if !o.Guard {
 		return v
@@ -176,36 +205,51 @@ func (v *Volume) Admit(bytes int64, p Priority) error {
 	if v.stale(st) {
 		st = v.probe(bytes)
 	}
-	need := 2 * bytes // in the write-ahead log and in a table
-	switch p {
-	case PriorityCopies: // they would otherwise block the tombstones that free the disk
-		need += 2 * st.margin
-	case PriorityTombstones:
-		need += st.margin
-	case PriorityCatchUp:
-		need += st.margin / 2
-		fallthrough
-	case PriorityEntries:
-		// A backlog arrives at once. Spare counts only one copy of it, and its size is an estimate.
-		backlog := v.inFlight.Load()
-		need += backlog + min(backlog, v.headroom)
-	}
-	switch {
-	case p == PriorityRecords && st.Full != nil:
+	if p == PriorityRecords && st.Full != nil {
 		return st.Full
-	case p == PriorityRecords && need > st.Free:
-		return &DiskFullError{Dir: v.dir, FreeBytes: st.Free, NeededBytes: need}
-	case need > st.Spare:
-		return &DiskFullError{Dir: v.dir, FreeBytes: st.Free, NeededBytes: st.Free + need - st.Spare}
+	}
+	if missing := Space(bytes) - st.Available(p); missing > 0 {
+		return &DiskFullError{Dir: v.dir, FreeBytes: st.Free, NeededBytes: st.Free + missing}
 	}
 	v.inFlight.Add(bytes)
+	if bytes > st.margin && v.Low() {
+		v.probe(0) // grows the reserve, before a compaction or another program takes the space of this write
+	}
 	return nil
 }
 
-// Expect adds bytes to an admitted write. They count only against later writes.
-func (v *Volume) Expect(bytes int64) {
-	v.inFlight.Add(bytes)
-	v.allowance.Add(-bytes)
+// AdmitEntry is Admit for a Raft entry that the leader will resend. A replica that cannot store such an entry
+// cannot store anything behind it, so the volume then counts as full, however much is free.
+func (v *Volume) AdmitEntry(bytes int64, p Priority) error {
+	err := v.Admit(bytes, p)
+	if err == nil {
+		return nil
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	// The space of a backlog is an estimate, so an entry that only waits behind one may still fit.
+	if missing := Space(bytes-v.inFlight.Load()) - v.state.Load().Available(p); missing > 0 {
+		v.stalledUntil, v.stalledBytes = time.Since(v.opened)+stalledPeriod, missing
+		v.probeLocked(0)
+	}
+	return err
+}
+
+// Hold keeps the space for bytes that the commit of an open transaction will write, until Release. They count
+// as admitted with the transaction's batch.
+func (v *Volume) Hold(bytes int64) {
+	v.held.Add(bytes)
+	v.written(bytes)
+	if v.headroom > 0 && v.allowance.Add(-bytes) < 0 {
+		v.probe(0) // grows the reserve
+	}
+}
+
+// Release ends a Hold of heldBytes. The transaction's end is about to write writeBytes.
+func (v *Volume) Release(heldBytes, writeBytes int64) {
+	v.inFlight.Add(writeBytes)
+	v.held.Add(-heldBytes)
+	v.allowance.Add(-heldBytes)
 }
 
 func (v *Volume) probe(next int64) *Usage {
@@ -221,8 +265,8 @@ func (v *Volume) probeLocked(next int64) *Usage {
 	st := *old
 	st.at = time.Since(v.opened)
 	// A store needs no more space for recovery than it takes to rewrite its database.
-	target := min(v.headroom, minReserveBytes+2*(v.dbBytes.Load()+v.logged.Load()+next))
-	v.allowance.Store(target / 16)
+	recovery := min(v.headroom, minReserveBytes+2*(v.dbBytes.Load()+v.logged.Load()+next))
+	v.allowance.Store(recovery / 16)
 	defer v.state.Store(&st)
 	u, err := v.fs.GetDiskUsage(v.dir)
 	if err != nil {
@@ -231,20 +275,35 @@ func (v *Volume) probeLocked(next int64) *Usage {
 		return &st
 	}
 	v.faults.End("usage")
-	free, err := v.reserve.resize(target, int64(u.AvailBytes))
+	inFlight, held := v.inFlightLocked(), Space(v.held.Load())
+	flush := inFlight + v.logged.Load() - v.flushed.Load()
+	// The reserve grows by the space that admitted writes still need, so that nothing else can take it. Half of the
+	// space for recovery is meant for writes in progress, and with plenty of space they need no more protection.
+	extra := held
+	if int64(u.AvailBytes) < lowHeadrooms*v.headroom {
+		extra += max(0, inFlight+flush-recovery/2)
+	}
+	free, err := v.reserve.resize(recovery+extra, int64(u.AvailBytes))
 	if err != nil {
 		v.faults.Begin(slog.LevelWarn, "reserve", "", err, "disk space cannot be reserved", "dir", v.dir)
 	} else if !v.reserve.unsupported {
 		v.faults.End("reserve")
 	}
-	st.Free, st.Total = max(0, free-v.inFlightLocked()), int64(u.TotalBytes)
-	st.keep, st.margin = v.logged.Load()-v.flushed.Load()+target/4, target/4
-	st.Spare = free + v.reserve.bytes() - st.keep - v.inFlight.Load()
-	st.Depleted = v.reserve.bytes() < target
+	extraReserved := min(extra, max(0, v.reserve.bytes()-recovery))
+	st.Free, st.Total = max(0, free+extraReserved-held-inFlight), int64(u.TotalBytes)
+	st.flush, st.margin = flush, recovery/4
+	st.keep = held + inFlight + flush + st.margin
+	st.Spare = free + v.reserve.bytes() - st.keep
+	st.Depleted = v.reserve.bytes() < recovery+extra
 
 	resume := v.headroom + v.headroom/4 // above the threshold, so that the state does not flap
-	if st.Full = nil; st.Free < v.headroom || old.Full != nil && st.Free < resume {
+	switch {
+	case st.at < v.stalledUntil:
+		st.Full = &DiskFullError{Dir: v.dir, FreeBytes: st.Free, NeededBytes: max(resume, st.Free+v.stalledBytes)}
+	case st.Free < v.headroom, old.Full != nil && st.Free < resume:
 		st.Full = &DiskFullError{Dir: v.dir, FreeBytes: st.Free, NeededBytes: resume}
+	default:
+		st.Full = nil
 	}
 	if (st.Full == nil) == (old.Full == nil) {
 		return &st
@@ -274,11 +333,10 @@ func (v *Volume) inFlightLocked() int64 {
 	return left
 }
 
-// CommitsBegan records that commits are in progress, behind which admitted bytes may wait. Its calls
-// alternate with those of CommitsEnded.
+// CommitsBegan records that commits are in progress, behind which admitted bytes may wait, until a call of CommitsEnded.
 func (v *Volume) CommitsBegan() { v.idle.pause() }
 
-// CommitsEnded records that no commit is in progress.
+// CommitsEnded ends one call of CommitsBegan.
 func (v *Volume) CommitsEnded() { v.idle.resume() }
 
 // written records that admitted bytes have reached the file system.
