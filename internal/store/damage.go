@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,7 +19,6 @@ import (
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
-	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 // Damage describes a damaged file, or a partition in which a reader found an unreadable batch.
@@ -209,22 +207,14 @@ func (s *Store) unreliable() error {
 	return nil
 }
 
-// corruptFile finds the number of the file in Pebble's error for a corrupt block.
-var corruptFile = regexp.MustCompile(`file (\d{6,})`)
-
-// blameBackground records the file in an error of a compaction. For some blocks, such as those of blob files, Pebble
-// raises no event there, and the store would stop again after each Open.
-func (s *Store) blameBackground(err error) {
-	m := corruptFile.FindStringSubmatch(err.Error())
-	if m == nil || !pebble.IsCorruptionError(err) {
-		return
+// blame records the sstable or blob file that an error of Pebble names, and reports whether there is one. Pebble raises
+// no event for a corrupt blob file, nor for some blocks in a compaction.
+func (s *Store) blame(err error) bool {
+	path := integrity.DamagedTable(s.opts.FS, s.opts.Dir, err)
+	if path != "" && s.damages.record != nil { // nil while Verify reads
+		s.fileDamaged(path, err)
 	}
-	for _, suffix := range []string{".sst", ".blob"} {
-		path := s.opts.FS.PathJoin(s.opts.Dir, m[1]+suffix)
-		if _, missing := s.opts.FS.Stat(path); missing == nil {
-			s.fileDamaged(path, err)
-		}
-	}
+	return path != ""
 }
 
 // backgroundError handles an error of Pebble's own work, which Pebble repeats at once and forever. It is a failed read or
@@ -235,7 +225,7 @@ func (s *Store) backgroundError(err error) {
 	case errors.Is(err, diskfs.ErrNoSpaceForTable):
 		s.compactions.BackOff(err)
 	default:
-		s.blameBackground(err)
+		s.blame(err)
 		s.stopForDamage(err)
 		if !s.compactions.Running() { // the collector of statistics, which holds no lock
 			select {
@@ -257,10 +247,9 @@ func (p *Partition) readDamaged(err error) {
 	}
 }
 
-// partitionDamaged reports a partition, unless fileDamaged has reported the error with its file.
+// partitionDamaged reports the file of an error, or else the partition.
 func (s *Store) partitionDamaged(id base.PartitionID, err error) {
-	file, _ := errors.AsType[*integrity.FileError](err)
-	if pebble.ExtractDataCorruptionInfo(err) == nil && (file == nil || strings.HasSuffix(file.Path, vlog.Suffix)) && s.unreliable() == nil {
+	if !s.blame(err) && s.unreliable() == nil {
 		s.report(fmt.Sprint(id), Damage{Err: err, spans: []keySpan{partitionSpan(id, id)}})
 	}
 }

@@ -289,6 +289,7 @@ func (s *Store) readError(what string, err error) error {
 	case err == nil:
 		return nil
 	case pebble.IsCorruptionError(err):
+		s.blame(err)
 		return fmt.Errorf("reading %s from %s: %w: %w", what, s.opts.Dir, ErrCorrupt, err)
 	default:
 		return fmt.Errorf("reading %s from %s: %w", what, s.opts.Dir, err)

@@ -88,6 +88,7 @@ func (d *dataIter) batchTo(alloc func(n int) []byte) (b []byte, mine bool, err e
 // verify checks the result of reading the current batch, and records the value log file of one that is damaged.
 func (d *dataIter) verify(batch []byte, err error) (h recordbatch.Header, _ error) {
 	if err != nil {
+		d.s.blame(err)
 		return h, err
 	}
 	if h, err = recordbatch.Verify(batch); err != nil {

@@ -3,7 +3,6 @@ package integrity
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -41,7 +40,7 @@ func (b *BlobFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 		_ = f.Close() // only read
 	}
 	if pebble.IsCorruptionError(err) || errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("%w: %s: %s", ErrCorrupt, name, err.Error()) // Pebble must not recognize the cause
+		err = &FileError{name, errors.New(err.Error())} // Pebble must not recognize the cause
 		b.Damaged(name, err)
 	}
 	return nil, err

@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"runtime"
 	"slices"
 	"syscall"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/store/diskfs"
@@ -23,6 +25,30 @@ func (e *FileError) Error() string { return fmt.Sprintf("%v: %s: %v", ErrCorrupt
 
 // Unwrap returns ErrCorrupt and the cause.
 func (e *FileError) Unwrap() []error { return []error{ErrCorrupt, e.Err} }
+
+// fileNumber finds the number of the file in Pebble's error for a corrupt block.
+var fileNumber = regexp.MustCompile(`file (\d{6,})`)
+
+// DamagedTable returns the path of the sstable or blob file in dir that an error shows to be damaged, or "".
+func DamagedTable(fsys vfs.FS, dir string, err error) string {
+	if file, ok := errors.AsType[*FileError](err); ok && diskfs.IsTable(file.Path) {
+		return file.Path
+	}
+	if !pebble.IsCorruptionError(err) {
+		return ""
+	}
+	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
+		return info.Path
+	}
+	if m := fileNumber.FindStringSubmatch(err.Error()); m != nil {
+		for _, suffix := range []string{".sst", ".blob"} {
+			if _, missing := fsys.Stat(fsys.PathJoin(dir, m[1]+suffix)); missing == nil {
+				return fsys.PathJoin(dir, m[1]+suffix)
+			}
+		}
+	}
+	return ""
+}
 
 // ReadsFS decides which read errors of a store's files are damage. It repeats a read that the medium has failed, and
 // returns a second failure as a *FileError. Other errors, such as a lack of file descriptors, say nothing about a file.

@@ -231,11 +231,10 @@ func (v *verifier) openReadOnly(names []string) (err error) {
 			err = corrupt(view.opened, "cannot be decoded: %v", r)
 		}
 	}()
-	damaged := ""
-	blobs := &BlobFS{FS: view, Damaged: func(path string, _ error) { damaged = path }}
+	blobs := &BlobFS{FS: view, Damaged: func(string, error) {}}
 	o := v.Pebble.Clone()
 	o.FS, o.ReadOnly, o.DisableConsistencyCheck, o.Experimental.FileCacheShards = blobs, true, true, 1
-	o.EventListener = &pebble.EventListener{DataCorruption: func(info pebble.DataCorruptionInfo) { damaged = info.Path }}
+	o.EventListener = &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}}
 	db, err := pebble.Open(v.Dir, o)
 	switch {
 	case errors.As(err, new(*fs.PathError)), errors.As(err, new(syscall.Errno)): // no evidence of corruption
@@ -250,12 +249,7 @@ func (v *verifier) openReadOnly(names []string) (err error) {
 	if err = v.Read(db); !IsCorruption(err) {
 		return err
 	}
-	if file, ok := errors.AsType[*FileError](err); ok {
-		damaged = file.Path
-	}
-	if id, _ := parseName(view.opened); damaged == "" && id.kind == kindBlob {
-		damaged = view.opened // Pebble has no event for the wrong checksum of a value in a blob file
-	}
+	damaged := DamagedTable(v.FS, v.Dir, err)
 	if damaged == "" {
 		return corrupt(view.opened, "has unreadable metadata: %w", err)
 	}
