@@ -219,6 +219,36 @@ func TestCorruptSSTable(t *testing.T) {
 	})
 }
 
+// TestHoleInAnUnappliedEntry corrupts a batch that only a former leader has. The read of that entry stops the node once.
+func TestHoleInAnUnappliedEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r repairs
+		c := NewCluster(t, 3, r.config(nil))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		produceLarge(t, c.Node(1), 0, 1)
+		time.Sleep(5 * time.Second) // the preferred node leads
+		lead := c.Leader("t", 0)
+		p, err := c.Node(lead).NewProducer()
+		require.NoError(t, err)
+		c.Isolate(lead)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err = p.ProduceSync(ctx, leat.Record{Topic: "t", Value: large(1)})
+		require.Error(t, err)
+		c.Kill(lead)
+		c.rot(t, lead, 1)
+		c.sim.Rejoin(lead)
+		if err := c.sim.TryStart(lead); err != nil {
+			require.ErrorIs(t, err, leat.ErrCorrupt)
+		}
+		time.Sleep(time.Second)
+		c.Restart(lead)
+		r.await(t, 1, fmt.Sprintf("replaced on %d: [t/0]", lead))
+		requireLarge(t, c.Node(lead), 1)
+	})
+}
+
 // TestScrubRebuildsReplica checks that a scrub repairs corruption that no reader has hit.
 func TestScrubRebuildsReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/simcluster"
+	"github.com/leatlog/leat/internal/store"
 )
 
 // rotting is a cluster of three nodes with the topic "t", whose partitions each have a shard.
@@ -21,6 +23,7 @@ type rotting struct {
 	*simcluster.Cluster
 	t       *testing.T
 	ctx     context.Context
+	stores  sync.Map // the latest *store.Store, by node
 	records int
 	samples [][]byte // a part of the first value of each partition
 	all     [][]byte // a part of each value
@@ -31,7 +34,8 @@ func newRotting(t *testing.T, topic leat.TopicConfig, records int, scrubDelay ti
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	c := &rotting{t: t, ctx: ctx}
-	c.Cluster = simcluster.New(t, 3, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(_ int, cfg *leat.Config) {
+	c.Cluster = simcluster.New(t, 3, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(node int, cfg *leat.Config) {
+		cfg.Machine.StoreOpened = func(s *store.Store) { c.stores.Store(node, s) }
 		cfg.Machine.ScrubDelay, cfg.Cluster = scrubDelay, &leat.ClusterConfig{DisableBalancing: true}
 		cfg.MemTableBytes = 64 << 20 // a disk is full with 512 MiB free
 	}}})

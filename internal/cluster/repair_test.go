@@ -11,9 +11,12 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/sim/simcluster"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
 )
 
 func TestCorruptOnlyReplicaRaisesAnAlert(t *testing.T) {
@@ -43,14 +46,17 @@ func TestCorruptOnlyReplicaRaisesAnAlert(t *testing.T) {
 
 // rotKeys stops a node, and corrupts its sstables that begin with the first data shard's key of a kind.
 func (c *rotting) rotKeys(node int, kind byte) {
-	c.rotKey(node, keys.Shard(kind, base.ShardID(c.shards()[0].ID)))
+	key := keys.Shard(kind, base.ShardID(c.shards()[0].ID))
+	c.Stop(node)
+	c.rotKey(node, key)
 }
 
-func (c *rotting) rotKey(node int, key []byte) {
-	c.Stop(node)
+// rotKey flips a bit in the sstables that contain a key, and returns their paths.
+func (c *rotting) rotKey(node int, key []byte) []string {
 	rotten, err := c.Disk(node).Rot(simcluster.Dir, key, "", ".log", ".values", ".blob", ".gbsnap")
 	require.NoError(c.t, err)
 	require.NotEmpty(c.t, rotten)
+	return rotten
 }
 
 // startSalvaging starts a node, and opens it again if it stops at the damage.
@@ -63,13 +69,27 @@ func (c *rotting) startSalvaging(node int) {
 	time.Sleep(30 * time.Second)
 }
 
-func TestSalvageRestoresThePartitionListWithoutARepair(t *testing.T) {
+func TestDamagedSSTableStopsItsNodeUntilItIsSalvaged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newRotting(t, leat.TopicConfig{Partitions: 3}, 1, time.Second)
-		c.rotKeys(2, keys.KindMember)
-		c.startSalvaging(2)
+		c := newRotting(t, leat.TopicConfig{Partitions: 3}, 1, 30*time.Second)
+		s, _ := c.stores.Load(2)
+		require.NoError(t, s.(*store.Store).Flush()) // the new sstables are in no cache
+		synctest.Wait()
+		for _, file := range c.rotKey(2, keys.Shard(keys.KindMember, base.ShardID(c.shards()[0].ID))) {
+			require.NoError(t, c.Disk(2).SpoilSector(file, 0)) // the flipped bit may be in a block that only Open reads
+		}
+		time.Sleep(40 * time.Second) // the scrub has run
+		require.Contains(t, c.alerts(2), "node 2 is out of service")
+		for partition := range int32(3) {
+			c.produce(1, partition, []byte("without node 2"))
+		}
+		err := c.Node(2).Close()
+		require.ErrorIs(t, err, leat.ErrStorageFailed)
+		require.ErrorIs(t, err, store.ErrSalvageDue)
+
+		c.Restart(2)
+		time.Sleep(10 * time.Second)
 		require.Empty(t, c.Node(2).Alerts())
-		require.NotZero(t, c.Node(2).Metrics().Storage.Damages)
 		require.Zero(t, c.Node(2).Metrics().Cluster.ReplicasReplaced)
 		c.requireAllRecords()
 	})
@@ -106,6 +126,41 @@ func TestLostReplicaWaitsForAQuorumWithoutVoting(t *testing.T) {
 	})
 }
 
+// No key of the shard tells the id of its replica, so the salvage marks replica 0.
+func TestLostReplicaWithoutRaftStateDoesNotStartEmpty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRotting(t, leat.TopicConfig{Partitions: 1}, 1, time.Hour)
+		shard := base.ShardID(c.shards()[0].ID)
+		c.Stop(2)
+		s, err := store.Open(store.Options{Dir: simcluster.Dir, FS: c.Disk(2).FS()})
+		require.NoError(t, err)
+		replicas, err := s.Replicas()
+		require.NoError(t, err)
+		require.NoError(t, s.RemoveReplica(shard, replicas[1].Replica))
+		require.NoError(t, s.Close())
+		c.rotKey(2, keys.Shard(keys.KindShard, shard))
+		c.startSalvaging(2)
+		require.Empty(t, c.Node(2).Alerts())
+		require.EqualValues(t, 1, c.Node(2).Metrics().Cluster.ReplicasReplaced)
+	})
+}
+
+func TestLostReplicaIsNoSurvivor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRotting(t, leat.TopicConfig{Partitions: 1}, 1, time.Hour)
+		c.rotKeys(2, keys.KindShard)
+		c.Stop(3)
+		c.startSalvaging(2)
+		c.Stop(1)
+		c.Stop(2)
+		m := c.PowerOn(2).Machine
+		report, err := recovery.Recover(c.ctx, recovery.Config{Dir: simcluster.Dir, Lost: []uint64{1, 3}, FS: m.FS, RaftFS: replication.NewFS(m.FS), Network: m.Network})
+		require.NoError(t, err)
+		require.Equal(t, []base.ShardID{raftmeta.MetadataShard}, report.Goes)
+		require.Len(t, report.Gone, 1)
+	})
+}
+
 func TestLostReplicaThatCannotBeReplacedRaisesAnAlert(t *testing.T) {
 	for factor, remedy := range map[int]string{1: `run "leat salvage"`, 2: `run "leat cluster recover"`} {
 		t.Run(fmt.Sprint("factor ", factor), func(t *testing.T) {
@@ -116,6 +171,7 @@ func TestLostReplicaThatCannotBeReplacedRaisesAnAlert(t *testing.T) {
 				c.startSalvaging(node)
 				require.Contains(t, c.alerts(node), remedy)
 				require.Zero(t, c.Node(node).Metrics().Cluster.ShardReplicas)
+				require.Equal(t, 1, c.Node(node%3+1).Metrics().Cluster.OfflinePartitions)
 				require.NoError(t, c.Node(node).DeleteTopic(c.ctx, "t"))
 				time.Sleep(20 * time.Second)
 				require.Empty(t, c.Node(node).Alerts())
@@ -127,6 +183,7 @@ func TestLostReplicaThatCannotBeReplacedRaisesAnAlert(t *testing.T) {
 func TestLostMetadataReplicaRebuildsTheNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRotting(t, leat.TopicConfig{Partitions: 1}, 1, time.Hour)
+		c.Stop(2)
 		c.rotKey(2, keys.Shard(keys.KindRaftMeta, raftmeta.MetadataShard))
 		c.startSalvaging(2)
 		require.NotZero(t, c.Node(2).Metrics().Storage.Damages)

@@ -82,6 +82,9 @@ func (mon *Monitor) surveyLeaders() {
 		at := mon.core.Leading(s.ID)
 		// Without a replica, at comes from the controller, which remembers this node's lost directory as the leader.
 		leads := at.Node == mon.core.Self && mon.core.Shards.Get(s.ID) != nil
+		if at.Node == mon.core.Self && !leads && mon.core.Store.KnownCorrupt(s.ID) {
+			report.Leaderless[s.ID] = at.Term // the replica is lost, and an only voter has no successor
+		}
 		if leads && !routing.HasQuorum(img, s, hung...) && lasts(shardCondition{s.ID, true}) {
 			report.Leading[s.ID] = at.Term
 		} else if mon.CurrentLeader(s.ID).Node == 0 && lasts(shardCondition{s.ID, false}) {
