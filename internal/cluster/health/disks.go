@@ -1,6 +1,7 @@
 package health
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -260,15 +262,44 @@ func (d *Disks) admit(shard base.ShardID, bytes int, tombstones bool) error {
 	if tombstones {
 		admitHere = d.core.Store.AdmitTombstones
 	}
+	return d.admitWithVoters(shard, bytes, tombstones, func() error { return admitHere(bytes) })
+}
+
+// AdmitStep returns the error of store.Share.Admit for a queue that this node leads. The copies of delayed jobs can be
+// of any size, so they must also fit on a majority of the voters, where they count as tombstones.
+func (d *Disks) AdmitStep(shard base.ShardID, share store.Share, w queue.Write) error {
 	if d.reports.Load() == nil {
-		return d.onThisNode(admitHere(bytes))
+		return share.Admit(w)
+	}
+	copies := copyBytes(w)
+	if copies == 0 {
+		return share.Admit(w)
+	}
+	return d.admitWithVoters(shard, store.ReplicatedStepCost(copies), true, func() error { return share.Admit(w) })
+}
+
+// copyBytes returns the size of the copies of jobs that a step stores.
+func copyBytes(w queue.Write) (n int) {
+	from, to := queue.CopyKeys()
+	for _, op := range w.Ops {
+		if bytes.Compare(op.Key, from) >= 0 && bytes.Compare(op.Key, to) < 0 {
+			n += len(op.Value)
+		}
+	}
+	return n
+}
+
+// admitWithVoters checks the reports of a shard's other voters, calls admitHere, and subtracts the cost from the reports.
+func (d *Disks) admitWithVoters(shard base.ShardID, bytes int, tombstones bool, admitHere func() error) error {
+	if d.reports.Load() == nil {
+		return d.onThisNode(admitHere())
 	}
 	img := d.core.Machine.Image()
 	voters := img.LeaderPreference(shard)
 	if err := d.lacksMajority(img, voters, bytes, tombstones); err != nil {
 		return err
 	}
-	if err := admitHere(bytes); err != nil {
+	if err := admitHere(); err != nil {
 		return d.onThisNode(err)
 	}
 	d.mu.Lock()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
@@ -23,6 +24,7 @@ import (
 // shareHost runs the share partitions that this node leads.
 type shareHost struct {
 	core    *core.Core
+	disks   *health.Disks
 	manager *share.Manager
 
 	mu     sync.Mutex
@@ -237,7 +239,7 @@ func (b *shareBackend) abortUnowned(ctx context.Context) error {
 // holds must be durable first.
 func (b *shareBackend) Write(w queue.Write, _ func()) error {
 	return b.asLeader(func(ctx context.Context, raft *replication.DataShard) error {
-		if err := b.Admit(w); err != nil {
+		if err := b.host.disks.AdmitStep(b.p.Shard, b.Share, w); err != nil {
 			return err
 		}
 		if len(w.Ops) > 0 {

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/internal/cluster/coordinators"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
@@ -31,9 +32,9 @@ type Router struct {
 }
 
 // NewRouter returns a Router, and registers the calls that it serves.
-func NewRouter(c *core.Core, groups *coordinators.Groups, manager *share.Manager) *Router {
+func NewRouter(c *core.Core, groups *coordinators.Groups, disks *health.Disks, manager *share.Manager) *Router {
 	q := &Router{core: c, groups: groups}
-	q.shares = shareHost{core: c, manager: manager, loaded: make(map[ledPartition]struct{}), asked: make(map[subscription]requests)}
+	q.shares = shareHost{core: c, disks: disks, manager: manager, loaded: make(map[ledPartition]struct{}), asked: make(map[subscription]requests)}
 	q.forwarder = newShareForwarder(c, &q.shares, &q.tasks)
 	groups.OnNodeStart(func() { manager.ServerStarted(c.Vitals.Stretch(base.ReclaimTimeout)) })
 	c.Handle(rpc.KindShare, rpc.ToMembersOnceServing, q.forwarder.serve)

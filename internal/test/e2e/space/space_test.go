@@ -38,6 +38,7 @@ var gateCases = []string{
 	"all/commit-after-crash/48MiB",
 	"followers/large-update/5MiB",
 	"follower/delayed-jobs/0MiB",
+	"followers/delayed-jobs/2MiB",
 }
 
 // TestEveryWriteAtEveryLevel runs gateCases and a sample of the other cases in the gate, and all cases in the soak.
