@@ -193,7 +193,7 @@ func (l *Log) reportDamage() {
 			}
 		}
 		// Log the error as text: for Pebble's errors, a logger would also print the stack.
-		l.cfg.Logger.Error("data corruption detected; other data remains readable and writable", "file", d.File, "partitions", d.Partitions, "err", fmt.Sprint(d.Err))
+		l.cfg.Logger.Error("data corruption detected", "file", d.File, "partitions", d.Partitions, "err", fmt.Sprint(d.Err))
 		if h := l.cfg.Hooks.DataDamaged; h != nil {
 			l.hook(func() { h(d) })
 		}

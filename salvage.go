@@ -39,8 +39,9 @@ type SalvageReport struct {
 //
 // The records of an internal topic are the Log's own state:
 //   - __consumer_offsets: see SalvageReport.Groups.
-//   - __transaction_state: a Kafka transaction goes back to an earlier state. If it was in progress, it may be aborted in
-//     some partitions only, or stay open until an administrator aborts it.
+//   - __transaction_state: a transaction that was in progress may be aborted in some partitions only. A standalone Log ends
+//     all open transactions, and their producers must start over. In a cluster, one may stay open until an administrator
+//     aborts it with kafka-transactions.sh.
 //   - __leat_schedules, which is a table: a schedule may go back to an earlier state.
 type LostRecords struct {
 	Topic     string

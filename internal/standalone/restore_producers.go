@@ -34,11 +34,34 @@ func skipProducerIDs(tx *store.Tx, m engine.Machine, highest int64) error {
 	return tx.Set(producerIDsSetting, binary.BigEndian.AppendUint64(nil, uint64(next)))
 }
 
+// AbandonTransactions ends every open transaction of a closed Log and deletes all transactional ids, as a restore does.
+// It is for a Log that has lost records in the partitions of __transaction_state that are listed in incomplete.
+func AbandonTransactions(ctx context.Context, m engine.Machine, incomplete []int32) error {
+	topics, _, err := ReadCatalog(m.Store)
+	if err != nil {
+		return err
+	}
+	// The coordinator may have forgotten a transaction, so any partition may have an open one.
+	var r backup.Record
+	for _, t := range topics {
+		all := &backup.RecordTopic{Name: t.Name, PartitionIDs: t.PartitionIDs}
+		for number := range t.PartitionIDs {
+			all.Open = append(all.Open, int32(number))
+		}
+		r.Topics = append(r.Topics, all)
+	}
+	_, err = abandonTransactions(ctx, m, &r, incomplete)
+	return err
+}
+
 // abandonTransactions ends the backup's unfinished transactions, and then deletes all transactional
 // ids. A producer that survives the source may be in a transaction of which the backup lacks records,
 // or even the beginning, so no producer may continue. It returns the highest producer id that the
 // coordinator knows.
-func abandonTransactions(ctx context.Context, m engine.Machine, r *backup.Record) (producers int64, err error) {
+//
+// The decisions in the incomplete partitions do not count. The last surviving record of an id may decide
+// to commit one transaction, while the transaction that is open now began in a lost record.
+func abandonTransactions(ctx context.Context, m engine.Machine, r *backup.Record, incomplete []int32) (producers int64, err error) {
 	ids := partitionIDs(r, engine.TransactionsTopic)
 	failed := func(number int, err error) error {
 		return engine.WithTopic(engine.TransactionsTopic, fmt.Errorf("partition %d: %w", number, err))
@@ -57,7 +80,9 @@ func abandonTransactions(ctx context.Context, m engine.Machine, r *backup.Record
 		for _, p := range known[number].Unfinished() {
 			unfinished[p.Topic] = append(unfinished[p.Topic], p.Partition)
 		}
-		maps.Copy(outcomes, known[number].Outcomes())
+		if !slices.Contains(incomplete, int32(number)) {
+			maps.Copy(outcomes, known[number].Outcomes())
+		}
 		producers = max(producers, known[number].HighestProducerID())
 	}
 	if err := endTransactions(m, r, unfinished, outcomes); err != nil {

@@ -7,6 +7,7 @@
 //	a shard's only replica   gets a new Raft state, which has its applied entries
 //	a hole                   becomes empty batches
 //	a replica's table rows   are built from the batches
+//	transaction state        ends the open transactions of a standalone Log
 //	a queue's state          starts at the log start offset
 //
 // Each step needs those above it. A dry run takes the same steps and discards the copy, so it reports and fails alike.

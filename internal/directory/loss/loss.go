@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/directory/dirlock"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/standalone"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/integrity"
 )
@@ -118,7 +119,26 @@ func (a *acceptance) run(ctx context.Context, damaged []string, full bool) (err 
 	if err := a.restoreRows(ctx); err != nil {
 		return err
 	}
+	if err := a.endTransactions(ctx); err != nil {
+		return err
+	}
 	return a.acceptGroups(ctx)
+}
+
+// endTransactions ends the open transactions of a standalone Log whose transaction coordinator has lost records.
+// Nobody would end one that the coordinator has forgotten, and it would hold back every read_committed consumer.
+func (a *acceptance) endTransactions(ctx context.Context) error {
+	var incomplete []int32
+	for _, r := range a.report.Records {
+		if r.Topic == engine.TransactionsTopic {
+			incomplete = append(incomplete, r.Partition)
+		}
+	}
+	if a.node != nil || len(incomplete) == 0 {
+		return nil
+	}
+	o := a.opts.Store
+	return standalone.AbandonTransactions(ctx, engine.Machine{Store: a.store, Clock: o.Clock, Logger: o.Logger}, incomplete)
 }
 
 // fillHoles fills and reports the holes of which no other replica has the batches.

@@ -21,7 +21,7 @@ const (
 	holes
 	// deleteFile makes Open fail until the owner has deleted the file.
 	deleteFile
-	// directory makes Open fail for good.
+	// directory makes Open fail permanently.
 	directory
 )
 

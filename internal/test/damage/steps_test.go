@@ -63,7 +63,7 @@ func (r *run) retryIdempotent(ctx context.Context, _ *leat.Log) error {
 	return err
 }
 
-// endOpenTransaction commits the transaction that the workload has left open. After a loss, the producer starts anew.
+// endOpenTransaction commits the transaction that the workload has left open. After a loss, the producer starts over.
 func (r *run) endOpenTransaction(ctx context.Context, _ *leat.Log) error {
 	p := &r.model.Transactional
 	if r.salvaged && !r.committing {

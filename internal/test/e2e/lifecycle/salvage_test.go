@@ -281,6 +281,30 @@ func TestSalvageRestartsKafkaShareGroup(t *testing.T) {
 	})
 }
 
+func TestSalvageEndsTransactionThatCoordinatorHasForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := ownedStandalone(t, nil)
+		fixture.CreateTopic(x, x.l, "forgotten", leat.TopicConfig{})
+		ctx, stopServing := context.WithCancel(x.Context())
+		ln, served := inprocess.NewListener(x.l), make(chan error)
+		go func() { served <- ln.Serve(ctx) }()
+		client := prepared(kgo.NewClient(kgo.SeedBrokers(inprocess.Addr), kgo.Dialer(ln.Dial), kgo.TransactionalID("id")))
+		require.NoError(x, client.BeginTransaction())
+		require.NoError(x, client.ProduceSync(ctx, &kgo.Record{Topic: "forgotten", Value: []byte("open")}).FirstErr())
+		client.Close()
+		stopServing()
+		require.NoError(x, <-served)
+		fixture.Produce(x, x.l, "forgotten", 0, "behind it")
+		x.stop()
+		x.rot("forgotten", ".sst", ".blob", "") // only the record that adds the partition to the transaction has this name
+
+		report := x.accept()
+		require.Len(x, report.Records, 1)
+		require.Equal(x, "__transaction_state", report.Records[0].Topic)
+		require.Equal(x, []string{"behind it"}, x.values("forgotten"))
+	})
+}
+
 func TestSalvageDerivesIndexFromTieredBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := ownedStandalone(t, &leat.RemoteConfig{Bucket: leattest.NewBucket()})
