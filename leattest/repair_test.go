@@ -347,6 +347,7 @@ func TestOneDamagedFileIsOneRepair(t *testing.T) {
 		for i := range 4 {
 			produceTo(t, c.Node(1), i)
 		}
+		awaitFollowers() // a batch that arrives after the restart would be read from memory
 		c.Restart(2)
 		for i := range 4 {
 			time.Sleep(time.Second)
