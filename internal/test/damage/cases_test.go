@@ -41,7 +41,7 @@ type topology struct {
 }
 
 var topologies = []topology{
-	{name: "standalone", gateCases: 40},
+	{name: "standalone", gateCases: 60},
 	{name: "only", replicas: 1, gateCases: 1},
 	{name: "leader", replicas: 3, gateCases: 1},
 	{name: "follower", replicas: 3, follower: true, gateCases: 1},
