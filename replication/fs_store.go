@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/integrity"
 )
 
 // FS is a file system for dragonboat's own files: Raft snapshots of the metadata, and incoming Raft
@@ -85,8 +86,10 @@ func (s storeFS) openReadWrite(name string) (*storeFile, error) {
 	return &storeFile{f: f, stat: func() (os.FileInfo, error) { return f.Stat() }}, nil
 }
 
+// Open opens a file for reading. A read that the medium fails is repeated, and a second failure is store.ErrCorrupt.
 func (s storeFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	f, err := s.FS.Open(name)
+	reads := &integrity.ReadsFS{FS: s.FS}
+	f, err := reads.Open(name)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/lni/dragonboat/v4/statemachine"
 	"github.com/lni/vfs"
+
+	"github.com/leatlog/leat/internal/store"
 )
 
 // dragonboat panics, mostly on its own goroutines, if a file is corrupt or missing. The methods in this file
@@ -65,11 +67,12 @@ func (unreadableSnapshot) ReadAt(b []byte, _ int64) (int, error) { return len(b)
 func (unreadableSnapshot) Close() error                          { return nil }
 
 // Stat describes a file. dragonboat calls it before it reads one of its flag files, all of which it can do without,
-// so Stat removes a corrupt one.
+// so Stat removes one that is corrupt or has a bad sector.
 func (r *raftFS) Stat(name string) (os.FileInfo, error) {
 	switch base := r.PathBase(name); {
 	case base == flagFile, base == idFile, base == pendingFile:
-		if b, err := readFile(r.FS, r.name(name)); err == nil && !validFlagFile(b) {
+		b, err := readFile(r.FS, r.name(name))
+		if corrupt := errors.Is(err, store.ErrCorrupt) || err == nil && !validFlagFile(b); corrupt {
 			if err := r.FS.Remove(r.name(name)); err != nil {
 				return nil, err
 			}
