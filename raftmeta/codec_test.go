@@ -58,6 +58,7 @@ func samples() []Command {
 		&SetPreferredLeaders{Shard: 16, Version: 7, Preferred: []NodeID{2, 4, 1}},
 		&LoseReplica{Shard: 16, Replica: 4},
 		&DeleteShard{Shard: 16},
+		&LoseMetadata{Node: 300, Directory: Directory{3, 4}, Replica: 5},
 		&AllocateProducerIDs{BrokerEpoch{1, 17}},
 		&SetClusterSetting{Setting: SettingShardsPerFactor, Value: 24},
 		&SetConfigs{Resource: Resource{ResourceGroup, "billing"}, Changed: 300, Configs: map[string]string{"consumer.session.timeout.ms": "50000", "a": ""}},

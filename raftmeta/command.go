@@ -42,6 +42,7 @@ const (
 	KindSetPreferredLeaders Kind = 35
 	KindLoseReplica         Kind = 36
 	KindDeleteShard         Kind = 37
+	KindLoseMetadata        Kind = 38
 	KindAllocateProducerIDs Kind = 48
 	KindSetClusterSetting   Kind = 49
 	KindSetConfigs          Kind = 50
@@ -97,6 +98,8 @@ func (k Kind) String() string {
 		return "LoseReplica"
 	case KindDeleteShard:
 		return "DeleteShard"
+	case KindLoseMetadata:
+		return "LoseMetadata"
 	case KindAllocateProducerIDs:
 		return "AllocateProducerIDs"
 	case KindSetClusterSetting:
@@ -192,6 +195,8 @@ func decodeCommand(b []byte) (Command, *Error) {
 		c = &LoseReplica{Shard: takeNumber[ShardID](d), Replica: takeNumber[ReplicaID](d)}
 	case KindDeleteShard:
 		c = &DeleteShard{Shard: takeNumber[ShardID](d)}
+	case KindLoseMetadata:
+		c = &LoseMetadata{Node: takeNumber[NodeID](d), Directory: d.id(), Replica: takeNumber[ReplicaID](d)}
 	case KindAllocateProducerIDs:
 		c = &AllocateProducerIDs{decodeBrokerEpoch(d)}
 	case KindSetClusterSetting:

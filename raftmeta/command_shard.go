@@ -279,8 +279,8 @@ func (c *SetPreferredLeaders) apply(img *Image, _ *Result) *Error {
 //
 // The command is rejected with Unrecoverable unless the shard's other voters have a live quorum,
 // because one of them must supply the corrupt data and they must be able to commit without this
-// replica. It is rejected with InvalidRequest for the metadata shard. It is a no-op for a replica
-// that is gone or about to be removed.
+// replica. It is rejected with InvalidRequest for the metadata shard; see [LoseMetadata]. It is
+// a no-op for a replica that is gone or about to be removed.
 type LoseReplica struct {
 	Shard   ShardID
 	Replica ReplicaID
@@ -320,6 +320,47 @@ func (c *LoseReplica) apply(img *Image, _ *Result) *Error {
 		s.add(r.Node, ReplicaAddingObserver)
 	}
 	img.putShard(s)
+	return nil
+}
+
+// LoseMetadata marks a node's metadata replica as lost, so that it is replaced under a new ID. The
+// node keeps its directory and its other replicas.
+//
+// The command is rejected with Unrecoverable if the metadata shard would lose its quorum, and with
+// Stale if the node is registered with another directory. It is a no-op for a replica that is lost
+// or gone, so a repeated command leaves the replacement alone.
+type LoseMetadata struct {
+	Node      NodeID
+	Directory Directory
+	Replica   ReplicaID
+}
+
+func (*LoseMetadata) header() (Kind, byte, MetadataVersion) { return KindLoseMetadata, 1, MetadataV11 }
+
+func (c *LoseMetadata) encode(e *encoder) {
+	e.uvarint(uint64(c.Node))
+	e.id(c.Directory)
+	e.uvarint(uint64(c.Replica))
+}
+
+func (c *LoseMetadata) apply(img *Image, _ *Result) *Error {
+	b, err := img.present(c.Node)
+	if err != nil {
+		return err
+	}
+	if b.Directory != c.Directory {
+		return reject(Stale, "node %d is registered with another data directory", c.Node)
+	}
+	s := img.Shard(MetadataShard)
+	switch r, ok := s.Replica(c.Replica); {
+	case !ok || r.State == ReplicaLost:
+		return nil
+	case r.Node != c.Node:
+		return reject(InvalidRequest, "metadata replica %d is on node %d, not on node %d", r.ID, r.Node, c.Node)
+	case img.quorumNeeds(s, c.Node, nil):
+		return reject(Unrecoverable, "the metadata would lose quorum without the replica on node %d", c.Node)
+	}
+	img.putShard(s.lose(c.Node))
 	return nil
 }
 

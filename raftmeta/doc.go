@@ -96,6 +96,7 @@
 //	35 SetPreferredLeaders  shard:number version:number nodes:[number]
 //	36 LoseReplica          shard:number replica:number
 //	37 DeleteShard          shard:number
+//	38 LoseMetadata         node:number directory:id replica:number
 //	48 AllocateProducerIDs  node:number epoch:number
 //	49 SetClusterSetting    setting:byte value:number
 //	50 SetConfigs           kind:byte (4 node, 32 group) name:string changed:number configs

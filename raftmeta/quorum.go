@@ -73,12 +73,9 @@ func (img *Image) voters(s *Shard, gone []NodeID) (all, left, live int) {
 // replicas on node. others lists further nodes whose directories are unusable.
 func (img *Image) checkDirectoryLoss(node NodeID, others []NodeID) *Error {
 	others = slices.DeleteFunc(slices.Clone(others), func(n NodeID) bool { return n == node })
-	gone := append(slices.Clone(others), node)
 	var lost []ShardID
 	for s := range img.ShardsOn(node) {
-		_, before, _ := img.voters(s, others)
-		all, left, _ := img.voters(s, gone)
-		if left < before && left <= all/2 && (s.Partitions > 0 || s.Kind == ShardMetadata) {
+		if img.quorumNeeds(s, node, others) && (s.Partitions > 0 || s.Kind == ShardMetadata) {
 			lost = append(lost, s.ID)
 		}
 	}
@@ -86,6 +83,14 @@ func (img *Image) checkDirectoryLoss(node NodeID, others []NodeID) *Error {
 		return nil
 	}
 	return reject(Unrecoverable, "%s (%s) would lose quorum without the data directory of node %d", plural(len(lost), "shard"), join10(lost), node)
+}
+
+// quorumNeeds reports whether node has a voter without which the shard has no quorum. Replicas on
+// the nodes in gone count as lost.
+func (img *Image) quorumNeeds(s *Shard, node NodeID, gone []NodeID) bool {
+	_, before, _ := img.voters(s, gone)
+	all, left, _ := img.voters(s, append(slices.Clone(gone), node))
+	return left < before && left <= all/2
 }
 
 // checkReplaceable returns an Unrecoverable error unless a corrupt replica can be replaced. The

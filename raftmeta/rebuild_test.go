@@ -3,6 +3,8 @@ package raftmeta
 import (
 	"errors"
 	"testing"
+
+	"github.com/stretchr/testify/require"
 )
 
 // A directory can be discarded only if every shard keeps its quorum without it.
@@ -42,4 +44,40 @@ func TestRebuildBroker(t *testing.T) {
 		t.Error("what was refused is there")
 	}
 	c.must(cmd) // a retry, as after a lost response
+}
+
+func TestLoseMetadata(t *testing.T) {
+	t.Parallel()
+	c := &cluster{t: t, m: NewMachine()}
+	c.must(&Bootstrap{ClusterID: "test", Founders: []NodeID{1, 2, 3}})
+	for node := range NodeID(3) {
+		c.joinCurrent(node + 1)
+	}
+	c.create("t", 3, 1, nil)
+	lose := func(node NodeID, replica ReplicaID) *LoseMetadata {
+		return &LoseMetadata{Node: node, Directory: c.img().Broker(node).Directory, Replica: replica}
+	}
+	require.Equal(t, Unsupported, c.apply(lose(3, 3)).Code)
+	c.must(&SetClusterSetting{Setting: SettingMetadataVersion, Value: uint64(MetadataV11)})
+	require.Equal(t, Stale, c.apply(&LoseMetadata{Node: 3, Directory: Directory{99}, Replica: 3}).Code)
+	require.Equal(t, InvalidRequest, c.apply(lose(3, 2)).Code)
+	require.Equal(t, UnknownNode, c.apply(&LoseMetadata{Node: 4, Replica: 3}).Code)
+
+	c.must(lose(3, 3))
+	for s := range c.img().Shards() {
+		require.Equal(t, s.ID == MetadataShard, s.Lost(), "shard %d", s.ID)
+	}
+	require.Equal(t, Unrecoverable, c.apply(lose(2, 2)).Code)
+
+	moves, err := PlanReplaceLost(c.img())
+	require.NoError(t, err)
+	require.Len(t, moves, 1)
+	c.must(moves[0])
+	c.must(lose(3, 3)) // a retry, as after a lost response
+	successor, _ := c.img().Shard(MetadataShard).On(3)
+	require.Equal(t, Replica{Node: 3, ID: 4, State: ReplicaAdding}, successor)
+
+	c.must(lose(3, 4))
+	successor, _ = c.img().Shard(MetadataShard).On(3)
+	require.Equal(t, Replica{Node: 3, ID: 5, State: ReplicaAdding}, successor)
 }

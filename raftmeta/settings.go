@@ -37,7 +37,7 @@ const (
 	// MetadataV10 adds actions on jobs, paused queues, queues with a single attempt, and schedules.
 	// It adds no command, but older leaders would ignore those features.
 	MetadataV10 MetadataVersion = 10
-	// MetadataV11 adds [DeleteShard].
+	// MetadataV11 adds [DeleteShard] and [LoseMetadata].
 	MetadataV11 MetadataVersion = 11
 
 	// MetadataVersionMin and MetadataVersionMax are the range of versions that this build supports.

@@ -91,8 +91,8 @@ const (
 	ReplicaRemoving
 	// ReplicaLeaving is being removed, and can no longer be kept.
 	ReplicaLeaving
-	// ReplicaLost belonged to a directory that its node no longer has. It must not be started, and
-	// must be removed.
+	// ReplicaLost belonged to a directory that its node no longer has, or was given up by
+	// [LoseMetadata]. It must not be started, and must be removed.
 	ReplicaLost
 	// ReplicaGone never appears in a Shard. AdvanceMove uses it to report that a replica has left
 	// the Raft group.
