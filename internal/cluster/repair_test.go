@@ -180,7 +180,7 @@ func TestLostReplicaThatCannotBeReplacedRaisesAnAlert(t *testing.T) {
 	}
 }
 
-func TestLostMetadataReplicaRebuildsTheNode(t *testing.T) {
+func TestLostMetadataReplicaIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRotting(t, leat.TopicConfig{Partitions: 1}, 1, time.Hour)
 		c.Stop(2)

@@ -41,8 +41,8 @@ type joinReply struct {
 
 // serveJoin registers a node and gives it a metadata replica.
 func (j *Joiner) serveJoin(ctx context.Context, req joinRequest) (joinReply, error) {
-	if j.core.MetaShard() == nil || j.core.Machine.Image().ClusterID() == "" || j.recovering.Load() {
-		return joinReply{}, fmt.Errorf("node %d is starting and has not loaded the metadata", j.core.Self)
+	if err := j.checkLoaded(); err != nil {
+		return joinReply{}, err
 	}
 	j.core.RefreshMetadata(ctx) // the members and stale directories must be current
 	var img *raftmeta.Image
@@ -98,19 +98,34 @@ func (j *Joiner) serveJoin(ctx context.Context, req joinRequest) (joinReply, err
 	if former != "" {
 		j.core.Logger.Warn("node replaced by an empty directory at another address", "peer", req.Broker.Node, "from", former, "to", req.Addr)
 	}
-	// The controller adds the replica.
+	replica, err := j.awaitMetaReplica(ctx, img, req.Broker.Node, 0)
+	if err != nil {
+		return joinReply{}, err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return joinReply{ClusterID: img.ClusterID(), Replica: replica, Lineage: j.identity.Lineage}, nil
+}
+
+// checkLoaded returns an error until this node can change the metadata for another.
+func (j *Joiner) checkLoaded() error {
+	if j.core.MetaShard() == nil || j.core.Machine.Image().ClusterID() == "" || j.recovering.Load() {
+		return fmt.Errorf("node %d is starting and has not loaded the metadata", j.core.Self)
+	}
+	return nil
+}
+
+// awaitMetaReplica waits until the controller has given a node a metadata replica whose id is above after.
+func (j *Joiner) awaitMetaReplica(ctx context.Context, img *raftmeta.Image, node base.NodeID, after base.ReplicaID) (base.ReplicaID, error) {
 	w := j.core.Machine.Watch(img)
 	defer w.Close()
 	for {
-		if r, ok := img.Shard(raftmeta.MetadataShard).On(req.Broker.Node); ok {
-			j.mu.Lock()
-			own := j.identity.Lineage
-			j.mu.Unlock()
-			return joinReply{ClusterID: img.ClusterID(), Replica: r.ID, Lineage: own}, nil
+		if r, ok := img.Shard(raftmeta.MetadataShard).On(node); ok && r.ID > after {
+			return r.ID, nil
 		}
 		d, err := w.Next(ctx)
 		if err != nil {
-			return joinReply{}, err
+			return 0, err
 		}
 		img = d.To
 	}

@@ -41,3 +41,9 @@ func (j *Joiner) ReplaceDirectory() {
 func (j *Joiner) LearnOtherDirectory(node base.NodeID) age {
 	return j.ages.learn(node, age{identity.NewDirectory(), j.KnownAge(node).Age + newDirectoryAgeGap})
 }
+
+// ServeReplace returns the successor of a node's metadata replica.
+func (j *Joiner) ServeReplace(ctx context.Context, r raftmeta.RegisterBroker, corrupt base.ReplicaID) (base.ReplicaID, error) {
+	reply, err := j.serveReplace(ctx, replaceRequest{Broker: r, Replica: corrupt})
+	return reply.Replica, err
+}

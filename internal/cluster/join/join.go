@@ -46,6 +46,9 @@ type Joiner struct {
 	leftBehind   atomic.Bool   // a quorum-loss recovery excluded the node
 	removal      chan struct{} // capacity 1; see Removal
 
+	// successor is the metadata replica that Join has obtained in place of a corrupt one, or 0.
+	successor base.ReplicaID
+
 	waitingFor atomic.Pointer[string] // what Open was last found to wait for after Raft had started
 
 	mu       sync.Mutex
@@ -67,6 +70,7 @@ func New(c *core.Core) *Joiner {
 	c.Handle(rpc.KindHello, rpc.ToAnyone, rpc.JSONHandler(j.serveHello))
 	c.Handle(rpc.KindJoin, rpc.ToAnyone, rpc.JSONHandler(j.serveJoin))
 	c.Handle(rpc.KindRebuild, rpc.ToMembers, rpc.JSONHandler(j.serveJoin))
+	c.Handle(rpc.KindReplace, rpc.ToMembers, rpc.JSONHandler(j.serveReplace))
 	c.Handle(rpc.KindAge, rpc.ToMembers, rpc.JSONHandler(j.ages.serveAge))
 	c.Handle(rpc.KindLocate, rpc.ToMembers, rpc.JSONHandler(j.locations.serveLocate))
 	return j
@@ -141,7 +145,11 @@ func (j *Joiner) Join(ctx context.Context) (err error) {
 
 // StartMetadata starts this node's replica of the metadata shard. Raft must have started.
 func (j *Joiner) StartMetadata() error {
-	if err := j.core.StartMeta(j.MetaReplica(), j.Founders(), j.core.Machine); err != nil {
+	replica, founders := j.MetaReplica(), j.Founders()
+	if j.successor != 0 {
+		replica, founders = j.successor, nil
+	}
+	if err := j.core.StartMeta(replica, founders, j.core.Machine); err != nil {
 		return err
 	}
 	j.ages.stopContacts()

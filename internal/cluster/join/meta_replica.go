@@ -88,10 +88,15 @@ func (j *Joiner) checkMetaReplica(peer identity.Member) error {
 	if err := running.ReadIndex(j.core.Ctx); err != nil {
 		return fmt.Errorf("replica %d has not caught up: %w", running.Replica(), err)
 	}
-	if err := j.setMetaReplica(running.Replica()); err != nil {
+	return j.finishSwitch(old, running.Replica())
+}
+
+// finishSwitch records a metadata replica that has caught up, and deletes the old one.
+func (j *Joiner) finishSwitch(old, successor base.ReplicaID) error {
+	if err := j.setMetaReplica(successor); err != nil {
 		return err
 	}
-	j.core.Logger.Info("metadata replica replaced after a long outage", "replica", running.Replica())
+	j.core.Logger.Info("metadata replica replaced", "replica", successor)
 	return j.core.Raft.RemoveReplicaData(j.core.Ctx, raftmeta.MetadataShard, old) // after a failure, the next start removes it
 }
 

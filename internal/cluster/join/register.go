@@ -58,8 +58,8 @@ func (j *Joiner) AwaitActive(ctx context.Context) error {
 	}
 	// An active node has caught up. Record a replaced metadata replica now, so that a rollback right
 	// after this start does not run the removed one.
-	if r := j.core.MetaShard().Replica(); r != j.MetaReplica() {
-		if err := j.setMetaReplica(r); err != nil {
+	if old, running := j.MetaReplica(), j.core.MetaShard().Replica(); old != running {
+		if err := j.finishSwitch(old, running); err != nil {
 			return err
 		}
 	}

@@ -311,14 +311,14 @@ func othersNeeded(nodes int) int {
 	return voters / 2
 }
 
-// checkNotStale replaces the directory if it is stale or corrupt, and returns an error if the node cannot use
-// it. It retries until enough peers have responded to form a quorum with this node, which the node
+// checkNotStale replaces a stale directory or a corrupt metadata replica, and returns an error if the node cannot use
+// the directory. It retries until enough peers have responded to form a quorum with this node, which the node
 // needs anyway. The responses do not involve Raft, so all nodes can check at the same time.
 //
 // A node that has moved waits for all peers. Until then it announces nothing, so a copy that is
 // started in a partition, or with the config of another cluster, does not disturb the original.
 func (j *Joiner) checkNotStale(ctx context.Context) error {
-	moves, corruption := &j.locations, j.checkMetaFiles()
+	moves, corruption := &j.locations, j.checkMetaFiles(j.MetaReplica())
 	if err := j.core.StoreFailure(); err != nil {
 		return err // a salvage may restore the file
 	}
@@ -339,13 +339,16 @@ func (j *Joiner) checkNotStale(ctx context.Context) error {
 				return err
 			}
 			continue
-		case corruption != nil:
-			return j.rebuildCorrupt(ctx, there, corruption)
+		case corruption != nil && len(j.OtherSeeds())-len(there.old) <= there.needed:
+			return j.unrepaired(corruption, j.tooFewPeers())
 		case there.outdated:
 			return j.rebuildStale(ctx, there) // with new replicas, which share no vote with another copy
 		case there.answered >= there.needed:
 			if moves.needsAll() {
 				moves.awaited = there.members
+			}
+			if corruption != nil {
+				return j.replaceCorrupt(ctx, there, corruption)
 			}
 			return nil
 		}

@@ -38,6 +38,7 @@ const (
 	KindClock      uint8 = 50 // no request: the node's clockguard.Vote
 	KindVitals     uint8 = 51 // vitals.Status
 	KindReach      uint8 = 60 // a probe of the link to a node, with the cut links that the sender has found
+	KindReplace    uint8 = 61 // replaceRequest: give the sender a new metadata replica
 )
 
 // The codes of a CallError.

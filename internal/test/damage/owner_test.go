@@ -74,8 +74,8 @@ func (r *run) salvage(n *node, cannotOpen bool) error {
 	}
 	plan, err := leat.Salvage(context.Background(), n.config(), leat.SalvageConfig{})
 	r.tell(n, fmt.Sprintf("the plan is %+v", plan))
-	if errors.Is(err, leat.ErrCorrupt) && r.host.replicas > 0 && !cannotOpen {
-		return nil // the node first has to get the metadata from the others
+	if errors.Is(err, leat.ErrCorrupt) && strings.Contains(err.Error(), "start this node") && !cannotOpen {
+		return nil // the start gets the metadata from the other nodes, and the next failure repeats the salvage
 	}
 	if err != nil {
 		return violated("Salvage cannot report", "%v", err)

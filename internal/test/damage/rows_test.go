@@ -74,7 +74,7 @@ var fileRows = []row{
 	{name: "options", pattern: `OPTIONS-\d+`, price: deleteFile},
 	{name: "synced", pattern: `SYNCED`},
 	{name: "lock", pattern: `LOCK`},
-	{name: "raftfile", pattern: `raft/.*`, price: directory, cluster: true},
+	{name: "raftfile", pattern: `raft/.*`, cluster: true},
 }
 
 // allRows returns every row, with the levels of the key kinds.

@@ -2,6 +2,7 @@ package lifecycle
 
 import (
 	"errors"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -100,23 +101,78 @@ func TestNodeWithLostFilesRebuilds(t *testing.T) {
 	}
 }
 
-func TestNodeWithOnlyCopyIsNotRebuilt(t *testing.T) {
-	for _, nodes := range []int{1, 3} {
+// metadataSnapshot returns the path of a node's Raft snapshot of the metadata.
+func metadataSnapshot(t *testing.T, c *simcluster.Cluster, id int) string {
+	names, err := c.Disk(id).Files(simcluster.Dir, ".gbsnap")
+	require.NoError(t, err)
+	return slices.Min(names)
+}
+
+func TestMetadataWithoutAnotherQuorumIsNotReplaced(t *testing.T) {
+	for nodes, remedy := range map[int]string{1: "restore a backup", 2: `run "leat cluster recover"`} {
 		synctest.Test(t, func(t *testing.T) {
 			c := clusterWithSnapshots(t, nodes, leat.TopicConfig{ReplicationFactor: 1})
 			id := c.Leader("t", 0)
 			c.Stop(id)
-			names, err := c.Disk(id).Files(simcluster.Dir, ".gbsnap")
-			require.NoError(t, err)
-			name, fs := slices.Min(names), c.Disk(id).FS() // of the metadata
+			name, fs := metadataSnapshot(t, c, id), c.Disk(id).FS()
 			require.NoError(t, fs.Rename(name, "/intact"))
-			err = c.TryStart(id)
+			err := c.TryStart(id)
 			require.ErrorIs(t, err, leat.ErrCorrupt)
 			require.ErrorContains(t, err, path.Base(name))
 			require.ErrorContains(t, err, "put an intact copy of the file back")
+			require.ErrorContains(t, err, remedy)
 			require.NoError(t, fs.Rename("/intact", name))
 			c.Start(id)
 			requireLargeValue(t, c.Node(id))
 		})
 	}
+}
+
+func TestNodeWithBadSectorsInRaftFilesKeepsItsOnlyReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clusterWithSnapshots(t, 3, leat.TopicConfig{ReplicationFactor: 1})
+		id := c.Leader("t", 0)
+		c.Stop(id)
+		snapshot := metadataSnapshot(t, c, id)
+		require.NoError(t, c.Disk(id).SpoilSector(snapshot, 0))
+		for _, name := range []string{"dragonboat.ds", "NODEHOST.ID"} {
+			require.NoError(t, c.Disk(id).SpoilSector(path.Join(simcluster.Dir, "raft", name), 0))
+		}
+		c.Start(id)
+		time.Sleep(10 * time.Second)
+		require.Empty(t, c.Node(id).Alerts())
+		_, err := c.Disk(id).Size(snapshot)
+		require.ErrorIs(t, err, os.ErrNotExist)
+
+		c.Restart(id)
+		c.Stop(id%3 + 1)
+		fixture.CreateTopic(t, c.Node(id), "needs-the-new-vote", leat.TopicConfig{ReplicationFactor: 1})
+		requireLargeValue(t, c.Node(id))
+	})
+}
+
+func TestOneReadErrorInARaftFileIsInvisible(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clusterWithSnapshots(t, 1, leat.TopicConfig{})
+		for _, name := range []string{metadataSnapshot(t, c, 1), path.Join(simcluster.Dir, "raft", "dragonboat.ds")} {
+			c.Stop(1)
+			failed := c.Disk(1).FailRead(name, 0)
+			c.Start(1)
+			require.True(t, failed(), name)
+		}
+	})
+}
+
+func TestStaleDirectoryWithCorruptMetadataIsRejected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clusterWithSnapshots(t, 3, leat.TopicConfig{ReplicationFactor: 1})
+		id := c.Leader("t", 0)
+		c.Stop(id)
+		old := c.Disk(id).Save()
+		c.Start(id)
+		c.Stop(id)
+		c.Disk(id).Restore(old)
+		require.NoError(t, c.Disk(id).FS().Remove(metadataSnapshot(t, c, id)))
+		require.ErrorContains(t, c.TryStart(id), "data directory is stale")
+	})
 }
