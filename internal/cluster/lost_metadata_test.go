@@ -17,6 +17,7 @@ func TestOnlyReplicaIsSalvagedOnceTheMetadataIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRotting(t, leat.TopicConfig{Partitions: 1, ReplicationFactor: 1}, 1, time.Hour)
 		node := int(c.shards()[0].Preferred)
+		c.Stop(node)
 		c.rotKey(node, keys.Shard(keys.KindRaftMeta, raftmeta.MetadataShard))
 		_, err := leat.Salvage(c.ctx, c.PowerOn(node), leat.SalvageConfig{})
 		require.ErrorIs(t, err, leat.ErrCorrupt)
