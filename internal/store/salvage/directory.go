@@ -72,8 +72,10 @@ func Resume(fsys vfs.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	if slices.Contains(names, unfinishedDir) {
-		return Discard(fsys, dir)
+	// After a power loss in a rename, the copy may have its old and its new name. The other name must not outlive this
+	// call, or a later one would replace newer files with the copy's.
+	if err := Discard(fsys, dir); err != nil {
+		return err
 	}
 	if slices.Contains(names, finishedDir) {
 		if err := eachFile(fsys, dir, dir, func(_, path, _ string) error { return fsys.Remove(path) }); err != nil {
