@@ -97,6 +97,8 @@ func (rp *Repairer) run() {
 	}
 }
 
+var errNoAnswer = errors.New("the controller has not answered yet")
+
 // runOnce asks the controller to replace each damaged replica that is not being replaced yet. All of them count as one repair.
 func (rp *Repairer) runOnce(ctx context.Context) error {
 	damaged, err := rp.damagedReplicas()
@@ -120,6 +122,7 @@ func (rp *Repairer) runOnce(ctx context.Context) error {
 		rp.foundDamage(img, d.Shard, d.Replica)
 		err := checkQuorumWithout(s, d)
 		if err == nil {
+			rp.blocked.CompareAndSwap(nil, &errNoAnswer) // reads fail meanwhile, and the request may wait for an election
 			err = rp.loseReplica(ctx, d)
 		}
 		errs, repaired = append(errs, err), repaired || err == nil
