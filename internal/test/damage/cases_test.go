@@ -54,7 +54,7 @@ func inOtherShard(first *file, files []file) *file {
 }
 
 func inSameShard(first *file, files []file) *file {
-	return firstFile(files, func(f *file) bool { return f.Row == first.Row && slices.Equal(f.Shards, first.Shards) })
+	return firstFile(files, func(f *file) bool { return f.Row == first.Row && len(f.Data) > 0 && slices.Equal(f.Shards, first.Shards) })
 }
 
 func firstFile(files []file, ok func(*file) bool) *file {
@@ -68,6 +68,11 @@ func firstFile(files []file, ok func(*file) bool) *file {
 
 func sharesShard(a, b *file) bool {
 	return slices.ContainsFunc(a.Shards, func(s uint64) bool { return slices.Contains(b.Shards, s) })
+}
+
+// rows returns the rows whose files exist in the topology.
+func (tp topology) rows() []row {
+	return slices.DeleteFunc(allRows(), func(r row) bool { return r.absent != "" || r.cluster && tp.replicas == 0 })
 }
 
 // A victim is a file of a node.

@@ -35,23 +35,17 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// allCases returns the cases of a topology. It fails the test if the image has no file of a row.
+// allCases returns the cases of a topology.
 func allCases(t *testing.T, imagesDir string, tp topology) (cases []testCase) {
 	images := make(map[bool]*image)
 	for _, killed := range []bool{false, true} {
 		images[killed] = loadImage(t, imagesDir, imageKey{tp.replicas, killed})
 	}
-	for _, r := range allRows() {
+	for _, r := range tp.rows() {
 		if *logsFlag {
 			for i, v := range tp.victims(images[r.killed], r) {
 				t.Logf("%s.%d is %s on node %d: %d bytes, shards %v, parts %v", r.name, i+1, v.Path, v.node, len(v.Data), v.Shards, v.Parts)
 			}
-		}
-		if r.absent != "" || r.cluster && tp.replicas == 0 {
-			continue
-		}
-		if len(tp.victims(images[r.killed], r)) == 0 {
-			t.Errorf("the workload leaves no file of row %s", r.name)
 		}
 		cases = append(cases, tp.cases(images[r.killed], r)...)
 	}

@@ -48,16 +48,25 @@ type image struct {
 	Taken       time.Time
 }
 
+// buildsMax bounds the attempts to build an image that has every row.
+const buildsMax = 20
+
 // loadImage reads an image from a directory, and first builds it if it is missing.
 func loadImage(t *testing.T, imagesDir string, key imageKey) *image {
 	data, err := os.ReadFile(key.path(imagesDir))
 	if errors.Is(err, os.ErrNotExist) {
 		var b bytes.Buffer
-		build := buildImage
-		if key.Killed {
-			build = loadImage(t, imagesDir, imageKey{Replicas: key.Replicas}).kill
+		// The files depend on the order of background work, and a few images lack a row.
+		var built *image
+		for try := 0; try == 0 || try < buildsMax && len(built.missingRows(key)) > 0; try++ {
+			build := buildImage
+			if key.Killed {
+				build = loadImage(t, imagesDir, imageKey{Replicas: key.Replicas}).kill
+			}
+			synctest.Test(t, func(t *testing.T) { built = build(t, key.Replicas) })
 		}
-		synctest.Test(t, func(t *testing.T) { require.NoError(t, gob.NewEncoder(&b).Encode(build(t, key.Replicas))) })
+		require.Empty(t, built.missingRows(key), "the workload leaves no file of these rows")
+		require.NoError(t, gob.NewEncoder(&b).Encode(built))
 		data = b.Bytes()
 		err = os.WriteFile(key.path(imagesDir), data, 0o600)
 	}
@@ -65,6 +74,18 @@ func loadImage(t *testing.T, imagesDir string, key imageKey) *image {
 	img := new(image)
 	require.NoError(t, gob.NewDecoder(bytes.NewReader(data)).Decode(img))
 	return img
+}
+
+// missingRows returns the rows of which a topology finds no file in an image.
+func (img *image) missingRows(key imageKey) (missing []string) {
+	for _, tp := range topologies {
+		for _, r := range tp.rows() {
+			if key == (imageKey{tp.replicas, r.killed}) && len(tp.victims(img, r)) == 0 {
+				missing = append(missing, tp.name+"/"+r.name)
+			}
+		}
+	}
+	return missing
 }
 
 // buildImage leaves the first round of the workload in L6, and the second one above it in L0.

@@ -44,7 +44,7 @@ func (r *run) react() error {
 			n.stop()
 			r.host.start()
 		case cannotOpen || r.host.replicas == 0 || r.hasWaited():
-			err = r.salvage(n, cannotOpen)
+			err = r.salvage(n, cannotOpen && strings.Contains(failed.Error(), "leat salvage"), cannotOpen)
 		}
 		if err != nil {
 			return err
@@ -64,8 +64,8 @@ func (r *run) price() price {
 	return loss
 }
 
-// salvage stops a node, asks what is lost, and accepts that if it is unavoidable.
-func (r *run) salvage(n *node, cannotOpen bool) error {
+// salvage stops a node, asks what is lost, and accepts that if it is unavoidable. asked is set if the error of Open says to.
+func (r *run) salvage(n *node, asked, cannotOpen bool) error {
 	n.stop()
 	defer n.start()
 	before, err := snapshot(n.disk)
@@ -90,7 +90,7 @@ func (r *run) salvage(n *node, cannotOpen bool) error {
 	}
 	onlyReplica := slices.ContainsFunc(plan.Replicas, func(lost leat.LostReplica) bool { return lost.Only })
 	if len(plan.Records)+len(plan.Groups)+len(plan.Queues) == 0 && !onlyReplica {
-		if !cannotOpen || r.Fault != missing {
+		if !asked {
 			return nil // Open has to do the rest
 		}
 	} else if p := r.price(); p != loss && p != holes {
