@@ -360,6 +360,27 @@ func TestOneDamagedFileIsOneRepair(t *testing.T) {
 	})
 }
 
+func TestOneFailedReadRepairsAllHolesOfItsFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r repairs
+		c := NewCluster(t, 3, r.config(nil))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 4})
+		require.NoError(t, err)
+		for i := range 4 {
+			produceTo(t, c.Node(1), i)
+		}
+		c.rotStopped(t, 2, 0, 1, 2, 3)
+		time.Sleep(time.Second)
+		consumer, err := c.Node(2).NewConsumer(leat.Assign("t", 0), leat.StartAt(leat.Earliest))
+		require.NoError(t, err)
+		_, err = consumer.Poll(t.Context(), 1)
+		require.NoError(t, errors.Join(err, consumer.Close()))
+		for i := range 4 {
+			r.await(t, 1, fmt.Sprintf("replaced on 2: [t/%d]", i))
+		}
+	})
+}
+
 // TestFailingDisk damages four files of a node within an hour. The node stops, and completes the repair once it is
 // opened again.
 func TestFailingDisk(t *testing.T) {

@@ -70,6 +70,7 @@ type damages struct {
 	mu       sync.Mutex
 	known    []Damage
 	reported map[string]bool        // the files and partitions in known
+	examined []uint64               // the value log files that examineRecordedValueFiles has read
 	shards   map[base.ShardID]error // the first error of each damaged replica
 }
 
@@ -86,6 +87,9 @@ func (s *Store) Damages() []Damage {
 	}
 	return known
 }
+
+// HasDamage reports whether the store has found damage that Open has not repaired.
+func (s *Store) HasDamage() bool { return s.damages.first() != nil }
 
 // first returns the first damage that is still there, or nil.
 func (d *damages) first() *Damage {
@@ -274,7 +278,12 @@ func (s *Store) KnownCorrupt(id base.ShardID) bool {
 
 // DamagedShards returns the first error of each shard whose replica is known to be damaged. It stops the store if a
 // damaged blob file has other values than batches, which fileDamaged cannot find out under Pebble's locks.
+//
+// A value log file has the batches of many shards. If one read of it has failed, the first call reads all of that file.
 func (s *Store) DamagedShards() (map[base.ShardID]error, error) {
+	if err := s.examineRecordedValueFiles(); err != nil {
+		return nil, err
+	}
 	for _, d := range s.Damages() {
 		if s.opts.Clustered && slices.ContainsFunc(d.spans, func(k keySpan) bool { return k.first[0] != keys.KindData }) {
 			s.stopForDamage(d.Err)

@@ -77,6 +77,34 @@ func (s *Store) checkValueFiles(ctx context.Context) error {
 	return s.damages.record.Remove(gone...)
 }
 
+// examineRecordedValueFiles reports the holes of the value log files in which a read has failed, once for each file.
+func (s *Store) examineRecordedValueFiles() error {
+	if err := s.beginRead(); err != nil {
+		return err
+	}
+	defer s.endRead()
+	for _, name := range s.damages.record.Names() {
+		n, ok := vlog.FileNumber(name)
+		s.damages.mu.Lock()
+		known := s.damages.reported[s.values.Path(n)] || slices.Contains(s.damages.examined, n)
+		s.damages.mu.Unlock()
+		if !ok || known {
+			continue
+		}
+		_, holes, err := s.holesIn(context.Background(), n)
+		if err == nil && len(holes) > 0 {
+			err = s.reportHoles(n, holes)
+		}
+		if err != nil {
+			return err
+		}
+		s.damages.mu.Lock()
+		s.damages.examined = append(s.damages.examined, n)
+		s.damages.mu.Unlock()
+	}
+	return nil
+}
+
 // valueFileLost reports the holes of a value log file that was deleted while the store was open.
 func (s *Store) valueFileLost(n uint64) {
 	_, holes, err := s.holesIn(context.Background(), n)
@@ -90,6 +118,7 @@ func (s *Store) valueFileLost(n uint64) {
 
 // holesIn returns the live batches of a value log file, and those of them that cannot be read.
 func (s *Store) holesIn(ctx context.Context, n uint64) (live []liveValue, holes positions, err error) {
+	defer s.values.Files.Release(s.values.Files.Hold()) // a file that is reclaimed meanwhile would look damaged
 	live, _, err = (&valuePass{s: s, floors: make(map[base.PartitionID]base.RaftIndex)}).liveValues(n)
 	d, holes := &dataIter{s: s}, make(positions)
 	for i := 0; i < len(live) && err == nil; i++ {

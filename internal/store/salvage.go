@@ -21,7 +21,7 @@ import (
 )
 
 // salvageRemedy ends the message about a loss that only the owner can accept.
-const salvageRemedy = `close the Log, and run "leat salvage" to see and accept the loss`
+const salvageRemedy = `if there is no other replica, close the Log and run "leat salvage" to see and accept the loss`
 
 // errSalvageLoses ends the salvage of an Open that would give up the data of a file that may still be put back.
 var errSalvageLoses = errors.New(`without the file some data is lost; if there is no copy, run "leat salvage" to see and accept the loss`)

@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/base/openfiles"
@@ -34,7 +35,14 @@ func (s *Store) DiskAlerts() []string {
 		alerts = append(alerts, fmt.Sprintf("writes to %s have stopped: %v", s.opts.Dir, err))
 	}
 	if d := s.damages.first(); d != nil {
-		alerts = append(alerts, fmt.Sprintf("corrupt data was found in %s since it was opened; check the disk: %v", s.opts.Dir, d.Err))
+		alert := fmt.Sprintf("corrupt data was found in %s since it was opened; check the disk: %v", s.opts.Dir, d.Err)
+		switch {
+		case s.salvageDue() != nil:
+			alert += "; reopen the Log, which then salvages the file"
+		case !strings.Contains(alert, salvageRemedy):
+			alert += "; " + salvageRemedy
+		}
+		alerts = append(alerts, alert)
 	}
 	return alerts
 }

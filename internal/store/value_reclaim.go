@@ -204,7 +204,7 @@ func (x *valuePass) reclaim(ctx context.Context, n uint64) (kept bool, err error
 	if errors.Is(err, ErrFailed) || errors.Is(err, ErrClosed) || err != nil && ctx.Err() != nil {
 		return false, err
 	}
-	if err != nil && !errors.Is(err, ErrDiskFull) { // specific to this file or partition; continue with the others
+	if err != nil && !errors.Is(err, ErrDiskFull) && n != vlog.LostFile { // specific to this file or partition; continue with the others
 		s.opts.Logger.Error("moving live data out of value log file failed; keeping the file", "file", s.values.Path(n), "err", err)
 	}
 	if !all {
