@@ -174,8 +174,13 @@ func (b *Backup) reportVerification(err error) {
 	b.progress.Fire()
 }
 
+var errDirectoryDamaged = errors.New("no backup expires while the directory has corrupt data, because only an older backup may have that data")
+
 func (b *Backup) collect(last *schedule) (err error) {
 	defer func() { b.report(collecting, err) }()
+	if b.store.HasDamage() { // the snapshots since the damage have its holes too
+		return errDirectoryDamaged
+	}
 	w, began := b.w.Load(), b.Clock.Now()
 	needs, err := b.source.Needs(b.ctx)
 	if err != nil {

@@ -305,6 +305,36 @@ func TestSalvageEndsTransactionThatCoordinatorHasForgotten(t *testing.T) {
 	})
 }
 
+func TestNoBackupExpiresUntilLossIsAccepted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const retention = 10 * time.Minute
+		bucket := leattest.NewBucket()
+		x := ownedStandalone(t, &leat.RemoteConfig{Bucket: bucket, Retention: retention})
+		outliveRetention := func() {
+			for range 6 {
+				fixture.Produce(x, x.l, "t", 0, "later")
+				time.Sleep(retention / 2)
+			}
+		}
+		fixture.CreateTopic(x, x.l, "t", leat.TopicConfig{})
+		fixture.Produce(x, x.l, "t", 0, "the needle")
+		time.Sleep(time.Minute)
+		intact := time.Now()
+		time.Sleep(time.Minute)
+		x.stop()
+		require.NoError(x, x.disk.FS().Remove(filepath.Join(simcluster.Dir, x.rot("the needle")[0])))
+		x.start()
+		outliveRetention()
+		require.Regexp(x, "no backup expires", x.l.Alerts())
+		require.NoError(x, leat.Restore(x.Context(), bucket, x.TempDir(), intact))
+
+		x.stop()
+		x.accept()
+		outliveRetention()
+		require.Error(x, leat.Restore(x.Context(), bucket, x.TempDir(), intact))
+	})
+}
+
 func TestSalvageDerivesIndexFromTieredBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := ownedStandalone(t, &leat.RemoteConfig{Bucket: leattest.NewBucket()})
