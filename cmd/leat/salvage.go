@@ -78,7 +78,7 @@ func (a *app) salvage(ctx context.Context, d *directory, what leat.SalvageConfig
 	if err := a.print(r, func(w io.Writer) { r.write(w, d.path) }); err != nil || !r.Loss || r.Executed {
 		return err
 	}
-	return hintf(errLossNotAccepted, "restore a backup, or accept the loss by repeating this command with --execute")
+	return hintf(errLossNotAccepted, "restore a backup of a time before the damage, or accept the loss by repeating this command with --execute")
 }
 
 // salvaged is the output of salvage.
@@ -162,21 +162,23 @@ func (r *salvaged) write(w io.Writer, dir string) {
 		fmt.Fprintln(w, "The loss was accepted. Check the disk, then start the Log.")
 	case r.Loss:
 		fmt.Fprintln(w, "Nothing was changed.")
+	case len(r.Files) > 0 && !r.Executed:
+		fmt.Fprintln(w, "There is no loss to accept. Repeat this command with --execute to repair the files.")
 	case len(r.Files)+len(r.Replicas) > 0:
-		fmt.Fprintln(w, "Nothing is lost. Check the disk, then start the Log, which needs no further command.")
+		fmt.Fprintln(w, "There is no loss to accept. Check the disk, then start the Log.")
 	default:
 		fmt.Fprintln(w, "No loss was found.")
 	}
 	if r.Executed && len(r.Files) > 0 {
-		fmt.Fprintf(w, "The damaged files are kept in %s, and can be deleted.\n", filepath.Join(dir, salvage.KeptDir))
+		fmt.Fprintf(w, "What is left of the damaged files is in %s, and can be deleted.\n", filepath.Join(dir, salvage.KeptDir))
 	}
 }
 
 // internalLosses explains the lost records of internal topics.
 var internalLosses = [][2]string{
 	{engine.OffsetsTopic, "committed offsets. A group that has lost all its commits is not listed, and starts like a new group"},
-	{engine.TransactionsTopic, "the state of Kafka transactions. A transaction in progress may be aborted in some partitions only, " +
-		"or stay open; look for it with \"kafka-transactions.sh find-hanging\""},
+	{engine.TransactionsTopic, "the state of Kafka transactions. A transaction in progress may be aborted in some partitions only. " +
+		"In a cluster it may also stay open; look for it with \"kafka-transactions.sh find-hanging\""},
 	{access.SchedulesTopic, "the schedules. Check them with \"leat queue schedule list\""},
 }
 

@@ -51,7 +51,7 @@ func TestSalvageReportsAndAcceptsLoss(t *testing.T) {
 	require.Equal(t, exitFailed, dry.status, dry.stderr)
 	require.Regexp(t, `(?s)^Damaged files: \S+\.values\n.*RECORDS\norders +0 +1 +1 +1\n\nNothing was changed.\n$`, dry.stdout)
 	require.Contains(t, dry.stderr, "reading all files")
-	require.Contains(t, dry.stderr, "hint: restore a backup, or accept the loss by repeating this command with --execute")
+	require.Contains(t, dry.stderr, "hint: restore a backup of a time before the damage, or accept the loss by repeating this command with --execute")
 
 	done := mustLeat(t, "", "salvage", "--dir", dir, "--execute", "--json")
 	require.Contains(t, strings.Join(strings.Fields(done), ""),
