@@ -321,7 +321,9 @@ func TestFullClusterCommitsManyTombstones(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		update := func() error { return v.Node(1).Update(ctx, func(tx *leat.Tx) error { return tx.Produce(tombstones...) }) }
+		update := func() error {
+			return v.Node(1).Update(ctx, func(tx *leat.Tx) error { return tx.Produce(tombstones...) })
+		}
 		err = update()
 		require.ErrorIs(t, err, leat.ErrDiskFull, "the batch fits, but its rows do not")
 		for errors.Is(err, leat.ErrDiskFull) && len(tombstones) > 5000 {

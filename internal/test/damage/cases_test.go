@@ -54,7 +54,9 @@ func inOtherShard(first *file, files []file) *file {
 }
 
 func inSameShard(first *file, files []file) *file {
-	return firstFile(files, func(f *file) bool { return f.Row == first.Row && len(f.Data) > 0 && slices.Equal(f.Shards, first.Shards) })
+	return firstFile(files, func(f *file) bool {
+		return f.Row == first.Row && len(f.Data) > 0 && slices.Equal(f.Shards, first.Shards)
+	})
 }
 
 func firstFile(files []file, ok func(*file) bool) *file {
