@@ -101,8 +101,11 @@ func compactWithBadBlock(t *testing.T, n int64, fault func([]byte) error) bool {
 		require.ErrorIs(t, s.Failure(), ErrCorrupt, "read %d", n)
 		require.Equal(t, []string{path.Base(bad.Load().(block).file)}, s.damages.record.Names(), "read %d", n)
 	}
-	if errors.Is(err, syscall.EIO) {
-		require.ErrorIs(t, p.Read(new(Fetch), 5, 1), ErrFailed, "read %d", n)
+	// Reads continue if Pebble's collector of statistics has stopped the store before the compaction began.
+	if failed := p.Read(new(Fetch), 5, 1); failed == nil {
+		require.Equal(t, 15, storedBatchKeys(t, s, 1), "after read %d and %v", n, err)
+	} else {
+		require.ErrorIs(t, failed, ErrFailed, "read %d", n)
 	}
 	require.ErrorIs(t, s.Close(), s.Failure())
 

@@ -173,6 +173,10 @@ func hungCalls() map[string]func(h *hungCall) error {
 			cfg := h.otherDisk(true)
 			return errOf(leat.Recover(h.hang(), cfg, leat.RecoverConfig{Lost: []uint64{2}}))
 		},
+		"Salvage": func(h H) error {
+			cfg := h.otherDisk(true)
+			return errOf(leat.Salvage(h.hang(), cfg, leat.SalvageConfig{}))
+		},
 		"OpenTable":    func(h H) error { return errOf(leat.OpenTable(h.hang(), h.Log, "new", text, text, defaults)) },
 		"OpenTopic":    func(h H) error { return errOf(leat.OpenTopic(h.hang(), h.Log, "new", text, text, defaults)) },
 		"Health.Ready": func(h H) error { return h.health.Ready(h.hang()) },
@@ -388,7 +392,7 @@ func (h *hungCall) lateness(name string) time.Duration {
 		return 30 * time.Second // requests to leaders time out first
 	}
 	switch name {
-	case "Open", "Recover", "Restore", "DescribeBackup", "Log.ServeKafka", "Log.Work", "TypedTopic.Work", "Log.JoinGroup":
+	case "Open", "Recover", "Salvage", "Restore", "DescribeBackup", "Log.ServeKafka", "Log.Work", "TypedTopic.Work", "Log.JoinGroup":
 		return 5 * time.Second
 	case "Log.Process", "TypedTopic.Process", "Mirror.Run", "Mirror.TranslateGroups", "Mirror.RewindGroups":
 		return 6 * time.Second
