@@ -61,10 +61,12 @@ func OwnsFile(name string) bool {
 	return isImmutable(name) || name == vlog.Dir || name == integrity.SyncedName || integrity.IsWAL(name) || strings.HasPrefix(name, "MANIFEST-") || strings.HasPrefix(name, "marker.") || salvage.IsCopy(name)
 }
 
-// FS returns the file system that the store was opened with, wrapped in an inuse.Layer where that is needed. A read
-// that meets damage in one of the store's files records it.
-func (s *Store) FS() FS {
-	return &integrity.ReadsFS{FS: s.inUse.IfNeeded(), Damaged: func(e *integrity.FileError) { s.fileDamaged(e.Path, e) }}
+// FS returns the file system that the store was opened with, wrapped in an inuse.Layer where that is needed.
+func (s *Store) FS() FS { return s.inUse.IfNeeded() }
+
+// ReadFS is FS for reading the store's files and their links in UploadDir. A read that meets damage records it.
+func (s *Store) ReadFS() FS {
+	return &integrity.ReadsFS{FS: s.FS(), Damaged: func(e *integrity.FileError) { s.fileDamaged(e.Path, e) }}
 }
 
 // FileAlerts reports obsolete files that cannot be removed, and a lack of file descriptors.

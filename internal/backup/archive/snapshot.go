@@ -62,14 +62,15 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 		return err
 	}
 	w.keepSegments(m.Needs)
-	u := &upload{w: w, fs: b.store.FS(), begin: func(int64) {}, damaged: b.reportVerification}
+	fsys := b.store.FS()
+	u := &upload{w: w, fs: b.store.ReadFS(), begin: func(int64) {}, damaged: b.reportVerification}
 	gapSince := b.beginSnapshot(m, u)
 	logged := b.logged.Load()
-	parent := u.fs.PathJoin(b.dir, checkpointDir)
-	if u.dir, err = newCheckpointPath(u.fs, parent); err != nil {
+	parent := fsys.PathJoin(b.dir, checkpointDir)
+	if u.dir, err = newCheckpointPath(fsys, parent); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, inuse.Discard(u.fs, parent)) }()
+	defer func() { err = errors.Join(err, inuse.Discard(fsys, parent)) }()
 	if err := b.source.Checkpoint(u.dir); err != nil {
 		return err
 	}
@@ -80,7 +81,7 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 		if full, _ := b.store.DiskFull(); full != nil && bytes > 0 && time.Since(began) > fullDiskTime {
 			return errDiskFull // the next attempt reuses the uploaded files
 		}
-		return inuse.Discard(u.fs, path) // the store may have deleted its own link
+		return inuse.Discard(fsys, path) // the store may have deleted its own link
 	}
 	if m.Files, err = u.run(b.ctx); err != nil {
 		return err
