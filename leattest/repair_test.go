@@ -244,8 +244,11 @@ func TestHoleInAnUnappliedEntry(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		c.Restart(lead)
-		r.await(t, 1, fmt.Sprintf("replaced on %d: [t/0]", lead))
-		requireLarge(t, c.Node(lead), 1)
+		time.Sleep(30 * time.Second) // no hook reports a replacement that began before the restart
+		require.Empty(t, c.Node(lead).Alerts())
+		c.Stop(lead%3 + 1) // the quorum then needs the new replica
+		produceLarge(t, c.Node(lead), 1, 2)
+		requireLarge(t, c.Node(lead), 2)
 	})
 }
 
