@@ -87,15 +87,6 @@ func (s *Store) events() *pebble.EventListener {
 	}
 }
 
-// openTable opens an sstable without Pebble's caches.
-func (s *Store) openTable(file uint64) (*sstable.Reader, error) {
-	f, err := s.blobFS.Open(s.blobFS.PathJoin(s.opts.Dir, fmt.Sprintf("%06d.sst", file)))
-	if err != nil {
-		return nil, err
-	}
-	return s.newTableReader(f)
-}
-
 // newTableReader returns a reader that owns f, or closes f.
 func (s *Store) newTableReader(f vfs.File) (*sstable.Reader, error) {
 	readable, err := sstable.NewSimpleReadable(f)
