@@ -44,6 +44,17 @@ func (x *queueTest) corrupt(disk *faultdisk.Disk, text string) {
 	files, err := disk.Rot(volumeDir, []byte(text), ".log")
 	require.NoError(x, err)
 	require.NotEmpty(x, files)
+	x.openDamaged()
+}
+
+// openDamaged opens a standalone Log without compactions, which would stop it if they met the damage.
+func (x *queueTest) openDamaged() {
+	change := x.change
+	defer func() { x.change = change }()
+	x.change = func(c *leat.Config) {
+		change(c)
+		c.Machine.HoldCompactions = func() bool { return true }
+	}
 	x.open()
 }
 
@@ -193,15 +204,9 @@ func (x *queueTest) loseState(disk *faultdisk.Disk, at []byte, damaged func()) {
 	require.NoError(x, err)
 	require.Len(x, files, 1)
 	if x.cluster == nil {
-		change := x.change
-		x.change = func(c *leat.Config) {
-			change(c)
-			c.Machine.HoldCompactions = func() bool { return true } // a compaction that met the damage would stop the Log
-		}
-		start()
+		x.openDamaged()
 		damaged()
 		require.NoError(x, stop())
-		x.change = change
 	}
 	report, err := leat.Salvage(x.ctx, cfg, leat.SalvageConfig{Execute: true})
 	require.NoError(x, err)
