@@ -4,15 +4,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/sstable"
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/diskfs"
@@ -85,19 +82,6 @@ func (s *Store) events() *pebble.EventListener {
 			}
 		},
 	}
-}
-
-// newTableReader returns a reader that owns f, or closes f.
-func (s *Store) newTableReader(f vfs.File) (*sstable.Reader, error) {
-	readable, err := sstable.NewSimpleReadable(f)
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	r, err := sstable.NewReader(context.Background(), readable, s.pebbleOptions().MakeReaderOptions())
-	if err != nil {
-		return nil, errors.Join(err, readable.Close())
-	}
-	return r, nil
 }
 
 // pebbleLogger forwards Pebble's messages to the store's logger. Fatalf fails the store instead of

@@ -406,7 +406,7 @@ func (t *tableSequence) abort() {
 // key. It closes f.
 func (s *Store) checkTable(f vfs.File) (err error) {
 	defer s.recoverPanic("reading a staged sstable", &err)
-	r, err := s.newTableReader(f)
+	r, err := diskfs.NewTableReader(f, s.pebbleOptions().MakeReaderOptions())
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/blob"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 )
 
@@ -59,15 +60,7 @@ func openTable(fsys vfs.FS, path string, o sstable.ReaderOptions) (*sstable.Read
 	if err != nil {
 		return nil, err
 	}
-	readable, err := sstable.NewSimpleReadable(f)
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	r, err := sstable.NewReader(context.Background(), readable, o)
-	if err != nil {
-		return nil, errors.Join(err, readable.Close())
-	}
-	return r, nil
+	return diskfs.NewTableReader(f, o)
 }
 
 // blobFiles opens blob files for a blob.ValueFetcher. N stands for Pebble's private type of a file number.
