@@ -165,7 +165,7 @@ func TestFullDiskFreesSharedBlobFiles(t *testing.T) {
 func TestPebbleAbandonsMergeWithoutSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f faults
-		fs := f.wrap(quotaDisk(256 << 20).FS())
+		fs := f.wrap(quotaDisk(512 << 20).FS())
 		s := openSharedBlobs(t, Options{FS: fs, GuardSpace: true}, 4)
 		defer func() { require.NoError(t, s.Close()) }()
 		s.grow(200)

@@ -211,7 +211,9 @@ func (s *Store) takeCensus(ctx context.Context) error {
 				c.changed(bit)
 				return err
 			}
-			if r.garbage = r.stored - live; r.garbage > r.stored/staleShare {
+			r.garbage = r.stored - live
+			// A full disk admits few tombstones, so their garbage may never reach the usual share of a large table.
+			if r.garbage > r.stored/staleShare || s.volume.Full() && r.garbage >= s.PromptBytes() {
 				k.stale = append(k.stale, r)
 			}
 		}
@@ -337,7 +339,7 @@ func (s *Store) compactRun(ctx context.Context, r *tableRun) (freed bool, err er
 		}
 		r.tables++
 	}
-	if err := s.compactions.Compact(ctx, s.db, r.from, end); err != nil {
+	if err := s.compactions.CompactInSlices(ctx, s.db, r.from, end); err != nil {
 		return false, err
 	}
 	if s.db.Metrics().Snapshots.PinnedKeys == before.PinnedKeys {

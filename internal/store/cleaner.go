@@ -236,7 +236,7 @@ func (c *cleaner) compactChunk(from base.Offset) (next base.Offset, err error) {
 		edits = append(edits, newEdit(&b, out, int(h.NumRecords)))
 		written += int64(len(out))
 		next = b.header.NextOffset()
-		return read < c.chunkBytes && written < p.store.volume.Scaled(chunkWriteBytes, 16) && len(edits) < chunkEdits && c.rows.bytes < p.store.opts.Memory.Scale(chunkReadBytes), nil
+		return read < c.chunkBytes && written+int64(c.rows.bytes) < p.store.volume.Scaled(chunkWriteBytes, 16) && len(edits) < chunkEdits, nil
 	})
 	c.stats.BytesRead += read
 	if err != nil {
@@ -339,7 +339,10 @@ func (c *cleaner) commit(edits []edit, compactedTo base.Offset) error {
 	for i := range edits {
 		bytes += len(edits[i].batch)
 	}
-	if bytes > 0 { // deletions are always admitted
+	if len(edits) > 0 {
+		bytes += c.rows.bytes // the deletion of a small row is as large as the row
+	}
+	if bytes > 0 { // the deletions of whole batches are always admitted
 		if err := p.store.AdmitInternal(bytes); err != nil {
 			return err
 		}

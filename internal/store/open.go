@@ -65,7 +65,7 @@ func Open(opts Options) (_ *Store, err error) {
 		}
 	}
 	s.dbMetrics.last = s.db.Metrics()
-	s.volume.SetDatabaseBytes(int64(s.wal.DatabaseBytes(s.dbMetrics.last)))
+	s.sizeReserve(s.dbMetrics.last)
 	s.DiskFull() // probes, and so creates the reserve
 	s.opened.Store(!opts.salvaging)
 	s.compacting.Store(true) // compactions split sstables as set by groupTables
@@ -118,7 +118,7 @@ func newStore(opts Options) (_ *Store, err error) {
 		damages:    damages{reported: make(map[string]bool), shards: make(map[base.ShardID]error)},
 		blobs: tuning.NewBlobMerger(tuning.BlobOptions{
 			Shrink:               opts.Shrink,
-			TableBytes:           space.Scaled(opts.Shrink.TableSize(tuning.TableBytes), 2),
+			TableBytes:           space.TableBytes(opts.Shrink.TableSize(tuning.TableBytes)),
 			FragmentedReferences: opts.fragmentedReferences,
 			SpareBytes:           func() int64 { return space.Usage().Free - space.Headroom() },
 		}),
@@ -311,8 +311,9 @@ func Exists(fs FS, dir string) (bool, error) {
 	if _, err := fs.Stat(dir); err != nil {
 		return false, err
 	}
-	if names, err := fs.List(dir); err == nil && slices.ContainsFunc(names, salvage.IsCopy) {
-		return true, nil // an interrupted salvage may have all files in its copy
+	// Pebble looks only for its marker file, which may be lost. An interrupted salvage may have all files in its copy.
+	if names, err := fs.List(dir); err == nil && (slices.ContainsFunc(names, integrity.IsData) || slices.ContainsFunc(names, salvage.IsCopy)) {
+		return true, nil
 	}
 	desc, err := pebble.Peek(dir, fs)
 	if err != nil {

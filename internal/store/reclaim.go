@@ -223,11 +223,13 @@ func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int
 func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
 	first, last := r.ids[0], r.ids[len(r.ids)-1]
 	for _, kind := range s.kindsToReclaim(r.ids) {
-		from, to := keys.Partition(kind, first), keys.PartitionEnd(kind, last)
-		if isBatchKind(kind) {
-			from, to = keys.Entry(kind, first, 0), keys.Entry(kind, last, r.upTo)
+		var err error
+		if isBatchKind(kind) { // hardly anything is left to copy
+			err = s.compactions.Compact(ctx, s.db, keys.Entry(kind, first, 0), keys.Entry(kind, last, r.upTo))
+		} else {
+			err = s.compactions.CompactInSlices(ctx, s.db, keys.Partition(kind, first), keys.PartitionEnd(kind, last))
 		}
-		if err := s.compactions.Compact(ctx, s.db, from, to); err != nil {
+		if err != nil {
 			if errors.Is(err, pebble.ErrClosed) {
 				return ErrClosed
 			}
@@ -271,7 +273,7 @@ func (s *Store) ReclaimDue(ctx context.Context) error {
 	if err := s.closeOldViews(s.opts.Clock.Now(), false); err != nil {
 		return err
 	}
-	s.volume.SetDatabaseBytes(int64(s.wal.DatabaseBytes(m)))
+	s.sizeReserve(m)
 	due := s.dueBytes(m)
 	return s.reclaimAbove(ctx, due, min(due, dueValueFiles*s.values.FileBytes()))
 }
@@ -386,6 +388,6 @@ func (s *Store) ReclaimPromptly(ctx context.Context) (err error) {
 		err = errors.Join(err, s.shrinkWAL())
 	}
 	err = errors.Join(err, s.reclaimBlobs(ctx))
-	s.volume.SetDatabaseBytes(int64(s.wal.DatabaseBytes(s.db.Metrics())))
+	s.sizeReserve(s.db.Metrics())
 	return err
 }

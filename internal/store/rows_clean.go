@@ -26,12 +26,20 @@ type rowCleaner struct {
 	p     *Partition
 	asOf  uint64 // clock before the first row was read
 	stale []staleRow
-	bytes int // size of the keys collected by tombstone
+	bytes int // approximately what their removal writes
 }
 
 // begin resets the cleaner.
 func (c *rowCleaner) begin(p *Partition) {
 	*c = rowCleaner{p: p, asOf: p.store.rows.clock.Load(), stale: c.stale[:0]}
+}
+
+// deletionBytes is what Pebble stores for a deletion besides its key.
+const deletionBytes = 12
+
+func (c *rowCleaner) add(row staleRow) {
+	c.stale = append(c.stale, row)
+	c.bytes += len(row.key) + deletionBytes
 }
 
 // tombstone records that compaction is removing a tombstone. No older record of the key remains or
@@ -40,8 +48,7 @@ func (c *rowCleaner) begin(p *Partition) {
 func (c *rowCleaner) tombstone(r *recordbatch.Record) {
 	c.p.tombstonesTo.Store(max(c.p.tombstonesTo.Load(), int64(r.Offset)+1))
 	if c.p.rows.Load() != nil {
-		c.stale = append(c.stale, staleRow{key: keys.AppendRow(nil, c.p.id, r.Key), upTo: r.Offset})
-		c.bytes += keys.RowLen + len(r.Key)
+		c.add(staleRow{key: keys.AppendRow(nil, c.p.id, r.Key), upTo: r.Offset})
 	}
 }
 
@@ -164,6 +171,11 @@ func (p *Partition) sweepRows(pause func(read int64) error) error {
 		if next, read, err = c.findExpired(next, start); err != nil {
 			return err
 		}
+		if c.bytes > 0 {
+			if err := p.store.AdmitInternal(c.bytes); err != nil {
+				return err
+			}
+		}
 		err = p.changeRows(func(b *pebble.Batch) error {
 			r := p.rows.Load()
 			if p.app.dropped || r != rows || r.Lost {
@@ -214,7 +226,7 @@ func (c *rowCleaner) findExpired(from []byte, start base.Offset) (next []byte, r
 			return nil, 0, rowError(err)
 		}
 		if r.Offset < start {
-			c.stale = append(c.stale, staleRow{append([]byte(nil), it.Key()...), start - 1, rowAt{r.Offset, r.Deleted}})
+			c.add(staleRow{bytes.Clone(it.Key()), start - 1, rowAt{r.Offset, r.Deleted}})
 		}
 	}
 	return nil, read, nil

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -234,6 +236,11 @@ func (s *Store) admitSpace(group []*Append) bool {
 		}
 	}
 	return err == nil
+}
+
+// sizeReserve tells the volume how large the database is.
+func (s *Store) sizeReserve(m *pebble.Metrics) {
+	s.volume.SetDatabaseBytes(int64(s.wal.DatabaseBytes(m)), m.Total().TablesSize)
 }
 
 // WithReserve calls write, which changes files on the store's volume, and calls it again with more of

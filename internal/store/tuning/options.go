@@ -29,8 +29,8 @@ func Configure(o *pebble.Options, blobs *BlobMerger) {
 	o.MemTableStopWritesThreshold = 4
 	o.MaxOpenFiles = int(k.StoreLimit(int64(openfiles.Tables())))
 	o.MaxManifestFileSize = k.StoreLimit(manifestBytes)
-	o.LBaseMaxBytes = k.StoreLimit(k.TableSize(TableBytes))
-	o.FlushSplitBytes = k.TableSize(2 * TableBytes)
+	o.LBaseMaxBytes = k.StoreLimit(min(k.TableSize(TableBytes), 4*blobs.tableBytes))
+	o.FlushSplitBytes = 2 * blobs.tableBytes
 	// Free the space of range deletions from retention without waiting for a regular flush.
 	o.FlushDelayDeleteRange = 5 * time.Second
 	o.CompactionConcurrencyRange = func() (int, int) { return 1, 2 }

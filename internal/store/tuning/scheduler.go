@@ -1,9 +1,11 @@
 package tuning
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -89,6 +91,34 @@ func (s *Scheduler) Compact(ctx context.Context, db DB, from, to []byte) error {
 		return cmp.Or(err, failed)
 	}
 	return err
+}
+
+// CompactInSlices is Compact for keys that may exceed the free disk space. A compaction deletes its input only once it has
+// written all of its output, so each slice covers about one sstable.
+func (s *Scheduler) CompactInSlices(ctx context.Context, db DB, from, to []byte) error {
+	levels, err := db.SSTables(pebble.WithKeyRangeFilter(from, to))
+	if err != nil {
+		return err
+	}
+	tables := slices.Concat(levels...)
+	slices.SortFunc(tables, func(a, b pebble.SSTableInfo) int { return bytes.Compare(a.Largest.UserKey, b.Largest.UserKey) })
+	var size int64
+	for i := range tables {
+		end := tables[i].Largest.UserKey
+		size += int64(tables[i].Size)
+		if size < s.blobs.tableBytes/2 || bytes.Compare(end, from) <= 0 {
+			continue
+		}
+		next := append(slices.Clip(end), 0)
+		if bytes.Compare(next, to) >= 0 {
+			break
+		}
+		if err := s.Compact(ctx, db, from, end); err != nil {
+			return err
+		}
+		from, size = next, 0
+	}
+	return s.Compact(ctx, db, from, to)
 }
 
 // Merge is Compact, but also copies the values to new blob files. Calls must not overlap.

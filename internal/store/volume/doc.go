@@ -24,7 +24,8 @@
 // # Limits of the reserve
 //
 // The reserve's size is 1 MiB plus twice the size of the stored data other than large batches, but at most the
-// headroom. It grows by the space of open transactions and, on a volume that is Low, by that of large writes in progress.
+// headroom. It grows by the space of open transactions. On a volume that is Low, it also grows by the space of large writes
+// in progress, and by that of one compaction. The priorities above do not count that space.
 // If a file system does not report its size, leat keeps neither a reserve nor headroom.
 //
 // Delaying or retrying a queue's jobs, or returning them to the queue, continues until a quarter of the reserve is used.
