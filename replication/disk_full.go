@@ -10,11 +10,15 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/vfs"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store"
 )
 
 // stallPause is how long a follower with a full disk keeps its leader from resending entries.
 const stallPause = 3 * time.Second
+
+// stallPeriod is the time within which a leader resends dropped entries.
+const stallPeriod = 3 * stallPause
 
 // stalls records when each shard last dropped entries for lack of disk space.
 type stalls struct {
@@ -32,7 +36,7 @@ func (s *stalls) note(shard uint64) {
 // yet.
 func (s *stalls) recent() bool {
 	last := s.last.Load()
-	return last != nil && time.Since(*last) < 3*stallPause
+	return last != nil && time.Since(*last) < stallPeriod
 }
 
 // quiet replaces the heartbeat responses of stalled shards. A leader resends all missing entries on
@@ -62,6 +66,16 @@ func (s *stalls) quiet(messages []pb.Message) {
 func (t *Transport) Stalled() bool {
 	r := t.raft.Load()
 	return r != nil && r.stalls.recent()
+}
+
+// ShardStalled is Stalled for one shard.
+func (t *Transport) ShardStalled(shard base.ShardID) bool {
+	r := t.raft.Load()
+	if r == nil {
+		return false
+	}
+	at, ok := r.stalls.byShard.Load(uint64(shard))
+	return ok && time.Since(at.(time.Time)) < stallPeriod
 }
 
 // dropUnstorable truncates each message before the first entry for which the store has no space,

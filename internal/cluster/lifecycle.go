@@ -101,7 +101,7 @@ func (n *Node) activate(ctx context.Context) error {
 	p.LogRetainer.Start()
 	p.Controller.Start()
 	p.Surveyor.Start()
-	p.Repairer.Start()
+	p.Repairer.Start(p.Surveyor.ShardBytes)
 	p.Groups.Start()
 	p.Queues.Start()
 	p.Replicas.StartRecovery()

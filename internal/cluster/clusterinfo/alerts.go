@@ -21,7 +21,7 @@ func Alerts(v *engine.View) (all []string) {
 			switch {
 			case r.State != raftmeta.ReplicaDamaged:
 			case s.Moving():
-				all = append(all, fmt.Sprintf("the replica of shard %d on node %d is corrupt and is being rebuilt", s.ID, r.Node))
+				all = append(all, fmt.Sprintf("the replica of shard %d on node %d is corrupt or lacks space, and is being rebuilt", s.ID, r.Node))
 			default:
 				all = append(all, fmt.Sprintf("the replica of shard %d on node %d is corrupt and will be rebuilt once the other replicas have a quorum", s.ID, r.Node))
 			}

@@ -160,6 +160,16 @@ func (sv *Surveyor) askSpace(ctx context.Context, img *raftmeta.Image, req space
 	return reports, errors.Join(errs...)
 }
 
+// ShardBytes asks a node for the size of its replica of a shard.
+func (sv *Surveyor) ShardBytes(ctx context.Context, node base.NodeID, shard base.ShardID) (int64, error) {
+	report, err := rpc.Call[raftmeta.UsageReport](ctx, sv.core.Transport, sv.core.RaftAddr(node), rpc.KindSpace, spaceRequest{Shards: []base.ShardID{shard}})
+	bytes, known := report.Bytes[shard]
+	if err == nil && !known {
+		err = fmt.Errorf("node %d does not know the size of shard %d", node, shard)
+	}
+	return bytes, err
+}
+
 func (sv *Surveyor) serveSpace(_ context.Context, req spaceRequest) (raftmeta.UsageReport, error) {
 	if req.Usage != nil {
 		sv.surveyed.Store(&survey{req.Usage, sv.core.Clock.Now()})

@@ -35,17 +35,24 @@ type Repairer struct {
 
 	mu    sync.Mutex
 	found map[base.ShardID]base.ReplicaID // corrupt replicas already reported to the Host
+	stuck map[base.ShardID]base.ReplicaID // the last replica that was replaced to free space; the Host hears of none
 }
 
 // New returns a Repairer.
 func New(c *core.Core) *Repairer {
-	return &Repairer{core: c, disk: diskWatch{core: c, atOpen: damagedFiles(c.Store)}, signal: make(chan struct{}, 1), found: make(map[base.ShardID]base.ReplicaID)}
+	return &Repairer{
+		core: c, disk: diskWatch{core: c, atOpen: damagedFiles(c.Store)}, signal: make(chan struct{}, 1),
+		found: make(map[base.ShardID]base.ReplicaID), stuck: make(map[base.ShardID]base.ReplicaID),
+	}
 }
 
 // Start starts requesting rebuilds.
-func (rp *Repairer) Start() { rp.tasks.Go(rp.run) }
+func (rp *Repairer) Start(measure ShardBytes) {
+	rp.tasks.Go(rp.run)
+	rp.tasks.Go(func() { rp.watchFullDisk(measure) })
+}
 
-// Wait waits for the goroutine of rp, which ends once the core is canceled.
+// Wait waits for the goroutines of rp, which end once the core is canceled.
 func (rp *Repairer) Wait() { rp.tasks.Wait() }
 
 // Check looks for corrupt replicas, after the store has found corruption or a replica has started. It does not block.
@@ -123,7 +130,10 @@ func (rp *Repairer) runOnce(ctx context.Context) error {
 		err := checkQuorumWithout(s, d)
 		if err == nil {
 			rp.blocked.CompareAndSwap(nil, &errNoAnswer) // reads fail meanwhile, and the request may wait for an election
-			err = rp.loseReplica(ctx, d)
+			err = rp.loseReplica(ctx, d.LogReplica)
+		}
+		if err == nil {
+			rp.core.Logger.Warn("replica is corrupt; rebuilding it from other replicas", "shard", d.Shard, "replica", d.Replica, "err", d.cause)
 		}
 		errs, repaired = append(errs, err), repaired || err == nil
 	}
@@ -167,8 +177,8 @@ func checkQuorumWithout(s *raftmeta.Shard, d damagedReplica) error {
 		"and run \"leat cluster recover\" on the node of the other voter", s.ID, r.Node)
 }
 
-// loseReplica marks a local replica as corrupt in the metadata.
-func (rp *Repairer) loseReplica(ctx context.Context, d damagedReplica) error {
+// loseReplica marks a local replica as damaged in the metadata.
+func (rp *Repairer) loseReplica(ctx context.Context, d store.LogReplica) error {
 	for told := false; !told; {
 		_, _, err := rp.core.ChangeMetadata(ctx, func(img *raftmeta.Image) (cmd raftmeta.Command, err error) {
 			cmd, err = raftmeta.PlanLoseReplica(img, d.Shard, d.Replica)
@@ -180,15 +190,16 @@ func (rp *Repairer) loseReplica(ctx context.Context, d damagedReplica) error {
 			return err
 		}
 	}
-	rp.core.Logger.Warn("replica is corrupt; rebuilding it from other replicas", "shard", d.Shard, "replica", d.Replica, "err", d.cause)
 	return nil
 }
 
 // foundDamage reports a corrupt local replica to the Host, once.
 func (rp *Repairer) foundDamage(img *raftmeta.Image, shard base.ShardID, replica base.ReplicaID) {
 	rp.mu.Lock()
-	known := rp.found[shard] == replica
-	rp.found[shard] = replica
+	known := rp.found[shard] == replica || rp.stuck[shard] == replica
+	if !known {
+		rp.found[shard] = replica
+	}
 	rp.mu.Unlock()
 	if !known {
 		rp.core.Host.CallRepairHooks(engine.Repair{Node: rp.core.Self, Shard: shard, Partitions: namesOf(img, shard)})
