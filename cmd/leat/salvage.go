@@ -177,8 +177,7 @@ func (r *salvaged) write(w io.Writer, dir string) {
 // internalLosses explains the lost records of internal topics.
 var internalLosses = [][2]string{
 	{engine.OffsetsTopic, "committed offsets. A group that has lost all its commits is not listed, and starts like a new group"},
-	{engine.TransactionsTopic, "the state of Kafka transactions. A transaction in progress may be aborted in some partitions only. " +
-		"In a cluster it may also stay open; look for it with \"kafka-transactions.sh find-hanging\""},
+	{engine.TransactionsTopic, "the state of Kafka transactions. A transaction in progress may be aborted in some partitions only"},
 	{access.SchedulesTopic, "the schedules. Check them with \"leat queue schedule list\""},
 }
 

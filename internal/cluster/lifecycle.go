@@ -121,7 +121,7 @@ func (n *Node) ServeClients() error {
 	for _, sh := range n.Core.Shards.All() {
 		sh.Kick()
 	}
-	return nil
+	return n.Parts.Hanging.Start()
 }
 
 // CloseTimeout implements engine.Lifecycle.
@@ -142,7 +142,7 @@ func (n *Node) Close() error {
 	n.Core.ClosePeers()
 	// A component comes before those that it calls, because a call may start a goroutine.
 	for _, part := range []interface{ Wait() }{
-		p.Committer, p.OnePhase, p.Queues, p.Transactions, p.Groups, p.Controller, p.Surveyor, p.LogRetainer,
+		p.Hanging, p.Committer, p.OnePhase, p.Queues, p.Transactions, p.Groups, p.Controller, p.Surveyor, p.LogRetainer,
 		p.Replicas, p.Health, p.Disks, p.Repairer, p.Fetcher, p.Declarations, p.Joiner,
 	} {
 		part.Wait()

@@ -83,6 +83,10 @@ const (
 	TransactionsTopic = eventloop.TransactionsTopic
 )
 
+// HangingSetting is the store setting with which a salvage asks a cluster node to end the transactions that it may have
+// left open. Its value is empty.
+const HangingSetting = "cluster-hanging"
+
 // PlacementOf returns the placement of a topic. spread is leat.TopicConfig.Spread.
 func PlacementOf(topic string, spread bool) placement.Policy {
 	switch {

@@ -32,6 +32,12 @@ type Hole struct {
 	first base.Offset // of the first batch, which may begin below the log start offset
 }
 
+// FromStart returns the hole with all of the partition's batches before it.
+func (h Hole) FromStart() Hole {
+	h.first = 0
+	return h
+}
+
 // positions holds the ends of data keys, by partition.
 type positions map[base.PartitionID][]base.Offset
 
@@ -91,11 +97,7 @@ func (s *Store) examineRecordedValueFiles() error {
 		if !ok || known {
 			continue
 		}
-		_, holes, err := s.holesIn(context.Background(), n)
-		if err == nil && len(holes) > 0 {
-			err = s.reportHoles(n, holes)
-		}
-		if err != nil {
+		if err := s.examineValueFile(n); err != nil {
 			return err
 		}
 		s.damages.mu.Lock()
@@ -107,13 +109,18 @@ func (s *Store) examineRecordedValueFiles() error {
 
 // valueFileLost reports the holes of a value log file that was deleted while the store was open.
 func (s *Store) valueFileLost(n uint64) {
-	_, holes, err := s.holesIn(context.Background(), n)
-	if err == nil && len(holes) > 0 {
-		err = s.reportHoles(n, holes)
-	}
-	if err != nil {
+	if err := s.examineValueFile(n); err != nil {
 		s.report(s.values.Path(n), Damage{File: s.values.Path(n), Err: errors.Join(s.missingValueFileError(n), err)})
 	}
+}
+
+// examineValueFile reports the holes of a value log file.
+func (s *Store) examineValueFile(n uint64) error {
+	_, holes, err := s.holesIn(context.Background(), n)
+	if err != nil || len(holes) == 0 {
+		return err
+	}
+	return s.reportHoles(n, holes)
 }
 
 // holesIn returns the live batches of a value log file, and those of them that cannot be read.

@@ -56,6 +56,11 @@ func (tc *Transactions) TransactionLog(ctx context.Context, number int32) (txn.L
 	return &transactionLog{*l, tc}, nil
 }
 
+// EndTransaction sends markers to the partition leaders.
+func (tc *Transactions) EndTransaction(ctx context.Context, m txn.Markers) error {
+	return tc.markers.endTransaction(ctx, m)
+}
+
 // transactionLog is a partition of __transaction_state.
 type transactionLog struct {
 	ledLog
@@ -83,7 +88,7 @@ func (o *transactionLog) SeparateMarkers([]base.TopicPartition) bool { return tr
 
 // WriteMarkers implements txn.Log.
 func (o *transactionLog) WriteMarkers(ctx context.Context, m txn.Markers) error {
-	return o.transactions.markers.endTransaction(ctx, m)
+	return o.transactions.EndTransaction(ctx, m)
 }
 
 // Replay implements txn.Log.

@@ -39,6 +39,8 @@ const (
 	KindVitals     uint8 = 51 // vitals.Status
 	KindReach      uint8 = 60 // a probe of the link to a node, with the cut links that the sender has found
 	KindReplace    uint8 = 61 // replaceRequest: give the sender a new metadata replica
+
+	KindTransactions uint8 = 62 // transactionsRequest, to a partition leader
 )
 
 // The codes of a CallError.

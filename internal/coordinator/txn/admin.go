@@ -50,6 +50,19 @@ func (t *transaction) describe() Description {
 	return d
 }
 
+// InProgress returns the producer ids of the open and ending transactions of a partition of __transaction_state. Unlike
+// List, it fails if this node does not coordinate the partition.
+func (c *Coordinator) InProgress(ctx context.Context, partition int32) ([]int64, error) {
+	return confirmed(ctx, c, partition, eventloop.Submit[*cycle, []int64], func(cy *cycle) (ids []int64, _ error) {
+		for _, t := range cy.ids {
+			if t.state == StateOngoing || t.state.preparing() {
+				ids = append(ids, t.producer.ID)
+			}
+		}
+		return ids, nil
+	})
+}
+
 // ListFilter selects the transactional ids that List returns. Empty fields match all ids.
 type ListFilter struct {
 	// States are Kafka's state names.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
@@ -127,6 +128,7 @@ func (a *acceptance) run(ctx context.Context, damaged []string, full bool) (err 
 
 // endTransactions ends the open transactions of a standalone Log whose transaction coordinator has lost records.
 // Nobody would end one that the coordinator has forgotten, and it would hold back every read_committed consumer.
+// In a cluster they are also on other nodes, so the node ends them once it runs.
 func (a *acceptance) endTransactions(ctx context.Context) error {
 	var incomplete []int32
 	for _, r := range a.report.Records {
@@ -134,7 +136,11 @@ func (a *acceptance) endTransactions(ctx context.Context) error {
 			incomplete = append(incomplete, r.Partition)
 		}
 	}
-	if a.node != nil || len(incomplete) == 0 {
+	lostEntries := slices.Contains(slices.Collect(maps.Values(a.reset)), true)
+	if lostEntries || a.node != nil && len(incomplete) > 0 {
+		return a.store.Set(engine.HangingSetting, nil)
+	}
+	if len(incomplete) == 0 {
 		return nil
 	}
 	o := a.opts.Store
@@ -146,6 +152,11 @@ func (a *acceptance) fillHoles(ctx context.Context, holes []store.Hole) error {
 	for _, h := range holes {
 		if _, isReset := a.reset[h.Shard]; h.Shard != 0 && !isReset {
 			continue
+		}
+		// The last surviving record of a transactional id may decide to commit, while the transaction that is open now
+		// began in the hole. A cluster's coordinator would commit that one, so it must forget the earlier records too.
+		if a.node != nil && h.Records > 0 && a.names[h.Partition].Topic == engine.TransactionsTopic {
+			h = h.FromStart()
 		}
 		if err := cmp.Or(ctx.Err(), a.store.FillHole(h)); err != nil {
 			return fmt.Errorf("filling the offsets [%d, %d) of partition %d: %w", h.Offset, h.Next, h.Partition, err)

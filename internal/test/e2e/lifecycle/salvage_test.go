@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -302,6 +304,50 @@ func TestSalvageEndsTransactionThatCoordinatorHasForgotten(t *testing.T) {
 		require.Len(x, report.Records, 1)
 		require.Equal(x, "__transaction_state", report.Records[0].Topic)
 		require.Equal(x, []string{"behind it"}, x.values("forgotten"))
+	})
+}
+
+func TestClusterAbortsOnlyTransactionsThatCoordinatorHasForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := ownedNode(t, 1)
+		ctx := x.Context()
+		begin := func(topic, id string) *kgo.Client {
+			fixture.CreateTopic(x, x.l, topic, leat.TopicConfig{})
+			client := prepared(kgo.NewClient(kgo.SeedBrokers(x.cluster.ClientAddrs()...), kgo.TransactionalID(id), kgo.TransactionTimeout(10*time.Minute),
+				kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) { return x.cluster.Dial(ctx, "", addr) })))
+			t.Cleanup(client.Close)
+			require.NoError(x, client.BeginTransaction())
+			require.NoError(x, client.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte("open")}).FirstErr())
+			fixture.Produce(x, x.l, topic, 0, "behind it")
+			return client
+		}
+		forgotten, remembered := begin("forgotten", "a"), begin("remembered", "b") // the ids have different coordinators
+		x.stop()
+		x.rot("forgotten", ".sst", ".blob", ".gbsnap", "") // the record that adds the partition to the transaction
+
+		report := prepared(leat.Salvage(ctx, x.cfg, leat.SalvageConfig{Execute: true}))
+		x.start()
+		require.Len(x, report.Records, 1)
+		require.Equal(x, "__transaction_state", report.Records[0].Topic)
+		time.Sleep(10 * time.Second)
+		require.Equal(x, []string{"behind it"}, x.values("forgotten"))
+		require.Error(x, forgotten.EndTransaction(ctx, kgo.TryCommit))
+		require.NoError(x, remembered.EndTransaction(ctx, kgo.TryCommit))
+		time.Sleep(time.Second) // the marker follows the commit
+		require.Equal(x, []string{"open", "behind it"}, x.values("remembered"))
+	})
+}
+
+func TestSalvageNamesLostMarkerFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := ownedStandalone(t, nil)
+		x.stop()
+		for _, name := range prepared(x.disk.Files(simcluster.Dir, "")) {
+			if strings.HasPrefix(filepath.Base(name), "marker.manifest") {
+				require.NoError(x, x.disk.FS().Remove(name))
+			}
+		}
+		require.ErrorIs(x, errOf(leat.Salvage(x.Context(), x.cfg, leat.SalvageConfig{})), leat.ErrCorrupt)
 	})
 }
 

@@ -1,0 +1,146 @@
+package hanging
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/producers"
+)
+
+// retryMax is the longest pause between two attempts.
+const retryMax = 15 * time.Second
+
+// Aborter aborts hanging transactions, and tells other nodes about the partitions that this node leads.
+type Aborter struct {
+	core  *core.Core
+	tasks core.Tasks
+	end   func(context.Context, txn.Markers) error
+}
+
+// New returns an Aborter that writes markers with end, and registers the call that it serves.
+func New(c *core.Core, end func(context.Context, txn.Markers) error) *Aborter {
+	a := &Aborter{core: c, end: end}
+	c.Handle(rpc.KindTransactions, rpc.ToMembersOnceServing, rpc.JSONHandler(a.serve))
+	return a
+}
+
+// Start starts the search if a salvage has asked for it. The Log must be able to create its coordinator.
+func (a *Aborter) Start() error {
+	_, wanted, err := a.core.Store.Get(engine.HangingSetting)
+	if wanted {
+		a.tasks.Go(a.run)
+	}
+	return err
+}
+
+// Wait waits for the goroutine of a, which ends once the core is canceled.
+func (a *Aborter) Wait() { a.tasks.Wait() }
+
+func (a *Aborter) run() {
+	ctx := a.core.Changing
+	for pause := base.NewBackoff(a.core.Clock, base.LeaderBackoffMax, retryMax); ; {
+		err := a.abortAll(ctx)
+		if err == nil {
+			err = a.core.Store.Update(func(tx *store.Tx) error { return tx.Delete(engine.HangingSetting) })
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		a.core.ReportBlocked("cannot end the transactions that a salvage has left open", err)
+		if err == nil || pause.Wait(ctx, nil) != nil {
+			return
+		}
+	}
+}
+
+// abortAll looks at the partitions before and after it asks the coordinators. A coordinator has a transaction in progress from
+// before its first record until after its last marker, so one that was open at both times is hanging if no coordinator has it.
+func (a *Aborter) abortAll(ctx context.Context) error {
+	if err := a.core.CatchUp(ctx); err != nil {
+		return err
+	}
+	before, unasked := a.openTransactions(ctx)
+	if len(before) == 0 {
+		return unasked
+	}
+	inProgress, err := a.inProgress(ctx)
+	if err != nil {
+		return err
+	}
+	errs := []error{unasked}
+	for p, open := range before {
+		after, err := a.ask(ctx, p)
+		errs = append(errs, err)
+		for _, x := range open {
+			if !inProgress[x.ID] && slices.Contains(after.Open, x) {
+				errs = append(errs, a.abort(ctx, p, x))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// openTransactions returns the open transactions of all partitions. An unavailable partition does not hold up the others.
+func (a *Aborter) openTransactions(ctx context.Context) (map[*core.Partition][]producers.State, error) {
+	open := make(map[*core.Partition][]producers.State)
+	failed := make(map[base.ShardID]error)
+	var errs []error
+	for meta := range a.core.Machine.Image().Topics() {
+		t := a.core.Topic(meta.Name)
+		if t == nil {
+			continue // deleted meanwhile
+		}
+		for _, p := range t.Partitions() {
+			if failed[p.Shard] != nil {
+				continue
+			}
+			if r, err := a.ask(ctx, p); err != nil {
+				failed[p.Shard], errs = err, append(errs, err)
+			} else if len(r.Open) > 0 {
+				open[p] = r.Open
+			}
+		}
+	}
+	return open, errors.Join(errs...)
+}
+
+// inProgress returns the ids of the producers whose transactions a coordinator will end. Every coordinator must answer.
+func (a *Aborter) inProgress(ctx context.Context) (map[int64]bool, error) {
+	t := a.core.Topic(engine.TransactionsTopic)
+	if t == nil {
+		return nil, engine.WithTopic(engine.TransactionsTopic, engine.ErrUnknownTopic)
+	}
+	ids := make(map[int64]bool)
+	for _, p := range t.Partitions() {
+		r, err := a.ask(ctx, p)
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range r.InProgress {
+			ids[id] = true
+		}
+	}
+	return ids, nil
+}
+
+func (a *Aborter) abort(ctx context.Context, p *core.Partition, x producers.State) error {
+	err := a.end(ctx, txn.Markers{
+		Producer: txn.Producer{ID: x.ID, Epoch: x.Epoch}, CoordinatorEpoch: max(x.CoordinatorEpoch, 0),
+		Partitions: []base.TopicPartition{{Topic: p.Topic.Name, Partition: p.Number}},
+	})
+	if err != nil {
+		return fmt.Errorf("aborting the transaction of producer %d: %w", x.ID, err)
+	}
+	a.core.Logger.Warn("aborted a transaction that a salvage has left open", "topic", p.Topic.Name, "partition", p.Number,
+		"producer", x.ID, "first_offset", x.TransactionStart)
+	return nil
+}
