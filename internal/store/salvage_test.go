@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
@@ -175,6 +176,41 @@ func TestSalvageRestoresRandomTrees(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestSalvageRestoresDeferredRemovals(t *testing.T) {
+	fs := NewMemFS()
+	s := openSalvaging(t, salvageOptions(fs))
+	r := newReplica(t, s, 16)
+	r.create(7, 8)
+	r.mustAppend(7, "trimmed")
+	r.mustAppend(8, "dropped")
+	r.mustAppend(7, "kept")
+	kept := r.last
+	_, _, err := r.append(9, sealed(t, -1, -1, -1, 1, "rejected"))
+	require.ErrorIs(t, err, ErrUnknownPartition)
+	r.trim(7, 1)
+	r.save(0, nil)
+	r.apply(func(a *Apply) { require.NoError(t, a.DropPartition(8, r.last)) })
+	applied := r.last
+	unapplied := r.save(7, sealed(t, -1, -1, -1, 1, "unapplied"))
+	require.NoError(t, errors.Join(s.Flush(), s.Close()))
+	stored := readFiles(t, fs, "log")
+	name := tablesOfKind(t, stored, keys.KindDeferred)[0]
+	stored[name][0] ^= 1
+	stored[integrity.RecordName] = []byte(name)
+
+	s = openSalvaging(t, salvageOptions(stored.mem(t)))
+	require.NoError(t, s.CheckReplica(16, 1))
+	require.NoError(t, s.RemoveLogTo(16, 1, applied))
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindData}, UpperBound: []byte{keys.KindData + 1}})
+	require.NoError(t, err)
+	var left [][]byte
+	for ok := it.First(); ok; ok = it.Next() {
+		left = append(left, bytes.Clone(it.Key()))
+	}
+	require.NoError(t, errors.Join(it.Close(), s.Close()))
+	require.Equal(t, [][]byte{keys.Position(7, kept), keys.Position(7, unapplied)}, left)
 }
 
 // checkSalvaged opens a store, compares it with the intact one, and returns the number of its unreadable batches.

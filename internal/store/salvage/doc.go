@@ -19,6 +19,7 @@
 //	producers, aborted transactions  from the index
 //	partition state                  from its copy and the index
 //	members of a shard               from the partition states
+//	deferred removals                from the Raft log and the index
 //	rows                             deleted; the store builds them from the batches
 //	state of share groups            deleted, and listed in layout.LostShares
 //	Raft state and Raft logs         none

@@ -71,7 +71,7 @@ var rules = []struct {
 	{keys.KindRaftMeta, "Raft state", (*refill).raftKeys},
 	{keys.KindRaftEntry, "Raft logs", (*refill).raftKeys},
 	{keys.KindShardSetting, "the settings of shards", (*refill).raftKeys},
-	{keys.KindDeferred, "deferred removals", (*refill).raftKeys},
+	{keys.KindDeferred, "deferred removals", (*refill).deferredRemovals},
 	{keys.KindData, "batches", (*refill).batches},
 	{keys.KindIndex, "the index", (*refill).index},
 	{keys.KindShard, "applied indexes", (*refill).appliedIndexes},

@@ -1,6 +1,7 @@
 package salvage
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -58,6 +59,70 @@ func (r *refill) raftKeys(doubts spans) error {
 		err = errors.Join(err, r.loseReplica(id))
 	}
 	return err
+}
+
+// deferredRemovals finds the batches that only a Raft log still needs: those of applied entries that have no index entry,
+// because they were rejected, trimmed or deleted with their partition.
+func (r *refill) deferredRemovals(doubts spans) error {
+	ids, err := r.shards(doubts)
+	for _, s := range doubts {
+		err = errors.Join(err, r.clear(s))
+	}
+	for _, id := range ids {
+		err = errors.Join(err, r.deferUnindexed(id))
+	}
+	return err
+}
+
+func (r *refill) deferUnindexed(shard base.ShardID) error {
+	record, err := r.shardRecord(shard)
+	if err != nil {
+		return err
+	}
+	if record.Importing || r.need(kindSpan(keys.KindIndex)) != nil || r.need(ownerSpan(keys.KindShard, shard)) != nil {
+		return r.loseReplica(shard) // a batch without an index entry may be live
+	}
+	indexed := make(map[base.PartitionID]map[base.RaftIndex]bool)
+	var e layout.RaftEntry
+	var first base.RaftIndex // of the log; another replica's log in the same shard starts the search again
+	return r.each(ownerSpan(keys.KindRaftEntry, shard), func(it *pebble.Iterator) error {
+		index := keys.RaftEntryIndex(it.Key())
+		v, err := it.ValueAndErr()
+		if err != nil || index > record.Applied || e.Decode(v) != nil {
+			return err
+		}
+		if first == 0 || index < first {
+			first = index
+			clear(indexed)
+		}
+		for _, p := range e.Payloads {
+			if indexed[p.Partition] == nil {
+				if indexed[p.Partition], err = r.positionsFrom(p.Partition, first); err != nil {
+					return err
+				}
+			}
+			if !indexed[p.Partition][index] {
+				key := keys.Deferred(shard, index, p.Partition, keys.DeferredOne)
+				err = errors.Join(err, r.set(key, binary.AppendUvarint(nil, uint64(p.Size))))
+			}
+		}
+		return err
+	})
+}
+
+// positionsFrom returns the positions of a partition's index entries, from a Raft index on.
+func (r *refill) positionsFrom(id base.PartitionID, first base.RaftIndex) (map[base.RaftIndex]bool, error) {
+	positions := make(map[base.RaftIndex]bool)
+	return positions, r.iterate(ownerSpan(keys.KindIndex, id), func(it *pebble.Iterator) error {
+		var e entry
+		for ok := it.Last(); ok; ok = it.Prev() {
+			if err := e.decode(it); err != nil || base.RaftIndex(e.position()) < first {
+				return err
+			}
+			positions[base.RaftIndex(e.position())] = true
+		}
+		return nil
+	})
 }
 
 // appliedIndexes stores a lower bound of each applied index: no batch of a later entry is in the index. It matters only

@@ -54,7 +54,7 @@ var kindRows = map[byte]row{
 	keys.KindMember:       {name: "members", price: loss, cluster: true},
 	keys.KindIndex:        {name: "index", price: freeAlone},
 	keys.KindShardSetting: {name: "shardsettings", price: loss, cluster: true},
-	keys.KindDeferred:     {name: "deferred", price: loss, cluster: true},
+	keys.KindDeferred:     {name: "deferred", cluster: true},
 	keys.KindValue:        {name: "valueindex"},
 	keys.KindMetaCopy:     {name: "settingscopy"},
 	keys.KindAborted:      {name: "aborted", price: freeAlone},
