@@ -15,13 +15,13 @@ func AdoptShard(tx *store.Tx, shard base.ShardID, raftAddr string, partitions []
 	r := store.LogReplica{Shard: shard, Replica: 1}
 	return tx.AdoptShard(store.AdoptedShard{Shard: shard, Replica: r.Replica, Partitions: partitions,
 		Records: func(index base.RaftIndex, term uint64) (store.AdoptedRecords, error) {
-			return soleMemberRecords(r, raftAddr, false, index, term, term)
+			return soleMemberRecords(r, raftAddr, false, index, term, term, nil)
 		}})
 }
 
 // soleMemberRecords returns the Raft records of a data shard's only member, whose log starts after the entry with the given
 // index and term.
-func soleMemberRecords(r store.LogReplica, addr string, joined bool, index base.RaftIndex, term, currentTerm uint64) (records store.AdoptedRecords, err error) {
+func soleMemberRecords(r store.LogReplica, addr string, joined bool, index base.RaftIndex, term, currentTerm uint64, removed []base.ReplicaID) (records store.AdoptedRecords, err error) {
 	members := map[uint64]string{uint64(r.Replica): addr}
 	b := pb.Bootstrap{Type: pb.OnDiskStateMachine, Join: joined}
 	if !joined { // dragonboat compares the record with the arguments of each start
@@ -35,6 +35,10 @@ func soleMemberRecords(r store.LogReplica, addr string, joined bool, index base.
 		Index: uint64(index), OnDiskIndex: uint64(index), Term: term,
 		Dummy:      true, // the state is already on disk, so there is no snapshot file
 		Membership: pb.Membership{ConfigChangeId: uint64(index), Addresses: members},
+	}
+	s.Membership.Removed = make(map[uint64]bool)
+	for _, id := range removed {
+		s.Membership.Removed[uint64(id)] = true
 	}
 	if records.Snapshot, err = s.Marshal(); err != nil {
 		return records, fmt.Errorf("shard %d: encode Raft snapshot record: %w", r.Shard, err)

@@ -11,12 +11,14 @@ import (
 // Reset accepts the losses of a data shard's only voter, which must be stopped. The replica keeps its applied entries, and
 // the later ones up to the first that is lost. It continues as the only member, at the Raft address addr and in a higher term.
 // joined is as ShardConfig.Join. The changes are not atomic, so the store should be a copy.
-func Reset(s *store.Store, r store.LogReplica, addr string, joined bool) error {
+//
+// The non-voting replicas in learners count as removed afterwards, because they may have entries that the voter has lost.
+func Reset(s *store.Store, r store.LogReplica, addr string, joined bool, learners []base.ReplicaID) error {
 	// Clients may have seen a term in which no batch was written. Force raises the term far enough if this one is lost.
 	seen, err := readReplicaLog(s, r)
 	if err == nil || errors.Is(err, store.ErrCorrupt) {
 		err = s.ResetReplica(r, func(index base.RaftIndex, term uint64) (store.AdoptedRecords, error) {
-			return soleMemberRecords(r, addr, joined, index, term, max(term, seen.state.Term))
+			return soleMemberRecords(r, addr, joined, index, term, max(term, seen.state.Term), learners)
 		})
 	}
 	if err != nil {

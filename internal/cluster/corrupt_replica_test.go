@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -24,6 +25,7 @@ type rotting struct {
 	t       *testing.T
 	ctx     context.Context
 	stores  sync.Map // the latest *store.Store, by node
+	nodes   sync.Map // the latest *cluster.Node
 	records int
 	samples [][]byte // a part of the first value of each partition
 	all     [][]byte // a part of each value
@@ -36,6 +38,7 @@ func newRotting(t *testing.T, topic leat.TopicConfig, records int, scrubDelay ti
 	c := &rotting{t: t, ctx: ctx}
 	c.Cluster = simcluster.New(t, 3, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(node int, cfg *leat.Config) {
 		cfg.Machine.StoreOpened = func(s *store.Store) { c.stores.Store(node, s) }
+		cfg.Machine.Opened = func(n seam.Node) { c.nodes.Store(node, n) }
 		cfg.Machine.ScrubDelay, cfg.Cluster = scrubDelay, &leat.ClusterConfig{DisableBalancing: true}
 		cfg.MemTableBytes = 64 << 20 // a disk is full with 512 MiB free
 	}}})

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -35,5 +37,34 @@ func TestOnlyReplicaIsSalvagedOnceTheMetadataIsReplaced(t *testing.T) {
 		c.produce(node, 0, []byte("after the salvage"))
 		c.requireAllRecords()
 		require.Empty(t, c.Node(node).Alerts())
+	})
+}
+
+// The new replica of an interrupted drain may have entries that the salvaged one has lost.
+func TestSalvageOfOnlyVoterReplacesItsLearner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRotting(t, leat.TopicConfig{Partitions: 1, ReplicationFactor: 1}, 1, time.Hour)
+		info := c.shards()[0]
+		node := int(info.Preferred)
+		other := node%3 + 1
+		replicas := func() []raftmeta.Replica {
+			n, _ := c.nodes.Load(other)
+			return n.(*cluster.Node).Core.Machine.Image().Shard(raftmeta.ShardID(info.ID)).Replicas
+		}
+		c.rot(node)
+		c.AddNode()
+		ctx, cancel := context.WithTimeout(c.ctx, 10*time.Second)
+		defer cancel()
+		require.Error(t, c.Node(other).DrainNode(ctx, uint64(node)))
+		require.Len(t, replicas(), 2)
+		learner := replicas()[1].ID
+
+		c.Stop(node)
+		_, err := leat.Salvage(c.ctx, c.PowerOn(node), leat.SalvageConfig{Execute: true})
+		require.NoError(t, err)
+		c.Start(node)
+		require.NoError(t, c.Node(other).DrainNode(c.ctx, uint64(node)))
+		require.Len(t, replicas(), 1)
+		require.Greater(t, replicas()[0].ID, learner)
 	})
 }

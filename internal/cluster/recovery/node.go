@@ -53,5 +53,11 @@ func (n *Node) Image() *raftmeta.Image { return n.image }
 
 // ResetReplica is replication.Reset.
 func (n *Node) ResetReplica(shard *raftmeta.Shard, replica base.ReplicaID) error {
-	return replication.Reset(n.store, store.LogReplica{Shard: shard.ID, Replica: replica}, n.id.RaftAddr, shard.Joins(replica))
+	var learners []base.ReplicaID
+	for _, r := range shard.Replicas {
+		if r.ID != replica {
+			learners = append(learners, r.ID)
+		}
+	}
+	return replication.Reset(n.store, store.LogReplica{Shard: shard.ID, Replica: replica}, n.id.RaftAddr, shard.Joins(replica), learners)
 }

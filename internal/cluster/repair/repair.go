@@ -169,8 +169,14 @@ func (rp *Repairer) damagedReplicas() (all []damagedReplica, err error) {
 // checkQuorumWithout returns an error for a lost replica that is one of two voters. Its shard can commit nothing, not
 // even its removal.
 func checkQuorumWithout(s *raftmeta.Shard, d damagedReplica) error {
+	voters := 0
+	for _, r := range s.Replicas {
+		if r.State != raftmeta.ReplicaAdding && r.State != raftmeta.ReplicaAddingObserver && r.State != raftmeta.ReplicaObserver {
+			voters++
+		}
+	}
 	r, _ := s.Replica(d.Replica)
-	if !errors.Is(d.cause, store.ErrReplicaLost) || r.State != raftmeta.ReplicaVoter || s.Moving() || len(s.Voters()) != 2 {
+	if !errors.Is(d.cause, store.ErrReplicaLost) || r.State != raftmeta.ReplicaVoter && r.State != raftmeta.ReplicaRemoving || voters != 2 {
 		return nil
 	}
 	return fmt.Errorf("shard %d has two voters, and no quorum without the lost replica on node %d: stop that node permanently, "+

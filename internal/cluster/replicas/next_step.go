@@ -18,6 +18,9 @@ import (
 // nextStep chooses the next step of a move. Before a voter is dropped, the others must prove that they work. Fencing does
 // not tell: a removed node is fenced but votes on the metadata until it is stopped, and a hung one is not fenced.
 func (mgr *Manager) nextStep(ctx context.Context, raft *replication.Shard, meta *raftmeta.Shard, m replication.Membership) raftmeta.Step {
+	if step, ok := mgr.replaceRemoved(meta, m); ok {
+		return step
+	}
 	members := raftmeta.Membership{Voters: slices.Sorted(maps.Keys(m.Voters)), Observers: slices.Sorted(maps.Keys(m.NonVoting))}
 	if leader, _, ok := raft.Leader(); ok {
 		members.Leader = leader
@@ -54,6 +57,23 @@ func (mgr *Manager) nextStep(ctx context.Context, raft *replication.Shard, meta 
 		mgr.core.Logger.Warn("replica removal is blocked; too few of the remaining voters work", "shard", meta.ID, "err", cause)
 	}
 	return step
+}
+
+// replaceRemoved returns the step that gives a new id to a replica that the metadata is adding, but that a salvage of the only
+// voter has removed from the Raft group; see replication.Reset. The replica's node then deletes its data.
+func (mgr *Manager) replaceRemoved(meta *raftmeta.Shard, m replication.Membership) (raftmeta.Step, bool) {
+	for _, r := range meta.Replicas {
+		if !m.Removed[r.ID] || r.State != raftmeta.ReplicaAdding && r.State != raftmeta.ReplicaAddingObserver {
+			continue
+		}
+		cmd, err := raftmeta.PlanLoseReplica(mgr.core.Machine.Image(), meta.ID, r.ID)
+		if err != nil {
+			mgr.core.Logger.Debug("cannot replace a removed replica yet", "shard", meta.ID, "replica", r.ID, "err", err)
+		} else if cmd != nil {
+			return raftmeta.Step{Kind: raftmeta.StepPropose, Replica: r, Command: cmd}, true
+		}
+	}
+	return raftmeta.Step{}, false
 }
 
 func departs(r raftmeta.Replica) bool {
