@@ -186,9 +186,10 @@ func (s *Store) groupTables() error {
 	return nil
 }
 
-// measureTables records whether the database is too large for groups.
+// measureTables records the size of the sstables, and whether the database is too large for groups.
 func (s *Store) measureTables() {
 	m, k := s.db.Metrics(), s.opts.Shrink
+	s.volume.SetTableBytes(m.Total().TablesSize)
 	s.group.large.Store(m.Total().TablesSize+int64(m.BlobFiles.LiveSize) > k.StoreLimit(k.TableSize(groupedBytes)))
 }
 

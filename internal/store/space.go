@@ -240,7 +240,8 @@ func (s *Store) admitSpace(group []*Append) bool {
 
 // sizeReserve tells the volume how large the database is.
 func (s *Store) sizeReserve(m *pebble.Metrics) {
-	s.volume.SetDatabaseBytes(int64(s.wal.DatabaseBytes(m)), m.Total().TablesSize)
+	s.volume.SetTableBytes(m.Total().TablesSize)
+	s.volume.SetDatabaseBytes(int64(s.wal.DatabaseBytes(m)))
 }
 
 // WithReserve calls write, which changes files on the store's volume, and calls it again with more of

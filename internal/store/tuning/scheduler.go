@@ -94,7 +94,8 @@ func (s *Scheduler) Compact(ctx context.Context, db DB, from, to []byte) error {
 }
 
 // CompactInSlices is Compact for keys that may exceed the free disk space. A compaction deletes its input only once it has
-// written all of its output, so each slice covers about one sstable.
+// written all of its output, so a slice takes a quarter of the free space, or about one sstable if that is more. Small slices
+// cost more, because each of them first flushes and compacts the newer keys above it.
 func (s *Scheduler) CompactInSlices(ctx context.Context, db DB, from, to []byte) error {
 	levels, err := db.SSTables(pebble.WithKeyRangeFilter(from, to))
 	if err != nil {
@@ -102,11 +103,11 @@ func (s *Scheduler) CompactInSlices(ctx context.Context, db DB, from, to []byte)
 	}
 	tables := slices.Concat(levels...)
 	slices.SortFunc(tables, func(a, b pebble.SSTableInfo) int { return bytes.Compare(a.Largest.UserKey, b.Largest.UserKey) })
-	var size int64
+	size, sliceBytes := int64(0), max(s.blobs.tableBytes/2, s.blobs.spareBytes()/4)
 	for i := range tables {
 		end := tables[i].Largest.UserKey
 		size += int64(tables[i].Size)
-		if size < s.blobs.tableBytes/2 || bytes.Compare(end, from) <= 0 {
+		if size < sliceBytes || bytes.Compare(end, from) <= 0 {
 			continue
 		}
 		next := append(slices.Clip(end), 0)

@@ -32,6 +32,7 @@ func (f *outputFile) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 	n, err := f.File.Write(p)
+	f.v.compaction.use(int64(n))
 	if f.blob && errors.Is(err, diskfs.ErrNoSpaceForTable) {
 		f.abandoned = true
 		f.v.abandonedBlobs.Add(1)

@@ -69,6 +69,16 @@ func (r reserveFS) Rename(oldname, newname string) error {
 	return r.v.withReserve(false, func() error { return r.FS.Rename(oldname, newname) })
 }
 
+// Remove removes a file.
+func (r reserveFS) Remove(name string) error {
+	if r.v.compaction.used.Load() > 0 && diskfs.IsTable(name) {
+		if info, err := r.Stat(name); err == nil { // otherwise the removal fails too
+			defer r.v.compaction.use(-info.Size())
+		}
+	}
+	return r.FS.Remove(name)
+}
+
 // Link creates a hard link.
 func (r reserveFS) Link(oldname, newname string) error {
 	return r.v.withReserve(false, func() error { return r.FS.Link(oldname, newname) })

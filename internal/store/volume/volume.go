@@ -23,11 +23,6 @@ const (
 	minSmallHeadroom, minLargeHeadroom = 2 << 20, 128 << 20
 	// lowHeadrooms is the free space, in headrooms, below which a volume is Low.
 	lowHeadrooms = 16
-	// maxCompactionBytes is the most space that is reserved for a compaction. It covers tablesPerCompaction of the largest sstables.
-	maxCompactionBytes = 4 << 30
-	// tablesPerCompaction bounds the sstables that a compaction writes before it deletes its input: one sstable overlaps
-	// about ten of the next level.
-	tablesPerCompaction = 16
 	// minReserveBytes is the reserve of an empty store.
 	minReserveBytes = 1 << 20
 	// ProbeInterval is how long a measurement of the free space is trusted.
@@ -56,7 +51,6 @@ type Volume struct {
 	faults *statelog.Log
 	// headroom is 0 if nothing is rejected or reserved, as on a file system that reports no size.
 	headroom      int64
-	compactionMax int64 // the most space that a compaction needs
 	opened        time.Time
 	reclaimSignal chan struct{} // capacity 1; see News
 
@@ -67,9 +61,8 @@ type Volume struct {
 	// logged counts the bytes written to the write-ahead log, and flushed those of them that are in tables.
 	logged, flushed atomic.Int64
 	// dbBytes plus logged estimates the size of the database, without the value log.
-	dbBytes atomic.Int64
-	// tableBytes is the size of the sstables, which are all that a compaction has to copy.
-	tableBytes atomic.Int64
+	dbBytes    atomic.Int64
+	compaction compactionSpace
 	idle       stopwatch // runs while no write is in progress
 	probes     base.Meter
 	// abandonedBlobs counts the blob files that have run out of space; see outputFile.
@@ -78,8 +71,6 @@ type Volume struct {
 	mu      sync.Mutex // taken under Pebble's locks, so its holder must not call Pebble
 	reserve reserve
 	aged    time.Duration // the idle time at which inFlight was last aged
-	// compactionKept is the part of the reserve that admissions leave for a compaction.
-	compactionKept int64
 	// The volume is full until stalledUntil, since opened, because a Raft entry lacks stalledBytes.
 	stalledUntil time.Duration
 	stalledBytes int64
@@ -152,7 +143,7 @@ func New(o Options) *Volume {
 	}
 	share := max(int64(u.TotalBytes/headroomShare), minSmallHeadroom)
 	v.headroom = min(max(memTablesPerHeadroom*o.MemTableBytes, minLargeHeadroom), share)
-	v.compactionMax = min(maxCompactionBytes, share)
+	v.compaction.max = min(maxCompactionBytes, share)
 	v.reserve.fileBytes = v.headroom / reserveFiles
 	return v
 }
@@ -162,14 +153,6 @@ func (v *Volume) Headroom() int64 { return v.headroom }
 
 // MemTableBytes lowers the size of a memtable if it is too large for the volume.
 func (v *Volume) MemTableBytes(wanted int64) int64 { return v.Scaled(wanted, memTablesPerHeadroom) }
-
-// TableBytes lowers the size of an sstable if the reserve could not cover a compaction of such sstables.
-func (v *Volume) TableBytes(wanted int64) int64 {
-	if v.headroom == 0 {
-		return wanted
-	}
-	return min(wanted, v.compactionMax/tablesPerCompaction)
-}
 
 // Scaled returns bytes, or 1/share of the headroom if that is less.
 func (v *Volume) Scaled(bytes, share int64) int64 {
@@ -304,7 +287,7 @@ func (v *Volume) probeLocked(next int64) *Usage {
 	if int64(u.AvailBytes) < lowHeadrooms*v.headroom {
 		extra += max(0, inFlight+flush-recovery/2)
 	}
-	compaction := min(rewrite-recovery, v.compactionBytes(int64(u.AvailBytes)+v.reserve.bytes()))
+	compaction := min(rewrite-recovery, v.compaction.wanted(v.headroom, int64(u.AvailBytes), v.reserve.bytes()-recovery-extra))
 	free, err := v.reserve.resize(recovery+extra+compaction, int64(u.AvailBytes))
 	if err != nil {
 		v.faults.Begin(slog.LevelWarn, "reserve", "", err, "disk space cannot be reserved", "dir", v.dir)
@@ -315,9 +298,7 @@ func (v *Volume) probeLocked(next int64) *Usage {
 	st.Free, st.Total = max(0, free+extraReserved-held-inFlight), int64(u.TotalBytes)
 	st.flush, st.margin = flush, recovery/4
 	st.keep = held + inFlight + flush + st.margin
-	// Space that the reserve has never obtained cannot be kept: subtracting it would only reject the writes that free space.
-	v.compactionKept = min(compaction, max(v.compactionKept, v.reserve.bytes()-recovery-extra))
-	st.Spare = free + v.reserve.bytes() - st.keep - v.compactionKept
+	st.Spare = free + v.reserve.bytes() - st.keep - v.compaction.keep(compaction, v.reserve.bytes()-recovery-extra)
 	st.Depleted = v.reserve.bytes() < recovery+extra
 
 	resume := v.headroom + v.headroom/4 // above the threshold, so that the state does not flap
@@ -343,18 +324,6 @@ func (v *Volume) probeLocked(next int64) *Usage {
 	v.state.Store(&st)
 	close(old.Changed)
 	return &st
-}
-
-// compactionBytes returns the space to reserve for a compaction, if the given bytes are free or reserved.
-//
-// A deleted row frees its space only once a compaction has copied the rows around it. No admitted write may use that
-// space: the tombstones of a full table would take it, and then free nothing.
-func (v *Volume) compactionBytes(unused int64) int64 {
-	bytes := min(v.compactionMax, v.tableBytes.Load())
-	if unused-bytes >= lowHeadrooms*v.headroom {
-		return 0
-	}
-	return bytes
 }
 
 // inFlightLocked returns the admitted bytes that are still to be written. Some never are, such as
@@ -385,9 +354,8 @@ func (v *Volume) written(bytes int64) {
 	}
 }
 
-// SetDatabaseBytes records the size of the database and that of its sstables, which determine the size of the reserve.
-func (v *Volume) SetDatabaseBytes(bytes, tableBytes int64) {
-	v.tableBytes.Store(tableBytes)
+// SetDatabaseBytes records the size of the database, which determines that of the reserve.
+func (v *Volume) SetDatabaseBytes(bytes int64) {
 	v.dbBytes.Store(bytes - v.logged.Load())
 	v.allowance.Store(-1)
 }

@@ -38,8 +38,8 @@ func TestExpiryOfSmallRowsFreesFullDisk(t *testing.T) {
 		m.leave(0)
 
 		// The first space returns after DeleteRetention, and each round then admits more tombstones.
-		for hours := 0; m.disks[0].Used() > 4*mib; hours += 6 {
-			require.Less(t, hours, 7*24, "the Log still uses %d bytes", m.disks[0].Used())
+		for hours := 0; m.log().Metrics().Storage.DiskBytes > 2*mib; hours += 6 {
+			require.Less(t, hours, 7*24, "%+v", m.log().Metrics().Storage)
 			m.clock.Advance(6 * time.Hour)
 			time.Sleep(2 * time.Second)
 			m.requireRunning()

@@ -83,7 +83,9 @@ const (
 	loadRows, valueBytes = 128, 32 << 10
 	leftBytes            = 1 << 20
 
-	largeVolume, smallVolume = 1 << 30, 12 << 20
+	// A table fills 10 MiB of the small volume. Its records alone, which are half of that, must end the full disk, even if
+	// another program has taken a part of the reserve that a compaction had released.
+	largeVolume, smallVolume = 1 << 30, 16 << 20
 )
 
 // unattended is a standalone Log or a cluster that only its background maintenance looks after.
