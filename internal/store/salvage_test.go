@@ -183,6 +183,8 @@ func TestSalvageRestoresDeferredRemovals(t *testing.T) {
 	s := openSalvaging(t, salvageOptions(fs))
 	r := newReplica(t, s, 16)
 	r.create(7, 8)
+	r.mustAppend(8, "dropped, and no longer in the log")
+	early := r.last
 	r.mustAppend(7, "trimmed")
 	r.mustAppend(8, "dropped")
 	r.mustAppend(7, "kept")
@@ -193,6 +195,7 @@ func TestSalvageRestoresDeferredRemovals(t *testing.T) {
 	r.save(0, nil)
 	r.apply(func(a *Apply) { require.NoError(t, a.DropPartition(8, r.last)) })
 	applied := r.last
+	require.NoError(t, s.RemoveLogTo(16, 1, early))
 	unapplied := r.save(7, sealed(t, -1, -1, -1, 1, "unapplied"))
 	require.NoError(t, errors.Join(s.Flush(), s.Close()))
 	stored := readFiles(t, fs, "log")

@@ -97,17 +97,31 @@ func (r *refill) deferUnindexed(shard base.ShardID) error {
 		}
 		for _, p := range e.Payloads {
 			if indexed[p.Partition] == nil {
-				if indexed[p.Partition], err = r.positionsFrom(p.Partition, first); err != nil {
-					return err
-				}
+				indexed[p.Partition], err = r.positionsFrom(p.Partition, first)
 			}
-			if !indexed[p.Partition][index] {
-				key := keys.Deferred(shard, index, p.Partition, keys.DeferredOne)
-				err = errors.Join(err, r.set(key, binary.AppendUvarint(nil, uint64(p.Size))))
+			if err == nil && !indexed[p.Partition][index] {
+				err = r.deferRemoval(shard, index, p)
+			}
+			if err != nil {
+				return err
 			}
 		}
-		return err
+		return nil
 	})
+}
+
+// deferRemoval has a payload removed with its Raft entry. If no earlier batch of the partition is live, they are all removed
+// then, including those that have already left the log.
+func (r *refill) deferRemoval(shard base.ShardID, index base.RaftIndex, p layout.Payload) error {
+	oldest, err := r.entryAt(ownerSpan(keys.KindIndex, p.Partition), (*pebble.Iterator).First)
+	if err != nil {
+		return err
+	}
+	kind := keys.DeferredOne
+	if oldest == nil || base.RaftIndex(oldest.position()) > index {
+		kind = keys.DeferredAll
+	}
+	return r.set(keys.Deferred(shard, index, p.Partition, kind), binary.AppendUvarint(nil, uint64(p.Size)))
 }
 
 // positionsFrom returns the positions of a partition's index entries, from a Raft index on.
