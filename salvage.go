@@ -40,8 +40,8 @@ type SalvageReport struct {
 // The records of an internal topic are the Log's own state:
 //   - __consumer_offsets: see SalvageReport.Groups.
 //   - __transaction_state: a transaction that was in progress may be aborted in some partitions only. A standalone Log ends
-//     all open transactions, and their producers must start over. A cluster aborts those that it has forgotten, once the
-//     node has started.
+//     all open transactions, and their producers must start over. A cluster also gives up the partition's earlier records, and
+//     aborts the transactions that it has forgotten once the node has started.
 //   - __leat_schedules, which is a table: a schedule may go back to an earlier state.
 type LostRecords struct {
 	Topic     string

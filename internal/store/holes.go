@@ -32,12 +32,6 @@ type Hole struct {
 	first base.Offset // of the first batch, which may begin below the log start offset
 }
 
-// FromStart returns the hole with all of the partition's batches before it.
-func (h Hole) FromStart() Hole {
-	h.first = 0
-	return h
-}
-
 // positions holds the ends of data keys, by partition.
 type positions map[base.PartitionID][]base.Offset
 
@@ -245,6 +239,20 @@ func (s *Store) appendHoles(holes []Hole, id base.PartitionID, at []base.Offset)
 		return base.Offset(e.Position) < at[len(at)-1]
 	})
 	return holes, err
+}
+
+// WidenHole returns a hole that also has all earlier batches of its partition.
+func (s *Store) WidenHole(h Hole) (Hole, error) {
+	p, err := s.Partition(h.Partition)
+	if err != nil {
+		return h, err
+	}
+	h.first, h.Offset, h.Records = 0, p.LogStart(), 0
+	err = p.scanIndex(0, h.Next, func(_ base.Offset, e *layout.IndexEntry) bool {
+		h.Records += int64(e.Records)
+		return true
+	})
+	return h, err
 }
 
 // fillBatches is the number of batches that one commit of FillHole replaces.

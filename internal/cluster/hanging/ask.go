@@ -22,7 +22,7 @@ type transactionsReply struct {
 	// Open has the producers with an open transaction in the partition.
 	Open []producers.State `json:"open,omitempty"`
 	// InProgress is txn.Coordinator.InProgress, for a partition of __transaction_state.
-	InProgress []int64 `json:"in_progress,omitempty"`
+	InProgress map[int64][]base.TopicPartition `json:"in_progress,omitempty"`
 }
 
 // ask returns what a partition's leader knows of transactions.

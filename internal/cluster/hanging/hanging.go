@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -81,7 +82,12 @@ func (a *Aborter) abortAll(ctx context.Context) error {
 		after, err := a.ask(ctx, p)
 		errs = append(errs, err)
 		for _, x := range open {
-			if !inProgress[x.ID] && slices.Contains(after.Open, x) {
+			same := slices.IndexFunc(after.Open, func(y producers.State) bool { return y.ID == x.ID && y.TransactionStart == x.TransactionStart })
+			switch {
+			case same < 0 || slices.Contains(inProgress[x.ID], nameOf(p)):
+			case after.Open[same] != x: // the new records may belong to a transaction that has begun since the coordinators answered
+				errs = append(errs, fmt.Errorf("producer %d is still writing to topic %q partition %d", x.ID, p.Topic.Name, p.Number))
+			default:
 				errs = append(errs, a.abort(ctx, p, x))
 			}
 		}
@@ -113,29 +119,31 @@ func (a *Aborter) openTransactions(ctx context.Context) (map[*core.Partition][]p
 	return open, errors.Join(errs...)
 }
 
-// inProgress returns the ids of the producers whose transactions a coordinator will end. Every coordinator must answer.
-func (a *Aborter) inProgress(ctx context.Context) (map[int64]bool, error) {
+// inProgress returns the partitions in which a coordinator will end a producer's transaction. Every coordinator must answer.
+func (a *Aborter) inProgress(ctx context.Context) (map[int64][]base.TopicPartition, error) {
 	t := a.core.Topic(engine.TransactionsTopic)
 	if t == nil {
 		return nil, engine.WithTopic(engine.TransactionsTopic, engine.ErrUnknownTopic)
 	}
-	ids := make(map[int64]bool)
+	all := make(map[int64][]base.TopicPartition)
 	for _, p := range t.Partitions() {
 		r, err := a.ask(ctx, p)
 		if err != nil {
 			return nil, err
 		}
-		for _, id := range r.InProgress {
-			ids[id] = true
-		}
+		maps.Copy(all, r.InProgress)
 	}
-	return ids, nil
+	return all, nil
+}
+
+func nameOf(p *core.Partition) base.TopicPartition {
+	return base.TopicPartition{Topic: p.Topic.Name, Partition: p.Number}
 }
 
 func (a *Aborter) abort(ctx context.Context, p *core.Partition, x producers.State) error {
 	err := a.end(ctx, txn.Markers{
 		Producer: txn.Producer{ID: x.ID, Epoch: x.Epoch}, CoordinatorEpoch: max(x.CoordinatorEpoch, 0),
-		Partitions: []base.TopicPartition{{Topic: p.Topic.Name, Partition: p.Number}},
+		Partitions: []base.TopicPartition{nameOf(p)},
 	})
 	if err != nil {
 		return fmt.Errorf("aborting the transaction of producer %d: %w", x.ID, err)

@@ -92,6 +92,9 @@ func (rp *Repairer) replaceIfShrunk(ctx context.Context, shard base.ShardID, mea
 	rp.stuck[shard] = r.ID
 	rp.mu.Unlock()
 	if err := rp.loseReplica(ctx, store.LogReplica{Shard: shard, Replica: r.ID}); err != nil {
+		rp.mu.Lock()
+		defer rp.mu.Unlock()
+		delete(rp.stuck, shard)
 		return err
 	}
 	rp.core.Logger.Warn("replica lacks space to catch up; replacing it to free deleted data", "shard", shard, "replica", r.ID,

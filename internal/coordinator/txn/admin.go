@@ -50,16 +50,18 @@ func (t *transaction) describe() Description {
 	return d
 }
 
-// InProgress returns the producer ids of the open and ending transactions of a partition of __transaction_state. Unlike
-// List, it fails if this node does not coordinate the partition.
-func (c *Coordinator) InProgress(ctx context.Context, partition int32) ([]int64, error) {
-	return confirmed(ctx, c, partition, eventloop.Submit[*cycle, []int64], func(cy *cycle) (ids []int64, _ error) {
+// InProgress returns the partitions of the open and ending transactions of a partition of __transaction_state, by producer
+// id. Unlike List, it fails if this node does not coordinate the partition.
+func (c *Coordinator) InProgress(ctx context.Context, partition int32) (map[int64][]base.TopicPartition, error) {
+	type byProducer = map[int64][]base.TopicPartition
+	return confirmed(ctx, c, partition, eventloop.Submit[*cycle, byProducer], func(cy *cycle) (byProducer, error) {
+		found := make(byProducer)
 		for _, t := range cy.ids {
 			if t.state == StateOngoing || t.state.preparing() {
-				ids = append(ids, t.producer.ID)
+				found[t.producer.ID] = t.partitions
 			}
 		}
-		return ids, nil
+		return found, nil
 	})
 }
 

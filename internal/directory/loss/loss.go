@@ -148,15 +148,20 @@ func (a *acceptance) endTransactions(ctx context.Context) error {
 }
 
 // fillHoles fills and reports the holes of which no other replica has the batches.
-func (a *acceptance) fillHoles(ctx context.Context, holes []store.Hole) error {
-	for _, h := range holes {
+func (a *acceptance) fillHoles(ctx context.Context, holes []store.Hole) (err error) {
+	for i, h := range holes {
 		if _, isReset := a.reset[h.Shard]; h.Shard != 0 && !isReset {
 			continue
 		}
 		// The last surviving record of a transactional id may decide to commit, while the transaction that is open now
-		// began in the hole. A cluster's coordinator would commit that one, so it must forget the earlier records too.
+		// began in the hole. A cluster's coordinator would commit that one, so it must lose the earlier records too.
 		if a.node != nil && h.Records > 0 && a.names[h.Partition].Topic == engine.TransactionsTopic {
-			h = h.FromStart()
+			if slices.ContainsFunc(holes[i+1:], func(later store.Hole) bool { return later.Partition == h.Partition && later.Records > 0 }) {
+				continue
+			}
+			if h, err = a.store.WidenHole(h); err != nil {
+				return err
+			}
 		}
 		if err := cmp.Or(ctx.Err(), a.store.FillHole(h)); err != nil {
 			return fmt.Errorf("filling the offsets [%d, %d) of partition %d: %w", h.Offset, h.Next, h.Partition, err)
