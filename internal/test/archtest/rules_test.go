@@ -25,7 +25,7 @@ var layers = [][]string{
 	{"internal/backup/archive", "internal/engine/calls", "internal/sim/seam", "internal/topic/topicconfig", "internal/backup", "internal/cluster/clusterinfo", "internal/group/groupconfig", "internal/table/watch", "internal/cluster/identity", "internal/cluster/routing", "internal/cluster/shun", "internal/cluster/vitals"},
 	{"internal/cluster/recovery", "internal/cluster/rpc"},
 	{"internal/cluster/core"},
-	{"internal/cluster/core/coretest", "internal/cluster/fetch", "internal/cluster/join", "internal/cluster/listen", "internal/cluster/reach", "internal/cluster/repair"},
+	{"internal/cluster/core/coretest", "internal/cluster/fetch", "internal/cluster/hanging", "internal/cluster/join", "internal/cluster/listen", "internal/cluster/reach", "internal/cluster/repair"},
 	{"internal/cluster/health"},
 	{"internal/cluster/appends", "internal/cluster/coordinators", "internal/cluster/replicas"},
 	{"internal/cluster/cleanup", "internal/cluster/controller", "internal/cluster/queues"},
