@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
 	"slices"
 	"strings"
 	"testing/synctest"
@@ -120,7 +121,17 @@ func (r *run) find(f finder) error {
 
 func (r *run) inject() error {
 	for i, t := range r.Targets {
-		readFailed, err := t.inject(r.victims[i].disk, r.Fault)
+		disk := r.victims[i].disk
+		if r.uploads != nil && r.Fault == oneError { // that fault belongs to a path, and the backup reads a link in its checkpoint
+			links, err := disk.Files(dir, path.Base(t.Path))
+			if err != nil {
+				return err
+			}
+			if j := slices.IndexFunc(links, func(link string) bool { return link != t.Path }); j >= 0 {
+				t.Path = links[j]
+			}
+		}
+		readFailed, err := t.inject(disk, r.Fault)
 		if err != nil {
 			return err
 		}
