@@ -2,6 +2,7 @@ package hanging
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
@@ -36,7 +37,10 @@ func (a *Aborter) ask(ctx context.Context, p *core.Partition) (r transactionsRep
 		r, err = rpc.Ask[transactionsReply](ctx, a.core.Transport, a.core.RaftAddr(node), rpc.KindTransactions, transactionsRequest{p.Topic.ID, p.Number})
 		return p.CallError(err)
 	})
-	return r, err
+	if err != nil {
+		return r, fmt.Errorf("listing the transactions of topic %q partition %d: %w", p.Topic.Name, p.Number, err)
+	}
+	return r, nil
 }
 
 func (a *Aborter) serve(ctx context.Context, req transactionsRequest) (r transactionsReply, err error) {

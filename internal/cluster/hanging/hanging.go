@@ -98,7 +98,7 @@ func (a *Aborter) abortAll(ctx context.Context) error {
 // openTransactions returns the open transactions of all partitions. An unavailable partition does not hold up the others.
 func (a *Aborter) openTransactions(ctx context.Context) (map[*core.Partition][]producers.State, error) {
 	open := make(map[*core.Partition][]producers.State)
-	failed := make(map[base.ShardID]error)
+	failed := make(map[base.ShardID]bool)
 	var errs []error
 	for meta := range a.core.Machine.Image().Topics() {
 		t := a.core.Topic(meta.Name)
@@ -106,11 +106,11 @@ func (a *Aborter) openTransactions(ctx context.Context) (map[*core.Partition][]p
 			continue // deleted meanwhile
 		}
 		for _, p := range t.Partitions() {
-			if failed[p.Shard] != nil {
+			if failed[p.Shard] {
 				continue
 			}
 			if r, err := a.ask(ctx, p); err != nil {
-				failed[p.Shard], errs = err, append(errs, err)
+				failed[p.Shard], errs = true, append(errs, err)
 			} else if len(r.Open) > 0 {
 				open[p] = r.Open
 			}
@@ -146,7 +146,7 @@ func (a *Aborter) abort(ctx context.Context, p *core.Partition, x producers.Stat
 		Partitions: []base.TopicPartition{nameOf(p)},
 	})
 	if err != nil {
-		return fmt.Errorf("aborting the transaction of producer %d: %w", x.ID, err)
+		return fmt.Errorf("aborting the transaction of producer %d in topic %q partition %d: %w", x.ID, p.Topic.Name, p.Number, err)
 	}
 	a.core.Logger.Warn("aborted a transaction that a salvage has left open", "topic", p.Topic.Name, "partition", p.Number,
 		"producer", x.ID, "first_offset", x.TransactionStart)

@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store"
@@ -36,8 +37,11 @@ func (rp *Repairer) watchFullDisk(measure ShardBytes) {
 		before := lagging
 		lagging = rp.laggingReplicas()
 		for shard, applied := range lagging {
-			if before[shard] == applied {
-				errs = append(errs, rp.replaceIfShrunk(rp.core.Ctx, shard, measure))
+			if before[shard] != applied {
+				continue
+			}
+			if err := rp.replaceIfShrunk(rp.core.Ctx, shard, measure); err != nil {
+				errs = append(errs, fmt.Errorf("shard %d: %w", shard, err))
 			}
 		}
 		if rp.core.Ctx.Err() == nil {
