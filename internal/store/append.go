@@ -185,7 +185,8 @@ func (a *Append) inspect() (kind layout.TxnKind, m recordbatch.Marker, idempoten
 	if a.Partition.sh != nil {
 		return kind, m, false, ErrReplicated
 	}
-	if kind, m, err = a.transactional(); err == nil {
+	kind, m, err = a.transactional()
+	if err == nil {
 		idempotent, err = checkNumbers(&a.Header, a.Epoch, kind)
 	}
 	if err == nil {
@@ -227,7 +228,8 @@ func (p *Partition) indexBatch(b *pebble.Batch, at base.Offset, e *layout.IndexE
 	}
 	app := &p.app
 	app.producers.Track(at, e, now)
-	if app.sinceSnapshot++; app.sinceSnapshot < producerSnapshotEvery {
+	app.sinceSnapshot++
+	if app.sinceSnapshot < producerSnapshotEvery {
 		return nil
 	}
 	app.producers.Expire(p.idleBefore(now, long))
@@ -328,7 +330,8 @@ func (a *Append) Recall(p *Partition) {
 		return
 	}
 	var err error
-	if a.Header.MaxTimestamp, err = p.BatchTime(a.BaseOffset); err != nil {
+	a.Header.MaxTimestamp, err = p.BatchTime(a.BaseOffset)
+	if err != nil {
 		a.Header.MaxTimestamp = -1
 	}
 }

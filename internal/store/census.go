@@ -282,7 +282,8 @@ func (s *Store) liveBytes(ctx context.Context, from, to []byte) (live int64, err
 			live += int64(len(it.Key()) + trailerBytes + v.Len())
 		}
 		s.counters.censusKeys.Add(int64(n))
-		if from = nil; ok {
+		from = nil
+		if ok {
 			from = bytes.Clone(it.Key())
 		}
 		if err := s.readError("keys", it.Close()); err != nil {

@@ -86,14 +86,16 @@ func (c *cleaner) run(ctx context.Context) error {
 	if c.p.sh != nil {
 		c.imports = c.p.sh.imports.Load()
 	}
-	if c.limit, err = c.p.unloggedEnd(); err != nil {
+	c.limit, err = c.p.unloggedEnd()
+	if err != nil {
 		return err
 	}
 	upTo = min(upTo, c.limit)
 	if err := c.noteRemoved(upTo); err != nil {
 		return err
 	}
-	if c.progress, c.resumed, err = c.p.readPassProgress(); err != nil {
+	c.progress, c.resumed, err = c.p.readPassProgress()
+	if err != nil {
 		return err
 	}
 	c.stats.Resumed = c.resumed
@@ -171,7 +173,8 @@ func (c *cleaner) pass(ctx context.Context, from, upTo base.Offset, maySpill boo
 		if err := c.keys.SkipTo(max(0, at-skipMargin), pause); err != nil {
 			return err
 		}
-		if at, err = c.compactChunk(at); err != nil {
+		at, err = c.compactChunk(at)
+		if err != nil {
 			return err
 		}
 		if err := pause(); err != nil {

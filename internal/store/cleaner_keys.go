@@ -84,7 +84,8 @@ func (c *cleaner) mapBatches(from, upTo base.Offset, pause func(at base.Offset) 
 		err := c.p.scanBatches(at, upTo, func(b storedBatch) (bool, error) {
 			read += int64(len(b.bytes))
 			for !c.keys.Reserve(b.header.NumRecords) {
-				if full = !spill(); full {
+				full = !spill()
+				if full {
 					return false, nil
 				}
 				if err := c.keys.Spill(); err != nil {

@@ -173,7 +173,8 @@ func (s *Store) lead() {
 	before := c.lastDone
 	done := make(chan struct{})
 	c.lastDone = done
-	if c.inFlight++; c.inFlight == 1 {
+	c.inFlight++
+	if c.inFlight == 1 {
 		s.volume.CommitsBegan()
 	}
 	c.mu.Unlock()
@@ -223,7 +224,8 @@ func (s *Store) lead() {
 	// handOver finds no leader while maxCommitsInFlight commits run. The tasks queued since then would wait
 	// forever, unless the commit that frees a slot wakes one.
 	c.mu.Lock()
-	if c.inFlight--; c.inFlight == 0 {
+	c.inFlight--
+	if c.inFlight == 0 {
 		s.volume.CommitsEnded()
 	}
 	next := c.takeLeadLocked()

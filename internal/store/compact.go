@@ -62,7 +62,8 @@ func (o CompactOptions) withDefaults(c base.Clock) CompactOptions {
 	if o.Now == 0 {
 		o.Now = c.Now().UnixMilli()
 	}
-	if o.clock = clockguard.At(o.Now); o.Guard != nil {
+	o.clock = clockguard.At(o.Now)
+	if o.Guard != nil {
 		o.clock = o.Guard.Read()
 		o.Now = o.clock.Reached
 	}
@@ -165,10 +166,12 @@ func (p *Partition) CompactedTo() base.Offset { return base.Offset(p.compactedTo
 // is false if there is no such batch.
 func (p *Partition) OldestDirty(ahead int64) (ms int64, found bool, err error) {
 	err = p.scanTimes(func(t *timeScan) error {
-		if found, err = t.find(max(t.start, p.CompactedTo()), math.MinInt64, ahead, false); !found {
+		found, err = t.find(max(t.start, p.CompactedTo()), math.MinInt64, ahead, false)
+		if !found {
 			return err
 		}
-		if found = t.at < p.LastStable(); found { // otherwise it cannot be compacted yet
+		found = t.at < p.LastStable()
+		if found { // otherwise it cannot be compacted yet
 			ms, _, err = t.time()
 		}
 		return err
@@ -196,7 +199,8 @@ func (p *Partition) Cleanable(o CompactOptions) (out Cleanable, err error) {
 		return out, err
 	}
 	limit, err := p.unloggedEnd()
-	if upTo = min(upTo, limit); err != nil || upTo <= from {
+	upTo = min(upTo, limit)
+	if err != nil || upTo <= from {
 		return out, err
 	}
 	if err := p.store.beginRead(); err != nil {

@@ -190,7 +190,8 @@ func (c *Copier) Add(batch []byte) (err error) {
 			return err
 		}
 	}
-	if c.bytes += len(batch); c.bytes < copyPieceBytes {
+	c.bytes += len(batch)
+	if c.bytes < copyPieceBytes {
 		return nil
 	}
 	return c.Flush()

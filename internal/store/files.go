@@ -120,7 +120,8 @@ func (s *Store) missingValueFiles() (missing []uint64, err error) {
 		if !it.SeekGE(keys.Value(n, 0, 0)) {
 			return missing, nil
 		}
-		if n = binary.BigEndian.Uint64(it.Key()[1:]); s.values.Files.Size(n) == 0 {
+		n = binary.BigEndian.Uint64(it.Key()[1:])
+		if s.values.Files.Size(n) == 0 {
 			missing = append(missing, n)
 		}
 	}

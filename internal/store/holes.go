@@ -62,7 +62,8 @@ func (s *Store) checkValueFiles(ctx context.Context) error {
 			err = s.reportHoles(n, holes)
 		case err == nil && !s.opts.ReadOnly && s.pinsOf(live) == nil:
 			var all bool
-			if all, err = s.moveValues(ctx, live); all {
+			all, err = s.moveValues(ctx, live)
+			if all {
 				err = (&valuePass{s: s, dead: []uint64{n}}).drop()
 			}
 		}
@@ -151,7 +152,8 @@ func (s *Store) reportHoles(n uint64, holes positions) error {
 		if err != nil {
 			return err
 		}
-		if d.spans = append(d.spans, partitionSpan(id, id)); st.Shard != 0 {
+		d.spans = append(d.spans, partitionSpan(id, id))
+		if st.Shard != 0 {
 			s.shardDamaged(st.Shard, d.Err)
 		}
 	}
@@ -230,9 +232,11 @@ func (s *Store) appendHoles(holes []Hole, id base.PartitionID, at []base.Offset)
 		if isHole && !adjacent {
 			holes = append(holes, Hole{Partition: id, Shard: st.Shard, Offset: max(offset, st.LogStart), first: offset})
 		}
-		if adjacent = isHole; isHole {
+		adjacent = isHole
+		if isHole {
 			h := &holes[len(holes)-1]
-			if h.Next = e.LastOffset(offset) + 1; !e.Txn.IsMarker() {
+			h.Next = e.LastOffset(offset) + 1
+			if !e.Txn.IsMarker() {
 				h.Records += min(int64(e.Records), int64(h.Next-max(offset, st.LogStart)))
 			}
 		}

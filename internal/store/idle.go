@@ -33,13 +33,15 @@ func (s *Store) ReleaseIdle() (bytes int64) {
 		return 0
 	}
 	defer s.endRead()
-	if bytes = s.tail.releaseIdle(); bytes > 0 {
+	bytes = s.tail.releaseIdle()
+	if bytes > 0 {
 		s.values.ReleaseBuffer()
 		if err := errors.Join(s.committer.batches.close(), s.direct.close()); err != nil {
 			s.opts.Logger.Warn("releasing idle memory failed", "dir", s.opts.Dir, "err", err)
 		}
 	}
-	if bytes += s.flushIdle(); s.opts.keepCache {
+	bytes += s.flushIdle()
+	if s.opts.keepCache {
 		return bytes
 	}
 	return bytes + s.rows.cache.ReleaseIdle() + s.blocks.releaseIdle()
@@ -52,7 +54,8 @@ type idleWrites struct{ last, checked int64 }
 // double, and Pebble flushes only once they add up to half of the full size. Pebble keeps the newest two.
 func (s *Store) flushIdle() (bytes int64) {
 	w, before := &s.idleWrites, s.idleWrites.last
-	if w.last = s.wal.Written(); w.last-before > idleWriteBytes || w.last-w.checked < idleMemTableBytes || s.volume.Full() {
+	w.last = s.wal.Written()
+	if w.last-before > idleWriteBytes || w.last-w.checked < idleMemTableBytes || s.volume.Full() {
 		return 0
 	}
 	w.checked = w.last
@@ -75,7 +78,8 @@ type blockCache struct {
 
 func (c *blockCache) releaseIdle() (bytes int64) {
 	m, before := c.Metrics(), c.lookups
-	if c.lookups = m.Hits + m.Misses; c.lookups-before > idleLookupsMax || m.Size < idleCacheBytes {
+	c.lookups = m.Hits + m.Misses
+	if c.lookups-before > idleLookupsMax || m.Size < idleCacheBytes {
 		return 0
 	}
 	// Pebble's eviction recurses for each block, so one reservation of a large cache could overflow the stack.

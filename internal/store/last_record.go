@@ -38,10 +38,12 @@ func (v *RowView) LastRecord(p *Partition) (last LastRecord, err error) {
 		if err != nil {
 			return err
 		}
-		if last.Newest, err = v.newest(p); err != nil {
+		last.Newest, err = v.newest(p)
+		if err != nil {
 			return err
 		}
-		if last.Offset = st.LastRecord; !st.TracksLast {
+		last.Offset = st.LastRecord
+		if !st.TracksLast {
 			last.Offset, err = v.findLastRecord(p, last.Newest)
 			last.Offset = max(last.Offset, st.LogStart-1)
 		}
@@ -61,7 +63,8 @@ func (v *RowView) state(p *Partition) (st layout.PartitionState, err error) {
 	if err != nil || p.sh == nil {
 		return st, err
 	}
-	if b, _, err = v.s.getFrom(v.snapshot, keys.Shard(keys.KindShard, p.sh.id)); err != nil {
+	b, _, err = v.s.getFrom(v.snapshot, keys.Shard(keys.KindShard, p.sh.id))
+	if err != nil {
 		return st, err
 	}
 	if rec := (layout.ShardRecord{}); !ok || rec.Decode(b) == nil && rec.Importing {

@@ -183,7 +183,8 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	if _, standIns := errors.AsType[*integrity.DamagedError](err); err != nil && !(standIns && s.opts.salvaging) {
 		return nil, fmt.Errorf("opening %s: %w", s.opts.Dir, err)
 	}
-	if names, err = s.prepareSpace(lock, names); err == nil {
+	names, err = s.prepareSpace(lock, names)
+	if err == nil {
 		// The options hold no data, and Pebble would fail if they were damaged.
 		err = s.watcher.Load(verified, slices.DeleteFunc(slices.Clone(names), integrity.IsOptions))
 	}
@@ -194,7 +195,8 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	if s.opts.ApartBytes > 0 {
 		fileBytes = smallValueFileBytes
 	}
-	if s.values, err = vlog.Open(s.watcher.FS(), s.opts.Dir, s.volume.Scaled(fileBytes, 2), s.opts.Logger); err != nil {
+	s.values, err = vlog.Open(s.watcher.FS(), s.opts.Dir, s.volume.Scaled(fileBytes, 2), s.opts.Logger)
+	if err != nil {
 		return nil, s.openError(err)
 	}
 	o := s.pebbleOptions()
@@ -214,7 +216,8 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 			s.fs.Abandon()
 		}
 	}()
-	if db, err = pebble.Open(s.opts.Dir, o); err != nil {
+	db, err = pebble.Open(s.opts.Dir, o)
+	if err != nil {
 		return nil, errors.Join(s.diskErr(), s.openError(err))
 	}
 	return db, nil
@@ -227,7 +230,8 @@ func (s *Store) prepareSpace(lock *pebble.Lock, names []string) ([]string, error
 		if err := s.removeObsolete(lock, names); err != nil { // if it matters, Pebble's Open fails too
 			s.opts.Logger.Warn("removing obsolete files before opening failed", "dir", s.opts.Dir, "err", err)
 		}
-		if names, err = s.opts.FS.List(s.opts.Dir); err != nil {
+		names, err = s.opts.FS.List(s.opts.Dir)
+		if err != nil {
 			return nil, err
 		}
 	}

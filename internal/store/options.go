@@ -105,7 +105,8 @@ func (o Options) withDefaults() Options {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.keepCache = o.CacheBytes != 0; !o.keepCache {
+	o.keepCache = o.CacheBytes != 0
+	if !o.keepCache {
 		o.CacheBytes = int64(o.Memory.Scale(32<<20)) + o.Memory.Surplus()
 	}
 	if o.MemTableBytes == 0 {

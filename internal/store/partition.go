@@ -179,7 +179,8 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 			return fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
 		if st.Shard != 0 && p.sh == nil {
-			if p.sh, err = p.store.shard(st.Shard); err != nil {
+			p.sh, err = p.store.shard(st.Shard)
+			if err != nil {
 				return err
 			}
 			if p.sh.regressed != nil {
@@ -191,7 +192,8 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 	if v, ok, err := p.store.getFrom(db, keys.Partition(keys.KindProducers, p.id)); err != nil {
 		return err
 	} else if ok {
-		if snapshotTo, err = p.app.producers.Decode(v); err != nil {
+		snapshotTo, err = p.app.producers.Decode(v)
+		if err != nil {
 			return fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
 	}

@@ -97,7 +97,8 @@ func (s *Store) peek(it *pebble.Iterator, id base.PartitionID) (Peek, error) {
 	}
 	if !boundsAreTimes(&st) {
 		var err error
-		if oldest, latest, err = s.peekTimes(id, &st); err != nil {
+		oldest, latest, err = s.peekTimes(id, &st)
+		if err != nil {
 			return Peek{}, err
 		}
 	}
@@ -151,7 +152,8 @@ func (s *Store) peekTimes(id base.PartitionID, st *layout.PartitionState) (oldes
 	defer func() { err = errors.Join(err, t.close()) }()
 	oldest = -1
 	if t.holding(st.LogStart) {
-		if oldest, _, err = t.time(); err != nil {
+		oldest, _, err = t.time()
+		if err != nil {
 			return 0, 0, err
 		}
 	}

@@ -142,7 +142,8 @@ func (s *Store) awaitRemoval(ctx context.Context, d *purge.DB, manifest, lastVal
 // purgeValues removes the value log files that have deleted batches of the partitions, after moving their other batches.
 // It returns the number of the last file that it has examined.
 func (s *Store) purgeValues(ctx context.Context, o *PurgeOptions) (last uint64, err error) {
-	if last, err = s.values.Seal(); err != nil {
+	last, err = s.values.Seal()
+	if err != nil {
 		return 0, s.fail(err)
 	}
 	files := s.values.Files.UpTo(last)
@@ -164,7 +165,8 @@ func (s *Store) purgeValues(ctx context.Context, o *PurgeOptions) (last uint64, 
 				pinned = append(pinned, v.p)
 			}
 		}
-		if files = kept; len(pinned) > 0 {
+		files = kept
+		if len(pinned) > 0 {
 			err = o.ReleaseLogs(ctx, pinned)
 		}
 		return left, err
@@ -193,7 +195,8 @@ func (s *Store) purgeValueFile(ctx context.Context, n uint64, partitions []base.
 	if err != nil || used >= s.values.Files.Size(n) || len(partitions) > 0 && listed == 0 {
 		return true, nil, err
 	}
-	if pins = s.pinsOf(live); pins != nil {
+	pins = s.pinsOf(live)
+	if pins != nil {
 		return false, pins, nil
 	}
 	if all, err := s.moveValues(ctx, live); !all {

@@ -156,7 +156,8 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 		}
 		return 0, false, err
 	}
-	if at, err = a.store(t, c, is, rows); err != nil {
+	at, err = a.store(t, c, is, rows)
+	if err != nil {
 		return 0, false, a.broken(err)
 	}
 	return at, false, nil
@@ -209,7 +210,8 @@ func (c *AppendCommand) inspect() (is batchKind, err error) {
 	}
 	if c.Transactional {
 		x := Append{Batch: c.Batch, Header: c.Header}
-		if is.kind, is.marker, err = x.transactional(); err != nil { // always the batch's fault, never a store failure
+		is.kind, is.marker, err = x.transactional()
+		if err != nil { // always the batch's fault, never a store failure
 			return is, fmt.Errorf("%w: %w", recordbatch.ErrInvalidRecord, err)
 		}
 	}

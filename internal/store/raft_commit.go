@@ -43,7 +43,8 @@ func (a *Apply) Update(cmd CommitCommand) (repeated bool, err error) {
 	}
 	var r Receipt
 	if err = cmd.Refuse; err == nil && c.Slot != (Slot{}) {
-		if r, repeated, err = a.decide(c, cmd); err != nil {
+		r, repeated, err = a.decide(c, cmd)
+		if err != nil {
 			return false, a.broken(err)
 		}
 	}
@@ -141,13 +142,15 @@ func (a *Apply) admitCommit(c *ShardCommit, cmd CommitCommand) (batches []admitt
 
 // admitPart fills in x, and validates the batch and the conditions, either of which may be nil.
 func (a *Apply) admitPart(x *admittedPart, conditions *UpdateConditions) (err error) {
-	if x.t, err = a.partition(x.Partition); err != nil {
+	x.t, err = a.partition(x.Partition)
+	if err != nil {
 		return err
 	}
 	p := x.t.p
 	x.Header.ProducerID = recordbatch.NoProducerID // so every lock belongs to another transaction
 	if x.Batch != nil {
-		if x.Header, err = recordbatch.ParseHeader(x.Batch); err != nil {
+		x.Header, err = recordbatch.ParseHeader(x.Batch)
+		if err != nil {
 			return err
 		}
 		if _, err := x.inspect(); err != nil {
@@ -156,11 +159,13 @@ func (a *Apply) admitPart(x *admittedPart, conditions *UpdateConditions) (err er
 		if h := &x.Header; h.ProducerID != recordbatch.NoProducerID || h.IsTransactional() || h.IsControl() {
 			return recordbatch.ErrInvalidRecord
 		}
-		if x.rows, err = a.admitRows(p, &x.AppendCommand, layout.TxnNone); err != nil {
+		x.rows, err = a.admitRows(p, &x.AppendCommand, layout.TxnNone)
+		if err != nil {
 			return err
 		}
 	}
-	if x.Update = conditions; conditions == nil {
+	x.Update = conditions
+	if conditions == nil {
 		return nil
 	}
 	if p.rows.Load() != nil {

@@ -154,14 +154,16 @@ func (s *Store) loadRaftLog(l *raftLog) (err error) {
 	if v, ok, err := s.get(keys.RaftMeta(l.shard, l.replica, keys.RaftStart)); err != nil {
 		return err
 	} else if ok {
-		if l.next.first, l.next.applied, err = layout.DecodeRaftStart(v); err != nil {
+		l.next.first, l.next.applied, err = layout.DecodeRaftStart(v)
+		if err != nil {
 			return l.corrupt(0, err)
 		}
 	}
 	if v, ok, err := s.get(keys.RaftMeta(l.shard, l.replica, keys.RaftSnapshot)); err != nil {
 		return err
 	} else if ok {
-		if l.next.snapshot, _, err = layout.DecodeRaftSnapshot(v); err != nil {
+		l.next.snapshot, _, err = layout.DecodeRaftSnapshot(v)
+		if err != nil {
 			return l.corrupt(0, err)
 		}
 	}

@@ -71,7 +71,8 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 		if err := e.Decode(v); err != nil {
 			return l.corrupt(next, err)
 		}
-		if sum += uint64(len(e.Head) + e.PayloadBytes()); next > lo && sum > maxBytes {
+		sum += uint64(len(e.Head) + e.PayloadBytes())
+		if next > lo && sum > maxBytes {
 			return nil
 		}
 		out := LogEntry{Index: next, Head: e.Head}
@@ -199,7 +200,8 @@ func (s *Store) LogSnapshot(shard base.ShardID, replica base.ReplicaID) (snapsho
 	if err != nil || !ok {
 		return nil, 0, false, err
 	}
-	if index, snapshot, err = layout.DecodeRaftSnapshot(v); err != nil {
+	index, snapshot, err = layout.DecodeRaftSnapshot(v)
+	if err != nil {
 		return nil, 0, false, &CorruptLogError{Shard: shard, Replica: replica, Cause: err}
 	}
 	return snapshot, index, true, nil

@@ -153,7 +153,8 @@ func (s *Store) removeShard(id base.ShardID) (members []base.PartitionID, err er
 	if len(replicas) > 0 {
 		return nil, fmt.Errorf("%w: shard %d replica %d", ErrReplicaExists, id, replicas[0].Replica)
 	}
-	if members, err = s.members(s.db, id); err != nil {
+	members, err = s.members(s.db, id)
+	if err != nil {
 		return nil, err
 	}
 	// A concurrent reader must not mistake the deleted data for a gap left by compaction.

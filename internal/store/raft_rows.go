@@ -162,7 +162,8 @@ func (a *Apply) admitRows(p *Partition, c *AppendCommand, kind layout.TxnKind) (
 		return nil, nil
 	}
 	if len(c.Batch) > 0 && !c.Header.IsControl() {
-		if rows = (&Append{Batch: c.Batch}).readRows(nil); rows.err != nil {
+		rows = (&Append{Batch: c.Batch}).readRows(nil)
+		if rows.err != nil {
 			return nil, fmt.Errorf("%w: %w", recordbatch.ErrInvalidRecord, rows.err)
 		}
 		if rows.bytes > rowsBytesMax {
@@ -417,7 +418,8 @@ type pendingRow struct{ key, value []byte }
 
 // add copies a row.
 func (r *pendingRows) add(key, value []byte) {
-	if r.bytes += pendingRowBytes + len(key) + len(value); r.overflow || r.bytes > pendingRowsBytesMax {
+	r.bytes += pendingRowBytes + len(key) + len(value)
+	if r.overflow || r.bytes > pendingRowsBytesMax {
 		*r = pendingRows{overflow: true}
 		return
 	}
@@ -512,9 +514,11 @@ func (a *Apply) rowVersion(p *Partition, key []byte) (rowAt, error) {
 	}
 	a.key = r.appendCacheKey(a.key[:0], key)
 	row, ok := cache.Get(a.value[:0], a.key, math.MaxUint64, r.cacheGeneration.Load())
-	if a.value = row; !ok {
+	a.value = row
+	if !ok {
 		var err error
-		if row, _, err = a.s.getFrom(a.rowsBatch(), keys.AppendRow(nil, p.id, key)); err != nil {
+		row, _, err = a.s.getFrom(a.rowsBatch(), keys.AppendRow(nil, p.id, key))
+		if err != nil {
 			return noRow, err
 		}
 		cache.Put(a.key, row, uint64(r.Changed))

@@ -138,7 +138,8 @@ func (a *Apply) joinStep(id base.PartitionID, c *stepPart) (err error) {
 	if err != nil {
 		return a.broken(err)
 	}
-	if c.data = append(whole, c.data...); !c.more && crc32.Checksum(c.data, castagnoli) != c.sum {
+	c.data = append(whole, c.data...)
+	if !c.more && crc32.Checksum(c.data, castagnoli) != c.sum {
 		return queue.ErrStale // another step's parts came in between
 	}
 	return nil
@@ -185,7 +186,8 @@ func (a *Apply) resolveHolds(p *Partition, marker *recordbatch.Header, commit bo
 	}
 	err = eachOwnedHold(p.id, marker.ProducerID, list, func(group string, hold queue.Hold) (err error) {
 		h := ShareHold{Share: p.Share(group), ID: hold.ID}
-		if h.value, err = a.get(h.Share.key(queue.HoldKey(h.ID))); err != nil {
+		h.value, err = a.get(h.Share.key(queue.HoldKey(h.ID)))
+		if err != nil {
 			return err
 		}
 		a.settled = append(a.settled, shareID{p.id, group})

@@ -94,7 +94,8 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 	defer p.recoverPanic(&err)
 	f.HighWatermark, f.LogStart = p.HighWatermark(), p.LogStart()
 	f.LastStable = p.stableBelow(f.HighWatermark)
-	if f.end = f.HighWatermark; f.Committed {
+	f.end = f.HighWatermark
+	if f.Committed {
 		f.end = f.LastStable
 	}
 	if from < f.LogStart || from > f.HighWatermark {
@@ -108,7 +109,8 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 	}
 	found, err := p.readTail(f, from, maxBytes)
 	if found && f.Committed && int64(from) < p.abortedTo.Load() {
-		if found, err = p.tailAborted(f, from); err == nil && found && from < p.LogStart() {
+		found, err = p.tailAborted(f, from)
+		if err == nil && found && from < p.LogStart() {
 			f.LogStart = p.LogStart() // a trim may have removed aborted transaction entries
 			f.forget()
 			return p.outOfRange(from)
@@ -126,7 +128,8 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 	}
 	// A concurrent trim may have removed the requested data. The log start offset advances before
 	// data is removed, so this check is sufficient.
-	if f.LogStart = p.LogStart(); from < f.LogStart {
+	f.LogStart = p.LogStart()
+	if from < f.LogStart {
 		f.forget()
 		return p.outOfRange(from)
 	}

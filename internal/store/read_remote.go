@@ -63,7 +63,8 @@ func (d *dataIter) remoteBatch(ref layout.RemoteRef) ([]byte, error) {
 		}
 		d.remote.segment = segment
 	}
-	if d.remote.ref = ref; ref.Position+ref.Size == ref.Segment.Size {
+	d.remote.ref = ref
+	if ref.Position+ref.Size == ref.Segment.Size {
 		cache.Done(id, ref.Segment)
 	}
 	return d.remote.segment[ref.Position:][:ref.Size], nil
@@ -104,7 +105,8 @@ func (p *Partition) prefetch(from base.Offset) {
 	}
 	defer func() { _ = j.close() }()
 	for range readAheadSegments {
-		if j.found = false; !j.seek(from) || j.find() != nil {
+		j.found = false
+		if !j.seek(from) || j.find() != nil {
 			return
 		}
 		ref, ok := j.data.remoteRef()

@@ -126,7 +126,8 @@ func (j *batchJoin) find() error {
 // verified checks the result of reading the current batch against its checksum and index entry, and
 // returns the batch header.
 func (j *batchJoin) verified(v []byte, err error) (h recordbatch.Header, _ error) {
-	if h, err = j.data.verify(v, err); err != nil {
+	h, err = j.data.verify(v, err)
+	if err != nil {
 		return h, j.p.readError(j.at, err)
 	}
 	if int(j.entry.Size) != len(v) || j.entry.LastOffsetDelta != h.LastOffsetDelta {
@@ -226,7 +227,8 @@ func (p *Partition) scanReplicated(lo, hi base.Offset, fn func(b storedBatch) (b
 		if err != nil {
 			return err
 		}
-		if scratch = append(scratch[:0], v...); !remote {
+		scratch = append(scratch[:0], v...)
+		if !remote {
 			j.stamp(scratch)
 		}
 		if more, err := fn(storedBatch{at: j.at, header: h, bytes: scratch, entry: &j.entry, remote: remote}); err != nil || !more {
@@ -265,7 +267,8 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 			bad = cmp.Or(bad, it.Error()) // the next seek would clear the error
 			return true
 		}
-		if bad = p.decodeIndex(it, &e); bad != nil {
+		bad = p.decodeIndex(it, &e)
+		if bad != nil {
 			return true
 		}
 		return e.Position >= first

@@ -211,7 +211,8 @@ func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int
 	}
 	if len(spans) > 0 || !g.hasScanned() && s.values.Files.Total() > 0 || s.reclaimableValueBytes() >= valueBytesMin {
 		freed, verr := s.reclaimValues(ctx)
-		if err = errors.Join(err, verr); len(spans) == 0 {
+		err = errors.Join(err, verr)
+		if len(spans) == 0 {
 			g.mu.Lock()
 			g.bytes = max(0, g.bytes-freed)
 			g.mu.Unlock()

@@ -125,7 +125,8 @@ func checkedCopy(repr []byte) ([]byte, error) {
 func (r *Replayer) writeValue(ref vlog.Ref, batch []byte) (err error) {
 	if r.file == nil || r.number != ref.File {
 		r.closeFile()
-		if r.file, err = r.s.fs.OpenReadWrite(r.s.values.Path(ref.File), vlog.Category); err != nil {
+		r.file, err = r.s.fs.OpenReadWrite(r.s.values.Path(ref.File), vlog.Category)
+		if err != nil {
 			return err
 		}
 		r.number = ref.File

@@ -55,7 +55,8 @@ func (s *Store) closeRetiredLater() {
 	r := &s.retired
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.scheduled = r.snapshot != nil; r.scheduled {
+	r.scheduled = r.snapshot != nil
+	if r.scheduled {
 		time.AfterFunc(retiredFor, s.closeRetiredLater)
 	}
 }

@@ -180,7 +180,8 @@ func newRow(key []byte, r *layout.Row) (Row, error) {
 	}
 	record := recordbatch.Record{Offset: r.Offset, NumHeaders: r.NumHeaders, RawHeaders: r.Headers}
 	var err error
-	if out.Headers, err = record.Headers(nil); err != nil {
+	out.Headers, err = record.Headers(nil)
+	if err != nil {
 		return Row{}, fmt.Errorf("%w: %w", layout.ErrRow, err)
 	}
 	return out, nil

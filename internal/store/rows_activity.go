@@ -30,7 +30,8 @@ func (v *RowView) Activity(p *Partition, ranges []KeyRange, since base.Offset) (
 		return a, err
 	}
 	err = v.read(p, func() error {
-		if a.Changed, err = v.changedAfter(p, committed, since); err != nil {
+		a.Changed, err = v.changedAfter(p, committed, since)
+		if err != nil {
 			return err
 		}
 		for id, ranges := range pending {
@@ -81,7 +82,8 @@ func (v *RowView) narrow(p *Partition, ranges []KeyRange, at base.Offset) (commi
 		committed = appendIfRead(committed, key)
 		return len(committed) <= narrowedKeysMax
 	})
-	if committed = MergeKeyRanges(committed); !known {
+	committed = MergeKeyRanges(committed)
+	if !known {
 		committed = ranges
 	}
 	pending = make(map[int64][]KeyRange)

@@ -39,7 +39,8 @@ func (a *Append) readRows(d *recordbatch.Decompressor) *batchRows {
 	}
 	r := new(batchRows)
 	a.rows = r
-	if r.err = r.records.Reset(a.Batch, d); r.err != nil {
+	r.err = r.records.Reset(a.Batch, d)
+	if r.err != nil {
 		return r
 	}
 	r.count, r.transactional = r.records.Left(), r.records.Header().IsTransactional()
@@ -292,7 +293,8 @@ func (s *Store) checkRowBytes(group []*Append) error {
 		if a.rows == nil {
 			continue
 		}
-		if bytes += a.rows.storedBytes(); bytes > s.rows.bytesMax {
+		bytes += a.rows.storedBytes()
+		if bytes > s.rows.bytesMax {
 			return fmt.Errorf("%w: batches sent together would write more than %d bytes of table rows: send fewer", recordbatch.ErrTooLarge, s.rows.bytesMax)
 		}
 		if a.Header.IsTransactional() && s.held.rowsOf(a.Header.ProducerID)+a.rows.storedBytes() > s.rows.bytesMax {

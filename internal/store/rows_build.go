@@ -217,7 +217,8 @@ func (c *rowBuilder) readExisting() (err error) {
 	defer s.recoverPanic("reading rows", &err)
 	c.asOf = s.rows.clock.Load()
 	for _, row := range c.rows {
-		if row.read, err = s.readRowAt(s.db, row.key); err != nil {
+		row.read, err = s.readRowAt(s.db, row.key)
+		if err != nil {
 			return err
 		}
 	}

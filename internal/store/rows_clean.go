@@ -106,7 +106,8 @@ func (c *rowCleaner) readExisting() (err error) {
 	defer s.endRead()
 	defer s.recoverPanic("reading rows", &err)
 	for i := range c.stale {
-		if c.stale[i].read, err = s.readRowAt(s.db, c.stale[i].key); err != nil {
+		c.stale[i].read, err = s.readRowAt(s.db, c.stale[i].key)
+		if err != nil {
 			return err
 		}
 	}
@@ -153,7 +154,8 @@ func (p *Partition) sweepRows(pause func(read int64) error) error {
 	var swept base.Offset
 	var rows *partitionRows
 	err := p.changeRows(func(*pebble.Batch) error {
-		if rows = p.rows.Load(); rows != nil && !rows.Lost {
+		rows = p.rows.Load()
+		if rows != nil && !rows.Lost {
 			swept = rows.Swept
 		} else {
 			swept = start
@@ -168,7 +170,8 @@ func (p *Partition) sweepRows(pause func(read int64) error) error {
 	for next != nil {
 		c.begin(p)
 		var read int
-		if next, read, err = c.findExpired(next, start); err != nil {
+		next, read, err = c.findExpired(next, start)
+		if err != nil {
 			return err
 		}
 		if c.bytes > 0 {

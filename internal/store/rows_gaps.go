@@ -110,7 +110,8 @@ func (p *Partition) addGaps(r *partitionRows, found []KeyRange, serial uint64, n
 	left, key := gapChangesMax, []byte(nil)
 	ranges := RangeCondition{Keys: MergeKeyRanges(found)}
 	complete := p.store.rowChanges.each(r, newest, func(changed []byte) bool {
-		if key = keys.AppendRow(key[:0], p.id, changed); ranges.Contains(key) {
+		key = keys.AppendRow(key[:0], p.id, changed)
+		if ranges.Contains(key) {
 			later = append(later, bytes.Clone(key))
 		}
 		left--

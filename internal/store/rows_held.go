@@ -80,7 +80,8 @@ func (h *heldRows) releaseAll(p base.PartitionID) {
 func (h *heldRows) releaseLocked(txn heldTxn, writeBytes int) {
 	held := h.byTxn[txn]
 	delete(h.byTxn, txn)
-	if h.byProducer[txn.producer] -= held.rows; h.byProducer[txn.producer] == 0 {
+	h.byProducer[txn.producer] -= held.rows
+	if h.byProducer[txn.producer] == 0 {
 		delete(h.byProducer, txn.producer)
 	}
 	h.volume.Release(int64(held.commit), int64(writeBytes))

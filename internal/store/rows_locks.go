@@ -153,7 +153,8 @@ func (l *rowLocks) release(producer int64) {
 }
 
 func decrementCount(counts map[keymap.Hash]int, k keymap.Hash) {
-	if counts[k]--; counts[k] == 0 {
+	counts[k]--
+	if counts[k] == 0 {
 		delete(counts, k)
 	}
 }

@@ -160,7 +160,8 @@ func (s *Store) rowNow(p base.PartitionID, key []byte, asOf uint64, read rowAt) 
 	}
 	if keys.IsRow(key) {
 		if v, ok := l.cache.Get(l.value[:0], key, l.clock.Load(), 0); ok {
-			if l.value = v; len(v) == 0 {
+			l.value = v
+			if len(v) == 0 {
 				return noRow, nil
 			}
 			return decodeRowAt(v)
@@ -210,7 +211,8 @@ func (p *Partition) cacheRow(key, value []byte) {
 	}
 	l, r := &p.store.rows, p.rows.Load()
 	if r.fresh {
-		if r.fresh = false; r.asked.Load() {
+		r.fresh = false
+		if r.asked.Load() {
 			r.cacheGeneration.Store(l.cache.Generation())
 		}
 	}

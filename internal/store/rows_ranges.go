@@ -94,7 +94,8 @@ func (p *Partition) hasPendingRow(producer int64, c *RangeCondition) (found bool
 			end = keys.AppendOpenRow(nil, p.id, producer, k.To)
 		}
 		it.SetBounds(keys.AppendOpenRow(nil, p.id, producer, k.From), end)
-		if found = it.First(); found || it.Error() != nil {
+		found = it.First()
+		if found || it.Error() != nil {
 			break
 		}
 	}

@@ -231,7 +231,8 @@ func (v *RowView) find(p *Partition, key []byte) (b []byte, ok bool, err error) 
 	if b, ok := v.s.rows.cache.Get(nil, own, v.clock, p.cached()); ok {
 		return b, len(b) > 0, nil
 	}
-	if b, ok, err = v.s.getFrom(v.snapshot, own); err == nil {
+	b, ok, err = v.s.getFrom(v.snapshot, own)
+	if err == nil {
 		v.s.rows.cache.Add(own, b, v.clock)
 	}
 	return b, ok, err
@@ -354,8 +355,10 @@ func (p *Partition) RowContext(ctx context.Context, key []byte) (r Row, ok bool,
 func (p *Partition) newestRow(key []byte) (v []byte, ok bool, err error) {
 	s := p.store
 	clock := s.rows.clock.Load()
-	if v = key[len(key):]; p.sh == nil {
-		if v, ok = s.rows.cache.Get(v, key, clock, p.cached()); ok {
+	v = key[len(key):]
+	if p.sh == nil {
+		v, ok = s.rows.cache.Get(v, key, clock, p.cached())
+		if ok {
 			return v, len(v) > 0, nil
 		}
 	}
@@ -429,7 +432,8 @@ func (v *RowView) page(p *Partition, page []Row, in KeyRange, most int) (_ []Row
 			return true
 		}
 		var r Row
-		if r, malformed = copyRow(key, value); malformed == nil {
+		r, malformed = copyRow(key, value)
+		if malformed == nil {
 			page, bytes = append(page, r), bytes+len(key)+len(value)
 		}
 		return malformed == nil

@@ -89,7 +89,8 @@ func Salvage(ctx context.Context, opts Options, full bool, accept func(s *Store,
 		return err
 	}
 	suspects := s.damages.record.Names()
-	if full = full || len(suspects) == 0 && !isDamage; full {
+	full = full || len(suspects) == 0 && !isDamage
+	if full {
 		s.opts.Logger.Info("reading all files", "dir", s.opts.Dir)
 		suspects = names
 	}
@@ -157,7 +158,8 @@ type salvaged struct {
 // salvageCopy salvages a copy of the directory. It starts again whenever it meets another damaged file.
 func (s *Store) salvageCopy(ctx context.Context, damaged []string) (c salvaged, err error) {
 	for {
-		if c.dir, err = salvage.Link(s.plainFS, s.opts.Dir); err != nil {
+		c.dir, err = salvage.Link(s.plainFS, s.opts.Dir)
+		if err != nil {
 			return c, fmt.Errorf("copying the directory: %w", err)
 		}
 		record := integrity.NewRecord(s.plainFS, c.dir)

@@ -97,11 +97,13 @@ func (p *Partition) scanStored(lo, hi base.Offset, fn func(b storedBatch) (bool,
 	for seek := true; ok; ok = data.Next() {
 		at := keys.EntryOffset(data.Key())
 		b := storedBatch{at: at, entry: &e}
-		if _, b.remote = data.remoteRef(); b.remote {
+		_, b.remote = data.remoteRef()
+		if b.remote {
 			b.bytes = data.Value()
 		} else {
 			b.bytes, err = data.batch()
-			if b.header, err = p.verified(data, b.bytes, err); err != nil {
+			b.header, err = p.verified(data, b.bytes, err)
+			if err != nil {
 				return err
 			}
 			if b.header.NextOffset() <= lo {
@@ -126,7 +128,8 @@ func (p *Partition) scanStored(lo, hi base.Offset, fn func(b storedBatch) (bool,
 			return &CorruptBatchError{p.id, at, err}
 		}
 		if b.remote {
-			if b.header = (recordbatch.Header{BaseOffset: at, LastOffsetDelta: e.LastOffsetDelta}); b.header.NextOffset() <= lo {
+			b.header = (recordbatch.Header{BaseOffset: at, LastOffsetDelta: e.LastOffsetDelta})
+			if b.header.NextOffset() <= lo {
 				continue
 			}
 		}
@@ -193,7 +196,8 @@ func (p *Partition) CountRecords(from, to base.Offset, committed bool) (n, open 
 		}
 		records := int64(e.Records)
 		if e.Txn.IsMarker() {
-			if records = 0; committed && e.Txn != layout.TxnCommit {
+			records = 0
+			if committed && e.Txn != layout.TxnCommit {
 				n -= unended[e.ProducerID]
 			}
 			delete(unended, e.ProducerID)

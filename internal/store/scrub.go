@@ -102,7 +102,8 @@ func (s *Store) Scrub(ctx context.Context, o ScrubOptions) {
 			return
 		}
 		var err error
-		if rest, err = s.scrubDue(ctx, o); err != nil {
+		rest, err = s.scrubDue(ctx, o)
+		if err != nil {
 			if ctx.Err() != nil || errors.Is(err, ErrClosed) || s.Failure() != nil {
 				return
 			}
@@ -209,7 +210,8 @@ func (x *scrub) next() (id base.PartitionID, sh *shard, ok bool, err error) {
 		return 0, nil, false, err
 	}
 	defer s.endRead()
-	if id, ok, err = x.first(keys.KindIndex); x.skips(err) {
+	id, ok, err = x.first(keys.KindIndex)
+	if x.skips(err) {
 		id, ok, err = x.first(keys.KindData) // data keys are in separate sstables and also identify the partition
 	}
 	if !ok || err != nil {
@@ -328,7 +330,8 @@ func (x *scrub) keys(ctx context.Context, from, to []byte) error {
 			return err
 		}
 		x.read += n
-		if from = next; err != nil {
+		from = next
+		if err != nil {
 			from = nil
 		}
 	}

@@ -66,7 +66,8 @@ func (c *ShardCommit) AppendTo(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(c.Parts)))
 	var conditions []byte
 	for _, p := range c.Parts {
-		if conditions = conditions[:0]; p.Conditions != nil {
+		conditions = conditions[:0]
+		if p.Conditions != nil {
 			conditions = p.Conditions.AppendTo(conditions)
 		}
 		b = binfmt.AppendBytes(binfmt.AppendUvarints(b, uint64(p.Partition), uint64(len(p.Batch))), conditions)
@@ -91,7 +92,8 @@ func DecodeShardCommit(b []byte) (*ShardCommit, error) {
 			continue
 		}
 		var err error
-		if c.Parts[i].Conditions, err = DecodeUpdateConditions(encoded); err != nil {
+		c.Parts[i].Conditions, err = DecodeUpdateConditions(encoded)
+		if err != nil {
 			return nil, err
 		}
 	}

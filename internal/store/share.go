@@ -75,7 +75,8 @@ func (x Share) Lookup(from, to []byte, fn func(get func(key []byte) ([]byte, err
 	s := x.p.store
 	return s.iterateShares(s.db, x.key(from), x.key(to), func(it *pebble.Iterator) error {
 		fn(func(key []byte) ([]byte, error) {
-			if key = x.key(key); !it.SeekGE(key) || !slices.Equal(it.Key(), key) {
+			key = x.key(key)
+			if !it.SeekGE(key) || !slices.Equal(it.Key(), key) {
 				return nil, s.readError("a share partition", it.Error())
 			}
 			v, err := it.ValueAndErr()
@@ -196,7 +197,8 @@ func (x Share) apply(b *pebble.Batch, w queue.Write) (err error) {
 	key := slices.Clip(x.prefix)
 	for i := 0; i < len(w.Ops) && err == nil; i++ {
 		op := &w.Ops[i]
-		if key = append(key[:len(x.prefix)], op.Key...); op.Value == nil {
+		key = append(key[:len(x.prefix)], op.Key...)
+		if op.Value == nil {
 			err = b.Delete(key, nil)
 		} else {
 			err = b.Set(key, op.Value, nil)
@@ -340,7 +342,8 @@ func (s *Store) readHolds(holds []ShareHold) (all bool, err error) {
 		if err := h.Share.writable(); err != nil {
 			return false, err
 		}
-		if h.value, _, err = s.get(h.Share.key(queue.HoldKey(h.ID))); err != nil {
+		h.value, _, err = s.get(h.Share.key(queue.HoldKey(h.ID)))
+		if err != nil {
 			return false, err
 		}
 		all = all && h.value != nil

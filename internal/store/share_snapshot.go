@@ -132,7 +132,8 @@ func (s *Store) ReadShares(id string, from SharePosition, maxBytes int) (page []
 	}
 	for ; from.Share < len(v.prefixes); from = (SharePosition{Share: from.Share + 1}) {
 		var full bool
-		if page, full, err = s.appendShareKeys(page, v.db, v.prefixes[from.Share], from, maxBytes); err != nil {
+		page, full, err = s.appendShareKeys(page, v.db, v.prefixes[from.Share], from, maxBytes)
+		if err != nil {
 			return nil, err
 		}
 		if full {
@@ -224,7 +225,8 @@ func (s *Store) appendShareKeys(page []byte, db pebble.Reader, prefix []byte, fr
 	x := Share{prefix: prefix}
 	err = s.iterateShares(db, x.key(from.Key), x.key(queue.KeysEnd()), func(it *pebble.Iterator) error {
 		for ok := it.First(); ok; ok = it.Next() {
-			if full = len(page) >= maxBytes; full {
+			full = len(page) >= maxBytes
+			if full {
 				break
 			}
 			value, err := it.ValueAndErr()
@@ -238,7 +240,8 @@ func (s *Store) appendShareKeys(page []byte, db pebble.Reader, prefix []byte, fr
 			n := min(len(value), maxBytes-len(page))
 			page = binfmt.AppendBytes(binfmt.AppendUvarints(page, uint64(from.Share)), it.Key()[len(prefix):])
 			page = binfmt.AppendBytes(binfmt.AppendUvarints(page, uint64(len(value)-n)), value[:n])
-			if full = n < len(value); full {
+			full = n < len(value)
+			if full {
 				break
 			}
 		}
@@ -309,7 +312,8 @@ func (c *ShareCopier) Add(page []byte) (last bool, err error) {
 				return errSharePage
 			}
 			c.value = append(c.value[:c.next.Skip], part...)
-			if c.next = (SharePosition{share, append(c.next.Key[:0], key...), len(c.value)}); left > 0 {
+			c.next = (SharePosition{share, append(c.next.Key[:0], key...), len(c.value)})
+			if left > 0 {
 				continue
 			}
 			c.next.Key, c.next.Skip = append(c.next.Key, 0), 0

@@ -23,7 +23,8 @@ const (
 func (s *Store) mergeSmallFiles(ctx context.Context) error {
 	c := &s.census
 	// A merge that achieves nothing is not repeated until there are more files.
-	if c.files = min(c.files, s.countFiles()); s.countFiles() < c.files+smallFilesMin {
+	c.files = min(c.files, s.countFiles())
+	if s.countFiles() < c.files+smallFilesMin {
 		return nil
 	}
 	if s.volume.Full() || s.compactions.Held() || s.damages.due.Load() || !s.garbage.tryMerging() {

@@ -132,10 +132,12 @@ func (e *exporter) rest(id base.PartitionID, h holding) error {
 		state, producers = p.app.Encode(), p.app.producers.Encode(p.app.Next)
 	} else {
 		h = noHolding()
-		if state, _, err = e.v.s.getFrom(e.v.snapshot, keys.Partition(keys.KindState, id)); err != nil {
+		state, _, err = e.v.s.getFrom(e.v.snapshot, keys.Partition(keys.KindState, id))
+		if err != nil {
 			return err
 		}
-		if producers, _, err = e.v.s.getFrom(e.v.snapshot, keys.Partition(keys.KindProducers, id)); err != nil {
+		producers, _, err = e.v.s.getFrom(e.v.snapshot, keys.Partition(keys.KindProducers, id))
+		if err != nil {
 			return err
 		}
 	}
@@ -257,7 +259,8 @@ func (e *exporter) rows(p *Partition, span rowSpan, since base.Offset, enough fu
 				return rowError(err)
 			}
 			if r.Offset < since {
-				if skipped += len(key) + len(value); skipped < keepAliveBytes {
+				skipped += len(key) + len(value)
+				if skipped < keepAliveBytes {
 					return nil
 				}
 				skipped = 0

@@ -97,7 +97,8 @@ func (r *rowProgress) advance(stable base.Offset, cursor []byte) {
 	if len(r.cursor) == 0 {
 		r.passes, r.next = r.passes+1, stable
 	}
-	if r.cursor = cursor; len(cursor) == 0 {
+	r.cursor = cursor
+	if len(cursor) == 0 {
 		r.to = r.next
 	}
 }

@@ -478,7 +478,8 @@ func (i *importer) merge() error {
 	removed := make([]batchCount, len(i.staged.merged))
 	err := i.s.writeDirectly(true, func(b *pebble.Batch) (err error) {
 		for n, m := range i.staged.merged {
-			if removed[n], err = i.trim(b, m.id); err != nil {
+			removed[n], err = i.trim(b, m.id)
+			if err != nil {
 				return err
 			}
 		}

@@ -105,7 +105,8 @@ func (r *ShardReceiver) load(replica base.ReplicaID) error {
 	if err != nil {
 		return err
 	}
-	if r.segments, err = s.readSegments(id); err != nil {
+	r.segments, err = s.readSegments(id)
+	if err != nil {
 		return err
 	}
 	wanted, err := r.segments.wanted(r.sh)

@@ -168,7 +168,8 @@ func (all *segments) replay(r io.Reader) error {
 	}
 	all.replica = base.ReplicaID(d.Uvarint())
 	for {
-		if kind, body, err = f.frame(); err != nil {
+		kind, body, err = f.frame()
+		if err != nil {
 			return err
 		}
 		var x segment

@@ -68,7 +68,8 @@ func (x *ShardSender) SendSegments(w io.Writer, begin func(missing int64) error)
 		var p sendPlan
 		out := segmentWriter{x: x, w: w, begin: begin}
 		err := x.withView(func(v *View) (err error) {
-			if p, err = x.plan(v); err != nil {
+			p, err = x.plan(v)
+			if err != nil {
 				return err
 			}
 			return v.read(func() error { return out.forget(v, p.invalid...) })
@@ -242,7 +243,8 @@ func (o *segmentWriter) write(v *View, body func(e *exporter) error) error {
 	err := v.export(f, frameSegment, body)
 	o.missing = max(0, o.missing-f.written)
 	// A receiver without space rejects every attempt, but only after the network has buffered some bytes.
-	if o.x.written += f.written; err == nil && o.x.written > o.x.segmentBytes/segmentsEnd {
+	o.x.written += f.written
+	if err == nil && o.x.written > o.x.segmentBytes/segmentsEnd {
 		v.sh.expiryHeldTo.Store(v.s.opts.Clock.Now().Add(expiryHold).UnixNano())
 	}
 	return err

@@ -79,7 +79,8 @@ func (g *stager) run() (err error) {
 		}
 	}()
 	for end := false; !end; {
-		if end, err = g.frame(); err != nil {
+		end, err = g.frame()
+		if err != nil {
 			return err
 		}
 	}
@@ -104,7 +105,8 @@ func (g *stager) sealSegment() (err error) {
 	case forgets && !x.restart, !forgets && (x.layer > 0) == (g.batches > 0), g.rows && x.layer == 0:
 		return g.f.corrupt("segment must have either batches or a pass over rows")
 	}
-	if x.tables, err = g.finishTables(); err != nil {
+	x.tables, err = g.finishTables()
+	if err != nil {
 		return err
 	}
 	if err := g.r.checkHeld(); err != nil {
@@ -129,7 +131,8 @@ func (g *stager) sealSnapshot() (err error) {
 			return err
 		}
 	}
-	if g.rec.tables, err = g.finishTables(); err != nil {
+	g.rec.tables, err = g.finishTables()
+	if err != nil {
 		return err
 	}
 	sh.mu.Lock() // excludes a concurrent InstallShard or RemoveShard
@@ -189,7 +192,8 @@ func (g *stager) head(want base.ShardID) error {
 	d := binfmt.NewDecoder(body)
 	g.rec.shard = base.ShardID(d.Uvarint())
 	g.rec.applied = base.RaftIndex(d.UvarintUpTo(math.MaxUint64 - 1))
-	if g.isSegment = kind == frameSegment; g.isSegment {
+	g.isSegment = kind == frameSegment
+	if g.isSegment {
 		g.sender = d.Uvarint()
 	}
 	if kind != frameHead && !g.isSegment || !d.Done() {
@@ -332,7 +336,8 @@ func (g *stager) partition(p *streamPartition) error {
 	}
 	h := noHolding()
 	if p.from > 0 {
-		if h = g.r.held.partitions[p.id]; h.end() != p.from {
+		h = g.r.held.partitions[p.id]
+		if h.end() != p.from {
 			return g.f.corrupt("partition %d resumes at offset %d, but its prefix ends at %d", p.id, p.from, h.end())
 		}
 	}

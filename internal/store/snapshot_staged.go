@@ -366,7 +366,8 @@ func (t *tableSequence) set(key, value []byte) error {
 	if err := t.w.Set(key, value); err != nil {
 		return err
 	}
-	if t.bytes += len(key) + len(value); int64(t.bytes) < t.s.opts.Shrink.TableSize(stagedTableBytes) {
+	t.bytes += len(key) + len(value)
+	if int64(t.bytes) < t.s.opts.Shrink.TableSize(stagedTableBytes) {
 		return nil
 	}
 	return t.finish()

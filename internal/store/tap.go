@@ -135,7 +135,8 @@ func (t *Tap) add(c tappedCommit, pause error) {
 	c.time = t.s.opts.Clock.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.end++; t.behindSince.IsZero() {
+	t.end++
+	if t.behindSince.IsZero() {
 		t.behindSince = c.time
 	}
 	wasFull := t.fullLocked()

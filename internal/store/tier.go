@@ -58,7 +58,8 @@ func (p *Partition) Tier(ctx context.Context, o TierOptions) (moved int64, err e
 	if err != nil {
 		return 0, err
 	}
-	if o.Below = min(o.Below, p.HighWatermark()); unlogged < o.Below {
+	o.Below = min(o.Below, p.HighWatermark())
+	if unlogged < o.Below {
 		if err := p.pinUntiered(unlogged, o.Below); err != nil {
 			return 0, err
 		}
@@ -135,7 +136,8 @@ func (x *tierStep) run(ctx context.Context, o *TierOptions) (more bool, err erro
 		if len(x.batches) == 0 || !x.complete && x.batches[0].next > o.PartialBelow {
 			return false, nil
 		}
-		if segment, err = o.Put(ctx, p.id, x.mark.To, x.data); err != nil {
+		segment, err = o.Put(ctx, p.id, x.mark.To, x.data)
+		if err != nil {
 			return false, err
 		}
 	}
@@ -145,7 +147,8 @@ func (x *tierStep) run(ctx context.Context, o *TierOptions) (more bool, err erro
 	p.maintenance.Lock()
 	defer p.maintenance.Unlock()
 	err = p.change(func(b *pebble.Batch, st *layout.PartitionState) error {
-		if checkReplaced(); replaced != nil {
+		checkReplaced()
+		if replaced != nil {
 			return replaced
 		}
 		return x.replace(b, segment, st.LogStart)
@@ -212,7 +215,8 @@ func (x *tierStep) replace(b *pebble.Batch, segment layout.Segment, logStart bas
 		err = b.DeleteRange(key(x.batches[0].position), key(x.batches[n-1].position+1), nil)
 	}
 	for _, t := range x.batches {
-		if t.ref.Segment = segment; t.next > logStart { // not trimmed during the upload
+		t.ref.Segment = segment
+		if t.next > logStart { // not trimmed during the upload
 			err = errors.Join(err, b.Set(key(t.position), t.ref.Encode(), nil))
 		}
 	}
@@ -280,7 +284,8 @@ func (s *Store) tieredMark(id base.PartitionID) (m layout.TieredMark, err error)
 	if err != nil || !ok {
 		return m, err
 	}
-	if m, ok = layout.DecodeTieredMark(v); !ok {
+	m, ok = layout.DecodeTieredMark(v)
+	if !ok {
 		return m, fmt.Errorf("%w: the tiered storage mark of partition %d cannot be decoded", ErrCorrupt, id)
 	}
 	return m, nil

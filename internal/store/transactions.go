@@ -36,7 +36,8 @@ func (p *Partition) LastStable() base.Offset { return p.stableBelow(p.HighWaterm
 // Unstable returns the first offset of the oldest open transaction, or the log start offset if that
 // is higher.
 func (p *Partition) Unstable() (first base.Offset, open bool) {
-	if first = base.Offset(p.unstable.Load()) - 1; first < 0 {
+	first = base.Offset(p.unstable.Load()) - 1
+	if first < 0 {
 		return 0, false
 	}
 	return max(first, p.LogStart()), true
@@ -223,7 +224,8 @@ func (p *Partition) tailAborted(f *Fetch, from base.Offset) (same bool, err erro
 		f.forget()
 		return false, err
 	}
-	if same = p.isCurrent(f.gen); same {
+	same = p.isCurrent(f.gen)
+	if same {
 		err = p.readAborted(f, view, from)
 	}
 	if err = errors.Join(err, view.Close()); err != nil || !same {
@@ -343,7 +345,8 @@ func (x *abortedIndex) extend(p *Partition, it *pebble.Iterator) (bool, error) {
 			return false, err
 		}
 		run = run.join(abortedRun{to: e.Marker + 1, first: e.First, stable: e.Stable})
-		if n++; n == x.entries {
+		n++
+		if n == x.entries {
 			x.runs = append(x.runs, run)
 			return true, nil
 		}

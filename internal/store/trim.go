@@ -191,7 +191,8 @@ func (x *trimCount) add(at base.Offset, e *layout.IndexEntry) bool {
 	e.ImplyPosition(at)
 	x.bytes += uint64(e.Size)
 	x.records += uint64(e.Records)
-	if x.position = e.Position; e.Position >= x.firstLogged {
+	x.position = e.Position
+	if e.Position >= x.firstLogged {
 		x.logged += uint64(e.Size)
 	}
 	if len(x.first) <= trimKeysMax {

@@ -40,7 +40,8 @@ func (s *Store) addToFile(n uint64, f fileGarbage) {
 		f = fileGarbage{Bytes: old.Bytes + f.Bytes, Unknown: old.Unknown || f.Unknown}
 	}
 	size := s.values.Files.Size(n)
-	if f.Bytes = min(f.Bytes, size); size > 0 && (f.Bytes > 0 || f.Unknown || f.pins != nil) {
+	f.Bytes = min(f.Bytes, size)
+	if size > 0 && (f.Bytes > 0 || f.Unknown || f.pins != nil) {
 		g.files[n] = f
 	}
 }
@@ -128,7 +129,8 @@ func inspectBatch(b *pebble.Batch) (spans []pebble.KeyRange, kinds uint64, range
 			both := append(bytes.Clone(key), 0)
 			spans = append(spans, pebble.KeyRange{Start: both[:len(key)], End: both})
 		case kind == pebble.InternalKeyKindRangeDelete:
-			if ranges++; key[0] == keys.KindData {
+			ranges++
+			if key[0] == keys.KindData {
 				spans = append(spans, pebble.KeyRange{Start: bytes.Clone(key), End: bytes.Clone(end)})
 			}
 		}
@@ -193,7 +195,8 @@ func (s *Store) countRemoval(r *removal) (err error) {
 	for _, span := range r.spans {
 		it.SetBounds(span.Start, span.End)
 		for ok := it.First(); ok; ok = it.Next() {
-			if seen++; seen%countKeysAtClose == 0 && s.usable() != nil {
+			seen++
+			if seen%countKeysAtClose == 0 && s.usable() != nil {
 				return ErrClosed
 			}
 			if lazy := it.LazyValue(); lazy.Len() != vlog.RefLen {
@@ -289,7 +292,8 @@ func (s *Store) saveGarbage() error {
 	if old, _, err := s.get(keys.Meta(garbageSetting)); err == nil && bytes.Equal(old, v) {
 		return nil
 	}
-	if v, err = json.Marshal(savedGarbage{now + 2, files}); err != nil { // the setting and its copy
+	v, err = json.Marshal(savedGarbage{now + 2, files})
+	if err != nil { // the setting and its copy
 		return err
 	}
 	return s.writeDirectly(false, func(b *pebble.Batch) error { return setMeta(b, garbageSetting, v) })

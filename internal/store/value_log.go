@@ -91,7 +91,8 @@ func (d *dataIter) verify(batch []byte, err error) (h recordbatch.Header, _ erro
 		d.s.blame(err)
 		return h, err
 	}
-	if h, err = recordbatch.Verify(batch); err != nil {
+	h, err = recordbatch.Verify(batch)
+	if err != nil {
 		d.blame(err)
 	}
 	return h, err

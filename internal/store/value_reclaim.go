@@ -131,7 +131,8 @@ func (x *valuePass) run(ctx context.Context) error {
 		return s.fail(err)
 	}
 	from, budget := g.searchFrom, unknownFilesPerPass
-	if g.searchFrom = 0; s.volume.Full() {
+	g.searchFrom = 0
+	if s.volume.Full() {
 		from, budget = 0, math.MaxInt
 	}
 	for _, n := range s.values.Files.UpTo(last) {
@@ -151,7 +152,8 @@ func (x *valuePass) run(ctx context.Context) error {
 				return err
 			}
 			if kept && !due {
-				if budget--; budget == 0 {
+				budget--
+				if budget == 0 {
 					g.searchFrom = n + 1
 				}
 			}
@@ -193,11 +195,13 @@ func (x *valuePass) reclaim(ctx context.Context, n uint64) (kept bool, err error
 	if err != nil {
 		return false, err
 	}
-	if f = (fileGarbage{Bytes: max(0, s.values.Files.Size(n)-used)}); !s.mostlyGarbage(n, f) {
+	f = (fileGarbage{Bytes: max(0, s.values.Files.Size(n)-used)})
+	if !s.mostlyGarbage(n, f) {
 		return true, nil
 	}
 	all := false
-	if f.pins = s.pinsOf(live); f.pins == nil {
+	f.pins = s.pinsOf(live)
+	if f.pins == nil {
 		all, err = s.moveValues(ctx, live)
 		f.Unknown = !all // some batches may have been moved
 	}
@@ -336,13 +340,15 @@ func (x *valuePass) liveValues(file uint64) (live []liveValue, used int64, err e
 		}
 		next, cached := x.floors[v.p]
 		if !cached {
-			if next, err = seek(v.p, 0); err != nil {
+			next, err = seek(v.p, 0)
+			if err != nil {
 				next = 0 // the keys of this file may still be readable
 			}
 			x.floors[v.p] = next
 		}
 		if next <= base.RaftIndex(v.at) {
-			if next, err = seek(v.p, v.at); err != nil {
+			next, err = seek(v.p, v.at)
+			if err != nil {
 				return nil, 0, err
 			}
 		}
@@ -356,7 +362,8 @@ func (x *valuePass) liveValues(file uint64) (live []liveValue, used int64, err e
 			return nil, 0, s.readError("the value log index", err)
 		}
 		// Otherwise the batch was compacted, or overwritten in the Raft log.
-		if v.ref, ok = vlog.DecodeRef(b); ok && v.ref.File == file {
+		v.ref, ok = vlog.DecodeRef(b)
+		if ok && v.ref.File == file {
 			live, used = append(live, v), used+int64(v.ref.Size)
 		}
 		ok = held.Next()

@@ -40,10 +40,12 @@ func (s *Store) Verify(ctx context.Context, segment func(base.PartitionID, layou
 			continue
 		}
 		var b []byte
-		if b, err = it.batch(); err == nil {
+		b, err = it.batch()
+		if err == nil {
 			_, err = recordbatch.Verify(b)
 		}
-		if bytes += int64(len(b)); err != nil {
+		bytes += int64(len(b))
+		if err != nil {
 			return bytes, fmt.Errorf("partition %d: %w", id, readError(keys.EntryOffset(it.Key()), err, id))
 		}
 		err = ctx.Err()

@@ -303,7 +303,8 @@ func (f *failStopFile) moveToMem() (err error) {
 	if f.mem != nil {
 		return nil
 	}
-	if f.mem, err = f.fs.createInMem(f.name); err != nil {
+	f.mem, err = f.fs.createInMem(f.name)
+	if err != nil {
 		return err
 	}
 	buf := make([]byte, 64<<10)

@@ -84,7 +84,8 @@ func scanRecords(r io.Reader, file fileID, record func([]byte)) (s scan, err err
 			case !ended && c.intact:
 				s.bytes = start + int64(at+c.bytes)
 				if record != nil {
-					if whole = append(whole, c.payload...); c.last {
+					whole = append(whole, c.payload...)
+					if c.last {
 						record(whole)
 						whole = whole[:0]
 					}
@@ -106,7 +107,8 @@ func scanRecords(r io.Reader, file fileID, record func([]byte)) (s scan, err err
 			if s.corrupt {
 				return s, nil
 			}
-			if at += c.bytes; c.bytes == 0 {
+			at += c.bytes
+			if c.bytes == 0 {
 				break // searching the block for a header could find one in a user's record
 			}
 		}

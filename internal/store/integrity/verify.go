@@ -50,18 +50,21 @@ func Verify(o Options) (_ Verified, err error) {
 	v := &verifier{Options: o, markers: make(map[fileID]string)}
 	for _, name := range o.Names {
 		id, value := parseName(name)
-		if v.files[id.kind] = append(v.files[id.kind], id.number); value != "" {
+		v.files[id.kind] = append(v.files[id.kind], id.number)
+		if value != "" {
 			v.markers[id] = value
 		}
 	}
 	for _, numbers := range v.files {
 		slices.Sort(numbers)
 	}
-	if v.synced, err = readSynced(o.FS, o.Dir); err != nil {
+	v.synced, err = readSynced(o.FS, o.Dir)
+	if err != nil {
 		return Verified{}, err
 	}
 	checks := []func() error{v.checkFormat, v.checkManifest, v.checkForeign, v.checkWALs, v.checkDatabase}
-	if v.manifest, _ = parseName(v.markers[v.newest(kindManifestMarker)]); v.manifest.kind != kindManifest {
+	v.manifest, _ = parseName(v.markers[v.newest(kindManifestMarker)])
+	if v.manifest.kind != kindManifest {
 		checks = []func() error{v.checkFormat, v.checkForeign, v.checkNew}
 	}
 	for _, check := range checks {
@@ -84,7 +87,8 @@ func (v *verifier) checkForeign() error {
 		}
 		_, _, foreign := wal.ParseLogFilename(name) // also NUMBER-INDEX.log, which the store never creates
 		if id, _ := parseName(name); id.kind == kindWAL && name == id.String() {
-			if foreign = id.number > v.nextFile+walNumberGap; foreign {
+			foreign = id.number > v.nextFile+walNumberGap
+			if foreign {
 				s, _ := v.scan(id, 0, nil) // checkWALs reports the error of one that has records
 				foreign = s.bytes == 0
 			} else if v.synced != (synced{}) && !slices.ContainsFunc(v.synced.wals[:], func(e extent) bool { return e.number == id.number }) {
@@ -182,7 +186,8 @@ func (v *verifier) checkManifest() error {
 		known.bytes = 0
 	}
 	s, err := v.scan(v.manifest, known.bytes, v.numbers.apply)
-	if v.bytes = s.bytes; err == nil && v.nextFile == 0 {
+	v.bytes = s.bytes
+	if err == nil && v.nextFile == 0 {
 		return corrupt(v.manifest, "has no readable record")
 	}
 	return err

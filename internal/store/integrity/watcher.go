@@ -213,7 +213,8 @@ func (w *Watcher) fsynced(id fileID, bytes int64) {
 	case id.kind == kindWAL && id.number == w.synced.wals[0].number:
 		w.synced.wals[0] = e
 	case id.kind == kindManifest:
-		if w.next, current = e, id.number == w.synced.manifest.number; current {
+		w.next, current = e, id.number == w.synced.manifest.number
+		if current {
 			w.synced.manifest = e
 		}
 	}

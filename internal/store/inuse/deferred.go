@@ -59,7 +59,8 @@ func (l *Layer) discard(path string, remove func(string) error) error {
 	d := &l.deferred
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if path = l.PathJoin(path); d.since[path].IsZero() {
+	path = l.PathJoin(path)
+	if d.since[path].IsZero() {
 		d.since[path] = time.Now()
 	}
 	if !d.active && !l.isStopped() {

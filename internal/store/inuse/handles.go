@@ -184,7 +184,8 @@ func (r *reader) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f := r.file
-	if r.file, r.closed = nil, true; f == nil {
+	r.file, r.closed = nil, true
+	if f == nil {
 		return nil
 	}
 	return f.Close()

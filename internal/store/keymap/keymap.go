@@ -89,7 +89,8 @@ func (m *Map) slot(e entry) *entry {
 		if s := &m.slots[i]; s.next == 0 || s.hi == e.hi && s.lo == e.lo {
 			return s
 		}
-		if i++; i == n {
+		i++
+		if i == n {
 			i = 0
 		}
 	}
@@ -128,7 +129,8 @@ func (m *Map) Put(key []byte, at base.Offset) {
 // Spill moves the table's keys to a temporary file. The error matches ErrSpill.
 func (m *Map) Spill() (err error) {
 	if m.keys == nil {
-		if m.keys, err = m.layout.newFile(true); err != nil {
+		m.keys, err = m.layout.newFile(true)
+		if err != nil {
 			return err
 		}
 	}
@@ -159,7 +161,8 @@ func (m *Map) Merge(pause func() error) (err error) {
 	if err := m.keys.reduce(pause); err != nil {
 		return err
 	}
-	if m.offsets, err = m.layout.newFile(false); err != nil {
+	m.offsets, err = m.layout.newFile(false)
+	if err != nil {
 		return err
 	}
 	run := m.slots[:0]
@@ -180,7 +183,8 @@ func (m *Map) Merge(pause func() error) (err error) {
 	if err := m.offsets.reduce(pause); err != nil {
 		return err
 	}
-	if m.last, err = m.offsets.merge(0, m.offsets.runs()); err != nil {
+	m.last, err = m.offsets.merge(0, m.offsets.runs())
+	if err != nil {
 		return err
 	}
 	m.head, err = m.last.next(pause)

@@ -50,7 +50,8 @@ func (f *runFile) each(from, to int, pause func() error, fn func(entry) error) e
 	m, err := f.merge(from, to)
 	for err == nil {
 		var e entry
-		if e, err = m.next(pause); err != nil || e == endOfRuns {
+		e, err = m.next(pause)
+		if err != nil || e == endOfRuns {
 			break
 		}
 		err = fn(e)
@@ -107,14 +108,16 @@ func (m *merger) advance(c *cursor) (more bool, err error) {
 		if c.from == c.to {
 			return false, nil
 		}
-		if c.rest, err = m.file.readBlock(c.from, c.buf); err != nil {
+		c.rest, err = m.file.readBlock(c.from, c.buf)
+		if err != nil {
 			return false, err
 		}
 		c.entry = entry{}
 		c.from++
 		m.blocks++
 	}
-	if c.rest, more = m.file.decode(&c.entry, c.rest); !more {
+	c.rest, more = m.file.decode(&c.entry, c.rest)
+	if !more {
 		return false, fmt.Errorf("%w: malformed entry in block %d", ErrSpill, c.from-1)
 	}
 	return true, nil

@@ -147,7 +147,8 @@ func (f *runFile) decode(e *entry, b []byte) (rest []byte, ok bool) {
 		return nil, false
 	}
 	e.hi += delta
-	if b = b[n:]; !f.keyed {
+	b = b[n:]
+	if !f.keyed {
 		return b, true
 	}
 	next, n := binary.Uvarint(b[8:])

@@ -42,7 +42,8 @@ func TxnKindOf(h *recordbatch.Header, batch []byte) (kind TxnKind, m recordbatch
 	case !h.IsTransactional() && !h.IsControl():
 		return TxnNone, m, nil
 	case h.IsControl():
-		if m, err = recordbatch.ParseMarker(batch); err != nil {
+		m, err = recordbatch.ParseMarker(batch)
+		if err != nil {
 			return TxnNone, m, err
 		}
 		if m.Commit {

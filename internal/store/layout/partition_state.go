@@ -102,7 +102,8 @@ func (s *PartitionState) Decode(b []byte) error {
 		return errPartitionState
 	}
 	version := b[0]
-	if s.TracksLast, s.LastRecord = version > stateVersionReplicated, 0; s.TracksLast {
+	s.TracksLast, s.LastRecord = version > stateVersionReplicated, 0
+	if s.TracksLast {
 		version -= stateTracksLast
 	}
 	d := binfmt.NewDecoder(b[1:])

@@ -91,7 +91,8 @@ func (e *RaftEntry) Decode(b []byte) error {
 		d.Require(p.Size > 0)
 		e.Payloads = append(e.Payloads, p)
 	}
-	if e.Head = d.Rest(); d.Failed() {
+	e.Head = d.Rest()
+	if d.Failed() {
 		return errRaftEntry
 	}
 	return nil
@@ -168,7 +169,8 @@ func (r *ShardRecord) Decode(b []byte) error {
 	if len(b) >= 2 && b[0] == shardVersion && b[1]&^shardImporting == 0 {
 		d := binfmt.NewDecoder(b[2:])
 		r.Importing = b[1]&shardImporting != 0
-		if r.Applied = base.RaftIndex(d.Uvarint()); d.Done() {
+		r.Applied = base.RaftIndex(d.Uvarint())
+		if d.Done() {
 			return nil
 		}
 	}

@@ -44,7 +44,8 @@ func (f *file) WriteAt(p []byte, offset int64) (int, error) {
 
 func (f *file) Read(p []byte) (int, error) {
 	n, err := f.ReadAt(p, f.offset)
-	if f.offset += int64(n); n > 0 {
+	f.offset += int64(n)
+	if n > 0 {
 		err = nil // like a file of the OS
 	}
 	return n, err

@@ -64,7 +64,8 @@ func (o *FS) Lock(string) (io.Closer, error) { return nil, errors.ErrUnsupported
 func (o *FS) Open(name string, opts ...vfs.OpenOption) (f vfs.File, err error) {
 	var origin string
 	err = o.at("open", name, func(n *node) error {
-		if origin = n.origin; origin == "" {
+		origin = n.origin
+		if origin == "" {
 			f = o.openLocked(name, n)
 		}
 		return nil
@@ -86,7 +87,8 @@ func (o *FS) OpenDir(name string) (vfs.File, error) {
 // Stat describes a file.
 func (o *FS) Stat(name string) (info vfs.FileInfo, err error) {
 	err = o.at("stat", name, func(n *node) (err error) {
-		if info = n.info(o.PathBase(name)); n.origin != "" {
+		info = n.info(o.PathBase(name))
+		if n.origin != "" {
 			info, err = o.source.Stat(n.origin)
 		}
 		return err
@@ -245,7 +247,8 @@ func pathError(op, path string, err error) error {
 func newDir() *node { return &node{entries: make(map[string]*node)} }
 
 func (o *FS) findLocked(path string) (*node, error) {
-	if path = o.PathJoin(path); path == o.dir {
+	path = o.PathJoin(path)
+	if path == o.dir {
 		return o.root, nil
 	}
 	dir, err := o.parentLocked(path)
@@ -302,7 +305,8 @@ func (o *FS) setLocked(dir *node, name string, n *node) {
 }
 
 func (o *FS) releaseLocked(n *node) {
-	if n.refs--; n.refs > 0 {
+	n.refs--
+	if n.refs > 0 {
 		return
 	}
 	o.usedBytes -= int64(len(n.data))

@@ -57,7 +57,8 @@ func (d *DB) ReplaceManifest(ctx context.Context) (replaced uint64, err error) {
 			replaced = numbers[len(numbers)-1]
 		}
 		successors := len(numbers) - 1 - slices.Index(numbers, replaced)
-		if d.Report("replacing the MANIFEST", successors, 2); successors >= 2 {
+		d.Report("replacing the MANIFEST", successors, 2)
+		if successors >= 2 {
 			return replaced, nil
 		}
 		if err := d.pad(ctx, min(tables/2+2, paddingTablesMax)); err != nil {
@@ -132,7 +133,8 @@ func (d *DB) list(dir string, deep bool) (paths []string, err error) {
 		below := []string{d.FS.PathJoin(dir, name)}
 		if deep {
 			if info, err := d.FS.Stat(below[0]); err == nil && info.IsDir() { // otherwise the next listing decides
-				if below, err = d.list(below[0], true); err != nil {
+				below, err = d.list(below[0], true)
+				if err != nil {
 					return nil, err
 				}
 			}

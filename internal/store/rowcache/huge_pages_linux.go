@@ -15,7 +15,8 @@ func wantHugePages[T byte | uint64](s []T) {
 	}
 	b := unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(s))), len(s)*int(unsafe.Sizeof(s[0])))
 	b = b[-uintptr(unsafe.Pointer(unsafe.SliceData(b)))%page:]
-	if b = b[:len(b)/page*page]; len(b) > 0 {
+	b = b[:len(b)/page*page]
+	if len(b) > 0 {
 		_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // only an optimization
 	}
 }

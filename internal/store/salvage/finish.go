@@ -263,7 +263,8 @@ func (e *entry) decode(it *pebble.Iterator) error {
 	if err != nil {
 		return err
 	}
-	if e.at = keys.EntryOffset(it.Key()); e.Decode(v) != nil {
+	e.at = keys.EntryOffset(it.Key())
+	if e.Decode(v) != nil {
 		return fmt.Errorf("%w: the index entry of offset %d cannot be decoded", integrity.ErrCorrupt, e.at)
 	}
 	return nil

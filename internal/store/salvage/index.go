@@ -200,7 +200,8 @@ func (x *indexer) derive(position base.Offset, batch []byte, h *recordbatch.Head
 // confirmCount checks the counted offsets against the next entry, which is nil at the end of the partition.
 func (x *indexer) confirmCount(known *entry) error {
 	first, st := x.counted, &x.state
-	if x.counted = nil; first == nil {
+	x.counted = nil
+	if first == nil {
 		return nil
 	}
 	end := x.prev.next()
@@ -233,7 +234,8 @@ func (x *indexer) confirmCount(known *entry) error {
 // appliedData returns the data keys that can have an index entry, and the positions among them that have none. In a
 // replica, that excludes the batches that only the Raft log needs: those that are unapplied, trimmed or rejected.
 func (x *indexer) appliedData() (data span, unindexed map[base.Offset]bool, err error) {
-	if data = ownerSpan(keys.KindData, x.id); x.shard == 0 {
+	data = ownerSpan(keys.KindData, x.id)
+	if x.shard == 0 {
 		return data, nil, nil
 	}
 	deferred := ownerSpan(keys.KindDeferred, x.shard)

@@ -43,7 +43,8 @@ func (r *refill) alterSetting(name string, value any, alter func()) error {
 		return err
 	}
 	alter()
-	if v, err = json.Marshal(value); err != nil {
+	v, err = json.Marshal(value)
+	if err != nil {
 		return err
 	}
 	spare := bytes.Clone(key)

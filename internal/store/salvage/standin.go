@@ -157,7 +157,8 @@ func (s *standIn) copyFile() error {
 		return err
 	}
 	if resume != nil {
-		if lost.to = resume; bytes.Compare(resume, lost.from) < 0 {
+		lost.to = resume
+		if bytes.Compare(resume, lost.from) < 0 {
 			resume, lost.to = lost.from, lost.from // one key has versions on both sides
 		}
 		before := s.entries

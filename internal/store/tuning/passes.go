@@ -54,7 +54,8 @@ func (p *passes) admit(fragmented, waiting, running bool) bool {
 func (p *passes) Flushed() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.flushes++; p.paused && p.flushes >= p.flushesMax {
+	p.flushes++
+	if p.paused && p.flushes >= p.flushesMax {
 		p.startLocked()
 	}
 }
@@ -123,7 +124,8 @@ func (p *passes) retrying(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for m := range p.manual {
-		if m.failures++; m.failures == manualFailuresMax {
+		m.failures++
+		if m.failures == manualFailuresMax {
 			m.cancel(err)
 		}
 	}

@@ -14,7 +14,8 @@ func privateValue(db *pebble.DB, path ...string) reflect.Value {
 		if v.Kind() != reflect.Struct {
 			return reflect.Value{}
 		}
-		if v = v.FieldByName(name); !v.IsValid() {
+		v = v.FieldByName(name)
+		if !v.IsValid() {
 			return v
 		}
 	}
@@ -34,7 +35,8 @@ func privateField[T any](db *pebble.DB, path ...string) (field *T) {
 func PinVersion[V comparable](db *pebble.DB, current func() V) (version V, pin io.Closer, err error) {
 	for err == nil {
 		version = current()
-		if pin, err = db.NewIter(nil); err != nil || version == current() {
+		pin, err = db.NewIter(nil)
+		if err != nil || version == current() {
 			break
 		}
 		err = pin.Close()

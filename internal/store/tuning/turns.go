@@ -59,7 +59,8 @@ func (t *turns) run(compact func() error) (flush bool, _ error) {
 	defer func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if t.pending--; t.pending == 0 {
+		t.pending--
+		if t.pending == 0 {
 			t.flushes, flush = 0, t.suspended
 		}
 	}()

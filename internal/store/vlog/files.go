@@ -94,7 +94,8 @@ func (f *Files) Release(e *Epoch) {
 // releaseLocked returns the dropped files that have no readers left.
 func (f *Files) releaseLocked(e *Epoch) (gone []uint64) {
 	for ; e != nil; e = e.next {
-		if e.holders--; e.holders > 0 {
+		e.holders--
+		if e.holders > 0 {
 			break
 		}
 		for n, bytes := range e.gone {

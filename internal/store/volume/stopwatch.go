@@ -18,7 +18,8 @@ func (w *stopwatch) start() { w.resumed = time.Now() }
 func (w *stopwatch) resume() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.pauses--; w.pauses == 0 {
+	w.pauses--
+	if w.pauses == 0 {
 		w.resumed = time.Now()
 	}
 }
@@ -26,7 +27,8 @@ func (w *stopwatch) resume() {
 func (w *stopwatch) pause() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.pauses++; w.pauses == 1 {
+	w.pauses++
+	if w.pauses == 1 {
 		w.total += time.Since(w.resumed)
 	}
 }

@@ -85,7 +85,8 @@ func (w *WAL) Shrink(flush func() error) error {
 func (w *WAL) Erase(flush func() error) (inUse bool, err error) {
 	w.fs.erasing.Add(1)
 	defer w.fs.erasing.Add(-1)
-	if inUse, err = w.emptyFiles(flush); err != nil {
+	inUse, err = w.emptyFiles(flush)
+	if err != nil {
 		return false, err
 	}
 	return inUse, diskfs.SyncDir(w.fs, w.v.dir)
