@@ -27,7 +27,8 @@ func soleMemberRecords(r store.LogReplica, addr string, joined bool, index base.
 	if !joined { // dragonboat compares the record with the arguments of each start
 		b.Addresses = members
 	}
-	if records.Bootstrap, err = b.Marshal(); err != nil {
+	records.Bootstrap, err = b.Marshal()
+	if err != nil {
 		return records, fmt.Errorf("shard %d: encode bootstrap record: %w", r.Shard, err)
 	}
 	s := pb.Snapshot{
@@ -40,7 +41,8 @@ func soleMemberRecords(r store.LogReplica, addr string, joined bool, index base.
 	for _, id := range removed {
 		s.Membership.Removed[uint64(id)] = true
 	}
-	if records.Snapshot, err = s.Marshal(); err != nil {
+	records.Snapshot, err = s.Marshal()
+	if err != nil {
 		return records, fmt.Errorf("shard %d: encode Raft snapshot record: %w", r.Shard, err)
 	}
 	records.State = encodeRaftState(pb.State{Term: currentTerm, Commit: uint64(index)})

@@ -109,7 +109,8 @@ func (t *Transport) call(ctx context.Context, to callPeer, kind uint8, body []by
 func (t *Transport) exchange(ctx context.Context, c *conn, kind uint8, body []byte) (reply []byte, err error) {
 	stop := context.AfterFunc(ctx, func() { c.raw.Close() })
 	defer func() {
-		if c.called = true; stop() && err == nil && c.to.kept {
+		c.called = true
+		if stop() && err == nil && c.to.kept {
 			t.parkConn(c)
 		} else {
 			t.untrack(c)
@@ -157,7 +158,8 @@ func (c *conn) serveCalls() error {
 			return d.Err()
 		}
 		waited := time.Since(replied)
-		if timeout -= max(0, waited-2*c.t.timeouts.dial); timeout < 0 {
+		timeout -= max(0, waited-2*c.t.timeouts.dial)
+		if timeout < 0 {
 			return fmt.Errorf("call expired: it arrived after %v on an idle connection", waited)
 		}
 		answer, err := c.answer(kind, min(timeout, callTimeout), d.Rest())

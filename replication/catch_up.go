@@ -202,7 +202,8 @@ func (c *catchUp) sendEntries(l *lane, from, end uint64) error {
 		if err != nil {
 			return err
 		}
-		if m.Entries = readable(entries); len(m.Entries) == 0 {
+		m.Entries = readable(entries)
+		if len(m.Entries) == 0 {
 			return nil // the follower waits for another leader
 		}
 		if err := c.send(l, m); err != nil {
@@ -271,7 +272,8 @@ func (c *catchUp) send(l *lane, messages ...pb.Message) error {
 		m.Type, m.ShardID, m.From, m.To, m.Term = pb.Replicate, uint64(c.led.id), uint64(c.led.replica), c.to, c.term
 	}
 	if l.conn == nil {
-		if l.conn, err = c.raft.connectMessages(c.all.ctx, c.addr); err != nil {
+		l.conn, err = c.raft.connectMessages(c.all.ctx, c.addr)
+		if err != nil {
 			return err
 		}
 		l.conn.packs = true

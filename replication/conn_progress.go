@@ -46,7 +46,8 @@ func (p *progressConn) writeBuffers(bufs *net.Buffers) (total int64, _ error) {
 			return total, err
 		}
 		n, err := bufs.WriteTo(p.Conn)
-		if total += n; n == 0 && retry || !errors.Is(err, os.ErrDeadlineExceeded) {
+		total += n
+		if n == 0 && retry || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return total, err
 		}
 	}

@@ -93,7 +93,8 @@ func (m *dataMachine) apply(entries []statemachine.Entry) error {
 	for i := range entries {
 		e := &entries[i]
 		var kind commandKind
-		if e.Result, kind, err = m.applyOne(a, e); err != nil {
+		e.Result, kind, err = m.applyOne(a, e)
+		if err != nil {
 			err = fmt.Errorf("entry %d: %w", e.Index, err)
 			return errors.Join(err, a.Discard())
 		}
@@ -102,7 +103,8 @@ func (m *dataMachine) apply(entries []statemachine.Entry) error {
 			if err := a.Commit(base.RaftIndex(e.Index)); err != nil {
 				return err
 			}
-			if a, err = m.store.BeginApply(m.shard); err != nil {
+			a, err = m.store.BeginApply(m.shard)
+			if err != nil {
 				return err
 			}
 		}
@@ -146,7 +148,8 @@ func (m *dataMachine) applyOne(a *store.Apply, e *statemachine.Entry) (statemach
 		case kindTrim:
 			at, err = a.Trim(c.partition, c.offset)
 		case kindShare:
-			if err = errFenced; c.epoch >= m.fence {
+			err = errFenced
+			if c.epoch >= m.fence {
 				err = a.Step(c.partition, c.step)
 			}
 		case kindCommit:
@@ -186,7 +189,8 @@ func (m *dataMachine) append(a *store.Apply, c *command, index base.RaftIndex) (
 	}
 	var update *store.UpdateConditions
 	if c.kind == kindUpdate {
-		if update, err = store.DecodeUpdateConditions(c.conditions); err != nil {
+		update, err = store.DecodeUpdateConditions(c.conditions)
+		if err != nil {
 			return a.Append(store.AppendCommand{Partition: c.partition, Position: index, Refuse: err})
 		}
 	}

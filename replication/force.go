@@ -51,7 +51,8 @@ func readReplicaLog(s *store.Store, r store.LogReplica) (p replicaLog, err error
 	}
 	p.NextReplica = r.Replica + 1
 	saw := func(id uint64) { p.NextReplica = max(p.NextReplica, base.ReplicaID(id)+1) }
-	if v, _, ok, err = s.LogSnapshot(r.Shard, r.Replica); err != nil {
+	v, _, ok, err = s.LogSnapshot(r.Shard, r.Replica)
+	if err != nil {
 		return p, err
 	} else if ok {
 		if err := p.snapshot.Unmarshal(v); err != nil {
@@ -144,7 +145,8 @@ func Force(s *store.Store, r store.LogReplica, addr string, partitions bool) (f 
 		p.snapshot.Membership = pb.Membership{
 			ConfigChangeId: p.snapshot.Membership.ConfigChangeId, Addresses: self, Removed: p.snapshot.Membership.Removed,
 		}
-		if f.Snapshot, err = p.snapshot.Marshal(); err != nil {
+		f.Snapshot, err = p.snapshot.Marshal()
+		if err != nil {
 			return f, err
 		}
 		f.SnapshotIndex = base.RaftIndex(p.snapshot.Index)
@@ -160,7 +162,8 @@ func Force(s *store.Store, r store.LogReplica, addr string, partitions bool) (f 
 			f.Votes = true
 			change = pb.ConfigChange{Type: pb.AddNode, ReplicaID: uint64(r.Replica), Address: addr, Initialize: true}
 			next.Type = pb.ConfigChangeEntry
-			if next.Cmd, err = change.Marshal(); err != nil {
+			next.Cmd, err = change.Marshal()
+			if err != nil {
 				return f, err
 			}
 		}

@@ -29,7 +29,8 @@ func payloadOf(kind shardKind, e *pb.Entry) (out store.LogEntry, err error) {
 	if e.Cmd[0] != 0 {
 		return out, fmt.Errorf("%w: entry %d has encoding %#x", ErrUnknownCommand, e.Index, e.Cmd[0])
 	}
-	if out.Parts = splitCommit(e.Cmd[1:]); out.Parts == nil {
+	out.Parts = splitCommit(e.Cmd[1:])
+	if out.Parts == nil {
 		out.Partition, out.Payload = splitAppend(e.Cmd[1:])
 		return out, nil
 	}

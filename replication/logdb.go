@@ -338,7 +338,8 @@ func (l *logDB) IterateEntries(entries []pb.Entry, size, shard, replica, low, hi
 		}
 	}
 	applied, err := l.replay(shard, replica, low, high)
-	if entries = append(entries, applied...); err == nil {
+	entries = append(entries, applied...)
+	if err == nil {
 		// The store's size limit is not used, because it would omit the entry that exceeds the limit.
 		err = l.store.LogEntries(base.ShardID(shard), base.ReplicaID(replica), base.RaftIndex(low)+base.RaftIndex(len(applied)), base.RaftIndex(high), math.MaxUint64,
 			func(le store.LogEntry) (bool, error) {

@@ -54,7 +54,8 @@ func restoreMeta(fs store.FS, dir string, s *pb.Snapshot, m MetaMachine) error {
 // readSnapshotFile returns a verified snapshot file, and the machine's data in it. The file is small: it has the
 // metadata or a snapshotRef. A missing file is store.ErrCorrupt too.
 func readSnapshotFile(fs vfs.FS, name string) (file, data []byte, err error) {
-	if file, err = readFile(fs, name); errors.Is(err, os.ErrNotExist) {
+	file, err = readFile(fs, name)
+	if errors.Is(err, os.ErrNotExist) {
 		err = fmt.Errorf("%w: file is missing", store.ErrCorrupt)
 	} else if err == nil {
 		data, err = decodeSnapshotFile(file)

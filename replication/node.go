@@ -102,7 +102,8 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		return nil, fmt.Errorf("replication: %w", err)
 	}
 	raftLoggers.add(c.Logger)
-	if n.host, err = n.openHost(fs); err != nil {
+	n.host, err = n.openHost(fs)
+	if err != nil {
 		n.inUse.Stop()
 		raftLoggers.remove(c.Logger)
 		return nil, err

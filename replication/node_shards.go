@@ -103,7 +103,8 @@ func (n *Node) start(c ShardConfig, kind shardKind, do func(members map[uint64]d
 	}
 	if err != nil {
 		n.mu.Lock()
-		if delete(n.replicas, c.Shard); ran {
+		delete(n.replicas, c.Shard)
+		if ran {
 			n.replicas[c.Shard] = before // for example, the shard is already running
 		}
 		n.mu.Unlock()

@@ -127,7 +127,8 @@ func (p *pacer) beginSave(worker uint64, updates []pb.Update) {
 			continue
 		}
 		if u.Term != r.term {
-			if r.failed++; r.led {
+			r.failed++
+			if r.led {
 				r.failed = 0
 			}
 			r.led, r.leader, r.responses = r.term == 0, contact{}, nil // the term in which a replica starts is no election

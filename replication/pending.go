@@ -85,7 +85,8 @@ func (p *pending) receive(ctx context.Context) bool {
 }
 
 func (p *pending) stopWaitingLocked() {
-	if p.waiting = false; p.left != nil {
+	p.waiting = false
+	if p.left != nil {
 		close(p.left)
 		p.left = nil
 	}

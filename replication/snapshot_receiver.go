@@ -157,7 +157,8 @@ func (r *snapshotReceiver) offer(body []byte) (err error) {
 	if err := r.beginStaging(t); err != nil {
 		return err
 	}
-	if r.receiver, err = r.raft.store.ReceiveShard(t.Shard, t.Replica); err != nil {
+	r.receiver, err = r.raft.store.ReceiveShard(t.Shard, t.Replica)
+	if err != nil {
 		return err
 	}
 	held, bytes := r.receiver.Held()
@@ -228,7 +229,8 @@ func (r *snapshotReceiver) stage(head []byte) error {
 
 func (r *snapshotReceiver) closeReceiver() error {
 	receiver := r.receiver
-	if r.receiver = nil; receiver == nil {
+	r.receiver = nil
+	if receiver == nil {
 		return nil
 	}
 	return receiver.Close()
@@ -292,7 +294,8 @@ func (r *snapshotReceiver) chunk(body []byte) error {
 	chunk.DeploymentId = r.raft.deployment
 	taken, excluded := false, false
 	err = r.raft.deliver(func() {
-		if excluded = r.raft.excludes != nil && r.raft.excludes(r.peer.Node, chunk.ShardID); !excluded {
+		excluded = r.raft.excludes != nil && r.raft.excludes(r.peer.Node, chunk.ShardID)
+		if !excluded {
 			taken = r.raft.chunks(chunk)
 		}
 	})
@@ -353,7 +356,8 @@ func (p *pieceReader) Read(b []byte) (int, error) {
 		if err != nil {
 			return 0, noEOF(err)
 		}
-		if p.rest, err = h.readBodyTo(p.r.r, p.buf); err != nil {
+		p.rest, err = h.readBodyTo(p.r.r, p.buf)
+		if err != nil {
 			return 0, err
 		}
 		p.r.t.transfers.add(p.r.transfer, len(p.rest))

@@ -65,7 +65,8 @@ func (p *peerConn) closeControl() {
 func (p *peerConn) SendMessageBatch(batch pb.MessageBatch) (err error) {
 	r, messages, quiet := p.main.raft, batch.Requests, controlIdle
 	if p.control != nil {
-		if messages, quiet, err = p.queue.admit(messages); err != nil {
+		messages, quiet, err = p.queue.admit(messages)
+		if err != nil {
 			return err
 		}
 	}
@@ -78,7 +79,8 @@ func (p *peerConn) SendMessageBatch(batch pb.MessageBatch) (err error) {
 		return p.main.write(messages)
 	}
 	if p.control == nil { // before the entries, which would delay the handshake
-		if p.control, err = r.connectMessages(p.main.ctx, p.main.addr); err != nil {
+		p.control, err = r.connectMessages(p.main.ctx, p.main.addr)
+		if err != nil {
 			return p.main.write(messages) // the error is logged, and one connection is better than none
 		}
 	}
@@ -180,7 +182,8 @@ func (q *entryQueue) drain(write func([]pb.Message) error) {
 		q.mu.Unlock()
 		err := write(turn)
 		q.mu.Lock()
-		if q.err = err; entryBytes(turn...) >= bulkBytes {
+		q.err = err
+		if entryBytes(turn...) >= bulkBytes {
 			q.lastBulk = time.Now()
 		}
 		q.streams = slices.DeleteFunc(q.streams, func(s *entryStream) bool { return len(s.messages) == 0 })

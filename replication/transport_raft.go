@@ -198,7 +198,8 @@ func (s *sender) watch() {
 	var err error
 	if s.held != nil {
 		var body []byte
-		if body, err = readFrame(s.r, frameHeld, maxHeldBytes); err == nil {
+		body, err = readFrame(s.r, frameHeld, maxHeldBytes)
+		if err == nil {
 			s.held <- body
 		}
 	}
@@ -308,7 +309,8 @@ func (c *conn) serveMessages() error {
 				if r.check == nil {
 					break
 				}
-				if refused = r.check(&messages[i]); refused != nil {
+				refused = r.check(&messages[i])
+				if refused != nil {
 					return
 				}
 			}

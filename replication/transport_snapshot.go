@@ -60,7 +60,8 @@ func (t *Transport) SetSnapshotLimits(out, in int64) {
 		if n <= 0 {
 			return most
 		}
-		if n = max(n, ThrottleMin); most > 0 {
+		n = max(n, ThrottleMin)
+		if most > 0 {
 			n = min(n, most)
 		}
 		return n
@@ -149,7 +150,8 @@ func (s *snapshotStream) await() {
 func (s *snapshotConn) start(c *pb.Chunk) error {
 	var v *store.View
 	if t, ok := findSnapshotRef(c.Data); ok && s.raft.outgoing != nil {
-		if v = s.raft.outgoing.claim(t); v == nil {
+		v = s.raft.outgoing.claim(t)
+		if v == nil {
 			return fmt.Errorf("shard %d: outgoing snapshot at index %d has expired", t.shard, t.applied)
 		}
 	}
@@ -161,7 +163,8 @@ func (s *snapshotConn) start(c *pb.Chunk) error {
 		other.(*snapshotStream).await()
 		return nil
 	}
-	if s.stream = own; v == nil {
+	s.stream = own
+	if v == nil {
 		return nil
 	}
 	return s.sendShard(c, v)
