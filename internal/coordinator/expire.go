@@ -45,7 +45,8 @@ func (t *tx) expireOffsets() (more bool) {
 			if !deleted && !expired(k) {
 				continue
 			}
-			if more = t.Full(); more {
+			more = t.Full()
+			if more {
 				break
 			}
 			t.emit(&offsetRecord{g.id, k.Topic, k.Partition, nil})

@@ -232,7 +232,8 @@ func (t *tx) classicFrom(g *group, except string) *classicGroup {
 		c.state = StateEmpty
 		return c
 	}
-	if c.protocol = c.selected(); c.protocol == "" {
+	c.protocol = c.selected()
+	if c.protocol == "" {
 		return nil
 	}
 	return c

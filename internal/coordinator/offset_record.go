@@ -117,7 +117,8 @@ func (r *offsetRecord) apply(s *state) {
 // setOffset sets a committed offset.
 func (s *state) setOffset(g *group, k base.TopicPartition, v *offsetValue) {
 	before := len(g.offsets)
-	if g.offsets[k] = v; len(g.offsets) > before {
+	g.offsets[k] = v
+	if len(g.offsets) > before {
 		s.index.add(g.id, k.Topic)
 	}
 }

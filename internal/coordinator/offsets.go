@@ -368,7 +368,8 @@ func (t *tx) fetch(req *FetchRequest) ([]CommittedOffset, error) {
 			k := base.TopicPartition{Topic: tp.Topic, Partition: p}
 			var v *offsetValue
 			if ok && g != nil {
-				if v = g.offsets[k]; v != nil && !v.of(topic.ID) {
+				v = g.offsets[k]
+				if v != nil && !v.of(topic.ID) {
 					v = nil
 				}
 			}

@@ -31,7 +31,8 @@ func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (
 	}
 	p := &partition{c: c, log: log, state: newState(),
 		bounds: boundsLookup{ctx: ctx, lookUp: c.opts.Bounds, faults: statelog.New(c.opts.Logger, c.opts.Clock)}}
-	if p.state.since = log.Since(); ended.After(p.state.since) {
+	p.state.since = log.Since()
+	if ended.After(p.state.since) {
 		p.state.since = ended
 	}
 	records, skipped := 0, 0

@@ -50,11 +50,13 @@ func (s *state) dropPending(g *group, k base.TopicPartition) {
 // removePending removes a pending offset.
 func (s *state) removePending(producer int64, k pendingKey) {
 	g := s.groups[k.group]
-	if delete(g.pending[k.TopicPartition], producer); len(g.pending[k.TopicPartition]) == 0 {
+	delete(g.pending[k.TopicPartition], producer)
+	if len(g.pending[k.TopicPartition]) == 0 {
 		delete(g.pending, k.TopicPartition)
 		s.index.remove(g.id, k.Topic)
 	}
-	if delete(s.open[producer], k); len(s.open[producer]) == 0 {
+	delete(s.open[producer], k)
+	if len(s.open[producer]) == 0 {
 		delete(s.open, producer)
 	}
 }

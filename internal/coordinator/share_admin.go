@@ -146,7 +146,8 @@ func (c *Coordinator) describeShareTopic(ctx context.Context, group string, tp T
 	for _, p := range tp.Partitions {
 		progress := NoShareProgress()
 		if i, ok := slices.BinarySearch(asked.Partitions, p); ok {
-			if progress.Err = leaderError(group, tp.Topic, p, results[i].Err); progress.Err == nil {
+			progress.Err = leaderError(group, tp.Topic, p, results[i].Err)
+			if progress.Err == nil {
 				progress = results[i]
 			}
 		}

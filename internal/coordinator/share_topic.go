@@ -266,7 +266,8 @@ func (t *tx) dropDeletedTopics(g *shareGroup) (more bool) {
 		if topic, ok := t.opts.Topics.Topic(g.topics[id].name); ok && topic.ID == id {
 			continue
 		}
-		if more = t.Full(); more {
+		more = t.Full()
+		if more {
 			break
 		}
 		t.emit(&shareTopicRecord{g.id, id, nil})

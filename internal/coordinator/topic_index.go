@@ -33,7 +33,8 @@ type references map[string]int
 
 // drop removes a reference, and reports whether it was the last of all groups.
 func (r references) drop(group string) (last bool) {
-	if r[group]--; r[group] == 0 {
+	r[group]--
+	if r[group] == 0 {
 		delete(r, group)
 	}
 	return len(r) == 0

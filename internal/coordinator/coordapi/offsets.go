@@ -186,7 +186,8 @@ func (b *Server) fetchGroup(ctx context.Context, req *kmsg.OffsetFetchRequest, g
 		p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 		metadata := o.Metadata
 		p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = o.Partition, int64(o.Offset), int32(o.LeaderEpoch), &metadata
-		if p.ErrorCode = int16(b.Code(o.Err)); req.Version >= 10 && o.Topic == "" {
+		p.ErrorCode = int16(b.Code(o.Err))
+		if req.Version >= 10 && o.Topic == "" {
 			p.ErrorCode = int16(kafka.UnknownTopicID)
 		}
 		t.Partitions = append(t.Partitions, p)

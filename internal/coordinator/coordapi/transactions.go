@@ -253,7 +253,8 @@ func (t *Transactions) describe(ctx context.Context, req *kmsg.DescribeTransacti
 		} else if failed == nil {
 			d, failed = co.Describe(ctx, id)
 		}
-		if o.ErrorCode = t.errorCode(failed, true); failed == nil {
+		o.ErrorCode = t.errorCode(failed, true)
+		if failed == nil {
 			o.State, o.TimeoutMillis, o.ProducerID, o.ProducerEpoch = d.State.String(), int32(d.Timeout.Milliseconds()), d.Producer.ID, d.Producer.Epoch
 			if !d.Started.IsZero() {
 				o.StartTimestamp = d.Started.UnixMilli()

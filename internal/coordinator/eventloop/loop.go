@@ -216,7 +216,8 @@ func (s *partitionLoop[C]) cycle(ctx context.Context, first *op[C]) error {
 			o.execute(cy)
 			ops = append(ops, o)
 		}
-		if o = nil; !cy.Full() && len(ops)+len(early)+len(deferred) < maxQueuedRequests {
+		o = nil
+		if !cy.Full() && len(ops)+len(early)+len(deferred) < maxQueuedRequests {
 			select {
 			case o = <-s.ops:
 			default:
@@ -250,7 +251,8 @@ func (s *partitionLoop[C]) runDeferred(ctx context.Context, after C, ops []*op[C
 		var waiting []*op[C]
 		for ; len(ops) > 0 && !cy.Full(); ops = ops[1:] {
 			o := ops[0]
-			if o.execute(cy); o.wrote {
+			o.execute(cy)
+			if o.wrote {
 				waiting = append(waiting, o)
 			} else {
 				close(o.done) // it observed only durable state

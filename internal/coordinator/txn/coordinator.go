@@ -86,7 +86,8 @@ func submitForID[T any](ctx context.Context, c *Coordinator, transactionalID str
 		if !errors.Is(err, errNeedsID) {
 			return value, err
 		}
-		if fresh, err = c.newProducerID(ctx); err != nil {
+		fresh, err = c.newProducerID(ctx)
+		if err != nil {
 			return zero, err
 		}
 	}

@@ -28,7 +28,8 @@ func (cy *cycle) abortTimedOut() {
 		fresh := int64(none)
 		if t.exhausted() {
 			var err error
-			if fresh, err = cy.c.newProducerID(cy.ctx); err != nil {
+			fresh, err = cy.c.newProducerID(cy.ctx)
+			if err != nil {
 				t.ends = cy.now.Add(abortRetryInterval)
 				cy.c.opts.Logger.Warn("aborting timed-out transaction failed; retrying", "id", id, "err", err)
 				continue

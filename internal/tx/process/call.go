@@ -99,7 +99,8 @@ func Join(ctx context.Context, env Env, group string, topics []string, o member.
 	}
 	p.chunk, p.overdue = &p.chunks[0], newOverdue(p.commitOverdue)
 	var err error
-	if p.member, err = member.Join(ctx, env.Member, group, topics, p.configure(o)); err != nil {
+	p.member, err = member.Join(ctx, env.Member, group, topics, p.configure(o))
+	if err != nil {
 		defer p.stop(nil)
 		return nil, calls.ClosedError(ctx, err)
 	}
@@ -188,7 +189,8 @@ var errFlushFailed = errors.New("leat: flush failed")
 
 // beforeWait commits the held records when there are no others to process.
 func (p *Call) beforeWait(ctx context.Context) error {
-	if p.err = cmp.Or(p.err, p.flush(ctx), p.unlessLost(p.stream.Err())); p.err != nil {
+	p.err = cmp.Or(p.err, p.flush(ctx), p.unlessLost(p.stream.Err()))
+	if p.err != nil {
 		return errFlushFailed
 	}
 	return nil

@@ -71,7 +71,8 @@ func (p *Call) applyFailurePolicy(ctx context.Context, h heldRecord, failed bool
 	if errors.Is(unconfirmed, store.ErrRowChanged) {
 		return cmp.Or(p.drop(nil), unconfirmed)
 	}
-	if unconfirmed = p.drop(cmp.Or(unconfirmed, engine.MapError(p.buf.EndReads(true)))); unconfirmed != nil {
+	unconfirmed = p.drop(cmp.Or(unconfirmed, engine.MapError(p.buf.EndReads(true))))
+	if unconfirmed != nil {
 		return p.postponeOrEnd(ctx, h, unconfirmed)
 	}
 	return p.countAttempt(ctx, h, own)
@@ -100,7 +101,8 @@ func (p *Call) countAttempt(ctx context.Context, h heldRecord, failure *ProcessE
 		outcome = worker.AckOf(worker.PanicOutcome(panicked.Value))
 	}
 	p.env.Counters.FailedAttempts.Add(1)
-	if f.attempts++; f.attempts < policy.MaxAttempts && outcome.Type != queue.Reject {
+	f.attempts++
+	if f.attempts < policy.MaxAttempts && outcome.Type != queue.Reject {
 		if outcome.Type == queue.Release {
 			backoff := queue.Config{BackoffMillis: policy.Backoff.Milliseconds(), BackoffMaxMillis: policy.BackoffMax.Milliseconds()}
 			outcome.DelayMillis = backoff.Backoff(h.Offset, f.attempts)

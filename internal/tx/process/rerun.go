@@ -34,7 +34,8 @@ func (p *Call) redo(ctx context.Context, held []heldRecord) error {
 			return err
 		}
 		if failed, err := p.call(ctx, &h); !failed && err == nil && len(h.jobs) == 0 && p.buf.Fits() {
-			if p.held = append(p.held, h); p.rerun.due() || p.buf.NearReadLimit() {
+			p.held = append(p.held, h)
+			if p.rerun.due() || p.buf.NearReadLimit() {
 				if err := p.storeAgain(ctx); err != nil {
 					return err
 				}

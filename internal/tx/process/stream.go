@@ -80,7 +80,8 @@ func (s *stream) run() {
 		s.mu.Unlock()
 		err := batches.Store(func(list []*engine.Append, seen engine.Seen) error { return s.commit(list, seen, marks) })
 		s.mu.Lock()
-		if s.err = err; err != nil {
+		s.err = err
+		if err != nil {
 			s.failed()
 		}
 	}

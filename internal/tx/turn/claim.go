@@ -81,7 +81,8 @@ func (c Claim) Merge(other Claim) Claim {
 	slices.SortFunc(all, func(a, b Span) int {
 		return cmp.Or(cmp.Compare(a.kind(), b.kind()), cmp.Compare(a.Partition, b.Partition), bytes.Compare(a.From, b.From))
 	})
-	if all = all.coalesce(false); len(all) > spansMax {
+	all = all.coalesce(false)
+	if len(all) > spansMax {
 		return slices.Clone(all.coalesce(true))
 	}
 	return all

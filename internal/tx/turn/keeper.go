@@ -84,7 +84,8 @@ func (k *Keeper) Close() {
 func (k *Keeper) put(t *kept, calls int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if t.served += calls; k.closed || t.served >= keepCallsMax || time.Since(t.granted) >= keepMax {
+	t.served += calls
+	if k.closed || t.served >= keepCallsMax || time.Since(t.granted) >= keepMax {
 		t.end()
 		return
 	}

@@ -132,7 +132,8 @@ func lastConflict[T any](tickets []*Ticket[T], c Claim) *Ticket[T] {
 
 // waitBehind makes t wait for one of the earlier tickets, or grants it.
 func (t *Ticket[T]) waitBehind(earlier []*Ticket[T]) {
-	if t.blocker = lastConflict(earlier, t.claim); t.blocker == nil {
+	t.blocker = lastConflict(earlier, t.claim)
+	if t.blocker == nil {
 		close(t.granted)
 	}
 }

@@ -148,7 +148,8 @@ func (u *Buffer) AddTo(ctx context.Context, r *engine.Record, number int32) erro
 	if bytes := u.bytes + size - produce.RecordSizeSlack; bytes > BytesMax {
 		return &produce.TxTooLargeError{Bytes: bytes, Limit: BytesMax}
 	}
-	if u.parts[p.to] = p; u.records == nil {
+	u.parts[p.to] = p
+	if u.records == nil {
 		u.records = make([]placed, 0, recordsMin)
 	}
 	u.records = append(u.records, placed{Record: u.copy(r), ms: ms, size: size, exact: exact, part: p, nth: p.records, row: -1})
@@ -200,7 +201,8 @@ func (u *Buffer) Undo(n int) {
 		u.bytes -= r.size - produce.RecordSizeSlack
 		r.part.bytes -= r.size
 		r.part.exact -= r.exact
-		if r.part.records--; r.part.records == 0 {
+		r.part.records--
+		if r.part.records == 0 {
 			delete(u.parts, r.part.to)
 		}
 	}

@@ -50,7 +50,8 @@ func (u *Buffer) rowsWithWrites(p engine.Partition, keys store.KeyRange) iter.Se
 				return
 			}
 			written := u.wroteBefore(records, p, r.Key)
-			if leading = leading && written; leading {
+			leading = leading && written
+			if leading {
 				u.resumeAfter(start, r.Key)
 			}
 			if !putsThrough(r.Key) || !written && !yield(r, nil) {

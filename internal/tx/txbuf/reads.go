@@ -237,7 +237,8 @@ func (u *Buffer) Get(p engine.Partition, key []byte) (row store.Row, ok bool, er
 	if err != nil {
 		return row, false, err
 	}
-	if row, ok, err = v.Row(p, key); err != nil {
+	row, ok, err = v.Row(p, key)
+	if err != nil {
 		return row, false, err
 	}
 	at := row.Offset

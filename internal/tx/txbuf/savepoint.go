@@ -40,7 +40,8 @@ func (u *Buffer) StoreUntil(s *Savepoint, store func(*Buffer) error) error {
 	for ; u.skip < s.records; u.skip++ {
 		r := &u.records[u.skip]
 		at := head.stored.by[r.part.to].at + counts[r.part]
-		if counts[r.part]++; r.Value == nil {
+		counts[r.part]++
+		if r.Value == nil {
 			at = -1
 		}
 		if r.row >= 0 {

@@ -44,7 +44,8 @@ func (u *Buffer) noteScan(parts []engine.Partition, keys store.KeyRange) (*scan,
 		t = &tableScans{parts: parts, newest: make([]base.Offset, len(parts))}
 		for n, p := range parts {
 			var err error
-			if t.newest[n], err = u.reads.view.Newest(p); err != nil {
+			t.newest[n], err = u.reads.view.Newest(p)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -64,7 +65,8 @@ func (s *scan) reached(key []byte) {
 	if s == nil {
 		return
 	}
-	if s.last = append(s.last[:0], key...); s.last == nil {
+	s.last = append(s.last[:0], key...)
+	if s.last == nil {
 		s.last = []byte{}
 	}
 }

@@ -183,7 +183,8 @@ func (u *call) runOnce(inTurn bool, check table.ExpiryCheck, view func() (engine
 	}()
 	owners, err := tx.runUpdate(u.fn)
 	returned = true
-	if u.Run = time.Since(start); !tx.failed {
+	u.Run = time.Since(start)
+	if !tx.failed {
 		u.active = start.Add(u.Run)
 	}
 	for _, owner := range owners {
@@ -236,7 +237,8 @@ type NestedConflicts struct {
 
 // Note records an attempt after its function has returned.
 func (n *NestedConflicts) Note(buf *txbuf.Buffer) {
-	if n.table = buf.ConflictWithNested(); n.table == "" {
+	n.table = buf.ConflictWithNested()
+	if n.table == "" {
 		n.attempts = 0
 	} else {
 		n.attempts++

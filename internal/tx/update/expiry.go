@@ -74,7 +74,8 @@ func (tx *Tx) hideExpired(t *table.Table, r *txbuf.Row) (expired bool, err error
 		x.keys = make(map[*catalog.Partition][][]byte)
 	}
 	x.keys[p] = append(x.keys[p], bytes.Clone(r.Key)) // the row's key shares memory with its value
-	if x.bytes += len(r.Key) + tombstoneOverhead; x.bytes <= TombstoneBytesMax {
+	x.bytes += len(r.Key) + tombstoneOverhead
+	if x.bytes <= TombstoneBytesMax {
 		if !x.overflowed {
 			err = tx.buf.Expire(tx.ctx, t.Topic.Name, p.Number, r.Key)
 		}

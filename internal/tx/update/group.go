@@ -154,7 +154,8 @@ func (g *commitGroup) admit(s seat, run time.Duration) bool {
 func (g *commitGroup) leave() (last bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.present--; g.present == 0 {
+	g.present--
+	if g.present == 0 {
 		g.cancel()
 	}
 	return g.present == 0

@@ -19,7 +19,8 @@ func (tx *Tx) Context() context.Context {
 	if s.ctx != nil {
 		return s.ctx
 	}
-	if s.ctx, s.cancel = context.WithCancelCause(tx.ctx); s.ended {
+	s.ctx, s.cancel = context.WithCancelCause(tx.ctx)
+	if s.ended {
 		s.cancel(ErrTxDone)
 		return s.ctx
 	}
@@ -63,7 +64,8 @@ func (s *txScope) endWithLocked(other context.Context) {
 func (s *txScope) end() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ended = true; s.ctx == nil {
+	s.ended = true
+	if s.ctx == nil {
 		return nil
 	}
 	for _, stop := range s.stops {

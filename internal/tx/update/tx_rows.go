@@ -19,7 +19,8 @@ import (
 
 // GetRecord returns a row with its offset, which is base.NoOffset if there is no row or the transaction wrote it.
 func (tx *Tx) GetRecord(t *table.Table, key []byte) (r engine.Record, ok bool, err error) {
-	if r, ok, err = tx.GetRow(t, key, true); !ok {
+	r, ok, err = tx.GetRow(t, key, true)
+	if !ok {
 		r.Offset = base.NoOffset
 	}
 	return r, ok, err
@@ -112,12 +113,14 @@ func (tx *Tx) next(t *table.Table, rows **txbuf.Rows, keys store.KeyRange) (r tx
 		for i, p := range parts {
 			at[i] = p.At
 		}
-		if *rows, err = tx.buf.Scan(at, keys); err != nil {
+		*rows, err = tx.buf.Scan(at, keys)
+		if err != nil {
 			return r, false, tx.fail(t.MapError(err))
 		}
 	}
 	for {
-		if r, ok, err = (*rows).Next(); !ok {
+		r, ok, err = (*rows).Next()
+		if !ok {
 			return r, false, tx.fail(t.MapError(err))
 		}
 		if expired, err := tx.hideExpired(t, &r); !expired || err != nil {

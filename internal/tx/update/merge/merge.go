@@ -148,7 +148,8 @@ func (m *Merger) keyOf(buf *txbuf.Buffer, acks []engine.Acks) (key laneKey, ok b
 	}
 	if len(acks) == 1 {
 		key.acksIn, key.group, key.member = acks[0].In, acks[0].Group, acks[0].Member
-		if key.domain, ok = m.o.Committer.MergeDomain(key.acksIn); !ok {
+		key.domain, ok = m.o.Committer.MergeDomain(key.acksIn)
+		if !ok {
 			return key, false
 		}
 	}
@@ -167,11 +168,13 @@ func (m *Merger) enter(ctx context.Context, key laneKey) (l *lane, merges bool) 
 	deadline, ends := ctx.Deadline()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if l = m.lanes[key]; l == nil {
+	l = m.lanes[key]
+	if l == nil {
 		l = &lane{key: key, pause: pauseMin}
 		l.point.Window, m.lanes[key] = m.o.Window, l
 	}
-	if l.callers++; l.skip > 0 {
+	l.callers++
+	if l.skip > 0 {
 		l.skip--
 		return l, false
 	}
@@ -197,7 +200,8 @@ func (m *Merger) leave(l *lane, took time.Duration, err error) {
 	if err == nil {
 		*m.tookLocked(l.key) = took
 	}
-	if l.callers--; l.callers == 0 {
+	l.callers--
+	if l.callers == 0 {
 		delete(m.lanes, l.key)
 	}
 }
