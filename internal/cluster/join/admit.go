@@ -52,7 +52,8 @@ func (j *Joiner) serveJoin(ctx context.Context, req joinRequest) (joinReply, err
 		_, img, err = j.core.ChangeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
 			r := req.Broker
 			broker := img.Broker(r.Node)
-			if done = broker != nil && broker.Incarnation == r.Incarnation && broker.Directory == r.Directory; done {
+			done = broker != nil && broker.Incarnation == r.Incarnation && broker.Directory == r.Directory
+			if done {
 				return nil, nil // a repeated request
 			}
 			if len(req.Old) > 0 {

@@ -157,7 +157,8 @@ func (b *bootstrapPlanner) formCluster(fresh []helloResult) (bootstrapPlan, erro
 		return waitFor("node %d, which has topics, to form the cluster", fresh[i].Node), nil
 	}
 	slices.SortFunc(plan.founders, func(a, b identity.Member) int { return cmp.Compare(a.Node, b.Node) })
-	if plan.founders = plan.founders[:min(len(plan.founders), metadataVoters)]; !slices.Contains(plan.founders, b.self) {
+	plan.founders = plan.founders[:min(len(plan.founders), metadataVoters)]
+	if !slices.Contains(plan.founders, b.self) {
 		return waitFor("the first seeds to form the cluster"), nil
 	}
 	return plan, nil

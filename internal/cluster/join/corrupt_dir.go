@@ -73,7 +73,8 @@ func (j *Joiner) replaceCorrupt(ctx context.Context, there startupCheck, corrupt
 		if err := pause.Wait(ctx, nil); err != nil {
 			return fmt.Errorf("leat: node %d could not replace its corrupt metadata replica; was waiting for %s: %w", j.core.Self, waiting, err)
 		}
-		if there, err = j.queryPeers(ctx); err != nil {
+		there, err = j.queryPeers(ctx)
+		if err != nil {
 			return err
 		}
 	}

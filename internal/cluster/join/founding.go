@@ -73,7 +73,8 @@ func (j *Joiner) newFounding(h *engine.StandaloneState) (*founding, error) {
 		for i, id := range t.PartitionIDs {
 			at := 0
 			if own > 0 {
-				if at = first + i%own; i < own {
+				at = first + i%own
+				if i < own {
 					f.add(t.ID)
 				}
 			} else {

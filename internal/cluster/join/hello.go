@@ -101,7 +101,8 @@ func (j *Joiner) helloAll(ctx context.Context, nodes []identity.Member) []helloR
 		wg.Go(func() {
 			a := &all[i]
 			a.Member = m
-			if a.reply, a.err = rpc.Call[helloReply](ctx, j.core.Transport, m.RaftAddr, rpc.KindHello, j.hello()); a.err == nil && a.reply.ClusterID != "" {
+			a.reply, a.err = rpc.Call[helloReply](ctx, j.core.Transport, m.RaftAddr, rpc.KindHello, j.hello())
+			if a.err == nil && a.reply.ClusterID != "" {
 				timeout.Reset(helloGrace)
 			}
 		})

@@ -81,11 +81,13 @@ func (j *Joiner) Load() (err error) {
 	c := j.core
 	configured := identity.Config{NodeID: c.Self, ClusterID: c.Config.ClusterID, Standalone: c.Config.Held != nil, Renew: c.Config.RenewNodeID,
 		SeedsError: c.Config.SeedsError}
-	if j.identity, err = identity.Load(c.Store, c.Dir, configured); err != nil {
+	j.identity, err = identity.Load(c.Store, c.Dir, configured)
+	if err != nil {
 		return err
 	}
 	if j.identity.ClusterID == "" && c.Config.Held != nil {
-		if j.founding, err = j.newFounding(c.Config.Held); err != nil {
+		j.founding, err = j.newFounding(c.Config.Held)
+		if err != nil {
 			return err
 		}
 	}

@@ -162,7 +162,8 @@ func (l *locator) saveLocked() error {
 	}
 	stored := maps.Clone(*table)
 	if !l.claimed.Load() {
-		if delete(stored, l.core.Self); l.loaded.Node != 0 {
+		delete(stored, l.core.Self)
+		if l.loaded.Node != 0 {
 			stored[l.core.Self] = l.loaded
 		}
 	}
@@ -234,7 +235,8 @@ func (l *locator) awaitAccepted(ctx context.Context, own identity.Location) erro
 			return &engine.DirectoryError{Dir: l.core.Dir, Rule: fmt.Sprintf("node %d cannot move to %s because it has since run with another copy of this directory; "+
 				"start the node with its most recent directory", l.core.Self, own.Addr)}
 		}
-		if l.awaited = slices.DeleteFunc(l.awaited, func(node base.NodeID) bool { return slices.Contains(accepted, node) }); len(l.awaited) == 0 {
+		l.awaited = slices.DeleteFunc(l.awaited, func(node base.NodeID) bool { return slices.Contains(accepted, node) })
+		if len(l.awaited) == 0 {
 			break
 		}
 		if err := l.waitFor(ctx, l.awaited, nil, pause, nil); err != nil {
@@ -354,14 +356,16 @@ func (j *Joiner) takeClientAddr(ctx context.Context) (retry bool, err error) {
 	}
 	_, _, err = j.core.ChangeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
 		own := img.Broker(j.core.Self)
-		if retry = own != nil && own.RaftAddr == j.core.Name(); !retry {
+		retry = own != nil && own.RaftAddr == j.core.Name()
+		if !retry {
 			return nil, nil // a new node must have addresses of its own
 		}
 		for b := range img.Brokers() {
 			if b.ID == j.core.Self || b.ClientAddr != j.core.Config.ClientAddr {
 				continue
 			}
-			if retry = !j.runs(ctx, b); !retry {
+			retry = !j.runs(ctx, b)
+			if !retry {
 				break
 			}
 			if !b.Fenced {

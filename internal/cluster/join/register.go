@@ -92,7 +92,8 @@ func (j *Joiner) Register(ctx context.Context, startController func()) error {
 	for {
 		var err error
 		r := j.registration(j.identity.ClusterID)
-		if res, _, err = j.core.ChangeMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) { return &r, nil }); err == nil {
+		res, _, err = j.core.ChangeMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) { return &r, nil })
+		if err == nil {
 			break
 		}
 		retry := errors.Is(err, raftmeta.NodeIDInUse) // the previous incarnation holds the id until its session expires
@@ -104,7 +105,8 @@ func (j *Joiner) Register(ctx context.Context, startController func()) error {
 		}
 		if errors.Is(err, raftmeta.AddressInUse) {
 			var failed error
-			if retry, failed = j.takeClientAddr(ctx); retry {
+			retry, failed = j.takeClientAddr(ctx)
+			if retry {
 				startController()
 			}
 			err = errors.Join(err, failed)

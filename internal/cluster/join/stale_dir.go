@@ -396,7 +396,8 @@ func (j *Joiner) rebuild(ctx context.Context, there startupCheck, condition stri
 		if err := pause.Wait(ctx, nil); err != nil {
 			return fmt.Errorf("leat: node %d has a %s data directory and could not rejoin; was waiting for %s: %w", j.core.Self, condition, waiting, err)
 		}
-		if there, err = j.queryPeers(ctx); err != nil {
+		there, err = j.queryPeers(ctx)
+		if err != nil {
 			return err
 		}
 	}

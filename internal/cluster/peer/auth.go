@@ -45,7 +45,8 @@ func (c *conn) authenticate() error {
 		}
 		req := kmsg.NewPtrSASLAuthenticateRequest()
 		req.SASLAuthBytes = message
-		if response, err = c.exchange(req); err != nil {
+		response, err = c.exchange(req)
+		if err != nil {
 			return err
 		}
 		resp := response.(*kmsg.SASLAuthenticateResponse)

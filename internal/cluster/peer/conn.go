@@ -97,12 +97,14 @@ func (c *conn) writeChunk() error {
 			return err
 		}
 		n, err := c.net.Write(rest[:min(len(rest), pieceBytes)])
-		if rest = rest[n:]; err != nil || len(rest) == 0 {
+		rest = rest[n:]
+		if err != nil || len(rest) == 0 {
 			return err
 		}
 		c.link.mu.Lock()
 		if last := len(c.sent) - 1; last >= 0 {
-			if c.sent[last].deadline = c.sent[last].deadline.Add(2 * time.Since(began)); last == 0 {
+			c.sent[last].deadline = c.sent[last].deadline.Add(2 * time.Since(began))
+			if last == 0 {
 				c.await(c.sent[0].deadline)
 			}
 		}

@@ -122,7 +122,8 @@ func fetched(index *topicIndex, resp *kmsg.FetchResponse) ([]Fetched, error) {
 			}
 			f := &out[k]
 			f.HighWatermark, f.LastStable, f.LogStart = base.Offset(o.HighWatermark), base.Offset(o.LastStableOffset), base.Offset(o.LogStartOffset)
-			if f.Err = index.from.partition(&index.requested[k], o.ErrorCode, nil, o.CurrentLeader.LeaderID, o.CurrentLeader.LeaderEpoch); f.Err == nil {
+			f.Err = index.from.partition(&index.requested[k], o.ErrorCode, nil, o.CurrentLeader.LeaderID, o.CurrentLeader.LeaderEpoch)
+			if f.Err == nil {
 				f.Batches, f.Err = splitBatches(o.RecordBatches)
 				for _, a := range o.AbortedTransactions {
 					f.Aborted = append(f.Aborted, Aborted{a.ProducerID, base.Offset(a.FirstOffset)})

@@ -94,7 +94,8 @@ func appendRequest(dst []byte, req kmsg.Request, correlation int32, clientID str
 func decode(a *api, version int16, b []byte, limit int64) (kmsg.Response, error) {
 	var err error
 	if a.ResponseHeaderHasTags(version) { // the header has tagged fields
-		if b, err = wire.SkipTags(b); err != nil {
+		b, err = wire.SkipTags(b)
+		if err != nil {
 			return nil, fmt.Errorf("response to %s version %d: %w", a.Key.Name(), version, err)
 		}
 	}

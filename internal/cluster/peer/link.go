@@ -57,7 +57,8 @@ func (l *link) start(ctx context.Context, c *Call) error {
 	}
 	l.mu.Lock()
 	if l.closed == nil && !l.running {
-		if l.running = l.node.pool.spawn(l.run); !l.running {
+		l.running = l.node.pool.spawn(l.run)
+		if !l.running {
 			l.closed = ErrClosed
 		}
 	}

@@ -180,7 +180,8 @@ func (n *node) abandon(l *link, c *Call) {
 func (n *node) await(more int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.waiting += more; more > 0 {
+	n.waiting += more
+	if more > 0 {
 		n.interruptAbandonedLocked()
 	}
 }

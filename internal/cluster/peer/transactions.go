@@ -94,7 +94,8 @@ func (p *Pool) WriteTxnMarkers(ctx context.Context, id base.NodeID, list []Marke
 				indexes[i].match(t.Topic, [16]byte{}, op.Partition, op.ErrorCode)
 			}
 		}
-		if out[i], err = matched(indexes[i], indexes[i].errs); err != nil {
+		out[i], err = matched(indexes[i], indexes[i].errs)
+		if err != nil {
 			return nil, err
 		}
 	}
