@@ -127,7 +127,8 @@ func createACLs(ctx context.Context, c *conn, req *kmsg.CreateACLsRequest) kmsg.
 		if denied != nil {
 			err = denied
 		}
-		if errs[i] = err; err == nil {
+		errs[i] = err
+		if err == nil {
 			rules, of = append(rules, r), append(of, i)
 		}
 	}

@@ -135,7 +135,8 @@ func (c *conn) authenticateWithoutSASL() error {
 	var identity access.Identity
 	err := errNotAuthenticated
 	if cert := c.certificate(); cert != nil && !d.policy.RequireSASL {
-		if identity, err = d.checkCertificate(c, access.Login{Certificate: cert, Host: c.client.Host}); err == nil {
+		identity, err = d.checkCertificate(c, access.Login{Certificate: cert, Host: c.client.Host})
+		if err == nil {
 			err = c.setIdentity(identity, nil)
 		}
 	} else if d.policy.Anonymous {
@@ -270,7 +271,8 @@ func (c *conn) saslStep(message []byte) (user string, response []byte, err error
 	presented := access.Login{Mechanism: l.mechanism, Host: c.client.Host}
 	switch l.mechanism {
 	case sasl.Plain:
-		if presented.User, presented.Password, err = sasl.ParsePlain(message); err == nil {
+		presented.User, presented.Password, err = sasl.ParsePlain(message)
+		if err == nil {
 			err = access.ValidateUser(presented.User)
 		}
 		if err != nil {
@@ -289,7 +291,8 @@ func (c *conn) saslStep(message []byte) (user string, response []byte, err error
 		if l.token != nil { // the content of the client's acknowledgement is ignored
 			return "", nil, l.token
 		}
-		if presented.User, presented.Token, err = sasl.ParseBearer(message); err != nil {
+		presented.User, presented.Token, err = sasl.ParseBearer(message)
+		if err != nil {
 			return "", nil, err
 		}
 		if err = c.awaitAuthThrottle(""); err != nil {
@@ -316,7 +319,8 @@ func (c *conn) saslStep(message []byte) (user string, response []byte, err error
 		return l.user, nil, err
 	}
 	l.guess = rand.Text() // a proof does not reveal whether its password was tried before
-	if response, err = l.scram.Finish(message); err != nil {
+	response, err = l.scram.Finish(message)
+	if err != nil {
 		return l.user, nil, err
 	}
 	return l.user, response, c.setIdentity(access.Identity{User: l.user, Node: l.isNode}, l.keys)

@@ -78,7 +78,8 @@ func (g *authThrottle) reserve(now time.Time, host, user string) (wait time.Dura
 	defer g.mu.Unlock()
 	ofAddr, ofUser := g.buckets(host, user)
 	first, second := ofAddr.wait(now, addrThrottle), ofUser.wait(now, userThrottle)
-	if wait = max(first, second); wait > authDelayMax {
+	wait = max(first, second)
+	if wait > authDelayMax {
 		return 0, false
 	}
 	ofAddr.next, ofUser.next = now.Add(first), now.Add(second)

@@ -139,7 +139,8 @@ func (d *authenticator) nodeKeys() (k access.Keys, ok bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.secret != secret {
-		if d.cachedNodeKeys, err = sasl.NewKeys(sasl.ScramSHA256, secret); err != nil {
+		d.cachedNodeKeys, err = sasl.NewKeys(sasl.ScramSHA256, secret)
+		if err != nil {
 			return k, false, err
 		}
 		d.secret = secret
@@ -270,7 +271,8 @@ func (d *authenticator) isCurrent(c *conn, checked map[passwordCheck]bool) bool 
 	check := passwordCheck{a.password, string(k.Stored)}
 	matches, known := checked[check]
 	if !known {
-		if matches = sasl.Matches(a.mechanism, a.password, k); checked != nil {
+		matches = sasl.Matches(a.mechanism, a.password, k)
+		if checked != nil {
 			checked[check] = matches
 		}
 	}

@@ -17,7 +17,8 @@ func describeClientQuotas(ctx context.Context, c *conn, req *kmsg.DescribeClient
 	if err == nil {
 		filter, err = newQuotaFilter(req)
 	}
-	if resp.ErrorCode, resp.ErrorMessage = c.describe(err); err != nil {
+	resp.ErrorCode, resp.ErrorMessage = c.describe(err)
+	if err != nil {
 		return resp
 	}
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{} // null only on error
@@ -28,7 +29,8 @@ func describeClientQuotas(ctx context.Context, c *conn, req *kmsg.DescribeClient
 		o := kmsg.NewDescribeClientQuotasResponseEntry()
 		for kind, n := range e.Parts {
 			part := kmsg.NewDescribeClientQuotasResponseEntryEntity()
-			if part.Type = kind; !n.Default {
+			part.Type = kind
+			if !n.Default {
 				part.Name = &n.Name
 			}
 			o.Entity = append(o.Entity, part)
@@ -108,7 +110,8 @@ func alterClientQuotas(ctx context.Context, c *conn, req *kmsg.AlterClientQuotas
 	times := make(map[access.QuotaEntity]int, len(req.Entries))
 	entities, errs := make([]access.QuotaEntity, len(req.Entries)), make([]error, len(req.Entries))
 	for i := range req.Entries {
-		if entities[i], errs[i] = quotaEntity(&req.Entries[i]); errs[i] == nil {
+		entities[i], errs[i] = quotaEntity(&req.Entries[i])
+		if errs[i] == nil {
 			times[entities[i]]++
 		}
 	}

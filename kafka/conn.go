@@ -206,7 +206,8 @@ func (c *conn) watchInput() (input <-chan struct{}, end func() error) {
 	}()
 	return done, func() error {
 		_ = c.net.SetReadDeadline(time.Unix(1, 0)) // unblocks the goroutine; fails only if that read does
-		if <-done; errors.Is(err, os.ErrDeadlineExceeded) {
+		<-done
+		if errors.Is(err, os.ErrDeadlineExceeded) {
 			return nil
 		}
 		return err

@@ -143,7 +143,8 @@ func (f *fetcher) await(minBytes int, wait time.Duration) (held int64, err error
 	need := int64(f.limit) / 3 * 4 // a pooled buffer is up to a third larger than its content
 	for {
 		// Disk reads allocate, so reserve the memory first.
-		if held, err = c.acquire(c.responses, need); err != nil {
+		held, err = c.acquire(c.responses, need)
+		if err != nil {
 			return 0, err
 		}
 		total, urgent := f.readAll()
@@ -223,7 +224,8 @@ func (f *fetcher) watch(wake chan struct{}) {
 		if one.watched != nil {
 			one.watched.Unwatch(wake)
 		}
-		if one.watched = one.replica; one.watched != nil {
+		one.watched = one.replica
+		if one.watched != nil {
 			one.watched.Watch(wake)
 		}
 	}

@@ -157,7 +157,8 @@ func (f *fetcher) readParallel() (n int) {
 		return 0
 	}
 	for most := 0; n < len(f.parts); n++ {
-		if most += min(max(f.parts[n].maxBytes, 0), f.limit); most > f.limit {
+		most += min(max(f.parts[n].maxBytes, 0), f.limit)
+		if most > f.limit {
 			break
 		}
 	}

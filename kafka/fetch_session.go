@@ -138,7 +138,8 @@ func (ss *sessions) begin(c *conn, req *kmsg.FetchRequest) (s *fetchSession, inc
 		ss.removeLocked(s)
 		return nil, false, None
 	}
-	if s.epoch++; s.epoch <= 0 {
+	s.epoch++
+	if s.epoch <= 0 {
 		s.epoch = 1
 	}
 	ss.useLocked(c, s)

@@ -390,7 +390,8 @@ func (c *conn) fetchOffsetsOfOne(ctx context.Context, req *kmsg.OffsetFetchReque
 	}
 	if !c.isAllowed(ctx, access.OnGroup(kmsg.ACLOperationDescribe, req.Group)) {
 		resp := kmsg.NewPtrOffsetFetchResponse()
-		if resp.ErrorCode = int16(GroupAuthorizationFailed); req.Version < 2 { // only per-partition error codes exist
+		resp.ErrorCode = int16(GroupAuthorizationFailed)
+		if req.Version < 2 { // only per-partition error codes exist
 			reject(resp, req.Topics, GroupAuthorizationFailed)
 		}
 		return resp

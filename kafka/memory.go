@@ -37,7 +37,8 @@ func (b *budget) try(n int64) bool {
 // acquire blocks until it has acquired n bytes, capped at the budget's total. It returns the amount
 // to release, or ctx's cause. Free bytes are acquired even if ctx is done.
 func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
-	if n = min(n, b.total); b.try(n) {
+	n = min(n, b.total)
+	if b.try(n) {
 		return n, nil
 	}
 	b.waiting.Add(1)

@@ -93,7 +93,8 @@ func metadata(ctx context.Context, c *conn, req *kmsg.MetadataRequest) kmsg.Resp
 		}
 		found, unknown := c.findForMetadata(&req.Topics[i], denied.of(i))
 		at := len(resp.Topics)
-		if resp.Topics = append(resp.Topics, found); !unknown {
+		resp.Topics = append(resp.Topics, found)
+		if !unknown {
 			continue
 		}
 		var t Topic

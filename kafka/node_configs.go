@@ -251,7 +251,8 @@ func (c *conn) alterNode(ctx context.Context, name string, a ConfigAlteration) e
 	switch {
 	case name == "":
 	case members != nil:
-		if node, _, err = c.member(members, name); err != nil {
+		node, _, err = c.member(members, name)
+		if err != nil {
 			return err
 		}
 	case name != strconv.Itoa(int(c.server.self)):

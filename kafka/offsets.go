@@ -153,7 +153,8 @@ func setOffset(r Replica, at base.Offset, now base.LeaderEpoch, o *kmsg.ListOffs
 	epoch := now
 	if at < r.HighWatermark() {
 		var err error
-		if epoch, err = r.EpochAt(at); err != nil {
+		epoch, err = r.EpochAt(at)
+		if err != nil {
 			return err
 		}
 	}

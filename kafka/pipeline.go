@@ -53,7 +53,8 @@ func (l *pipeline) next() *response {
 	}
 	a := l.responses[0]
 	l.responses[0] = nil
-	if l.responses = l.responses[1:]; len(l.responses) == 0 {
+	l.responses = l.responses[1:]
+	if len(l.responses) == 0 {
 		l.responses = nil // an idle connection retains no backing array
 	}
 	l.writing = true

@@ -370,11 +370,13 @@ func (s *Server) toStored(ctx context.Context, batch []byte, h recordbatch.Heade
 		defer s.releaseDecompressor(d)
 		rules.Limits.Decompressor = d
 	}
-	if h, err = recordbatch.Validate(batch, rules.Limits); err != nil {
+	h, err = recordbatch.Validate(batch, rules.Limits)
+	if err != nil {
 		return none, err
 	}
 	if recode {
-		if batch, err = recompress(batch, &h, rules.Limits.Decompressor, rules.Codec); err != nil {
+		batch, err = recompress(batch, &h, rules.Limits.Decompressor, rules.Codec)
+		if err != nil {
 			return none, err
 		}
 		if limit := rules.Limits.MaxBatchBytes; limit > 0 && len(batch) > limit {
@@ -402,7 +404,8 @@ func recompress(batch []byte, h *recordbatch.Header, d *recordbatch.Decompressor
 	for it.Next() {
 		rec := it.Record()
 		var err error
-		if headers, err = rec.Headers(headers[:0]); err != nil {
+		headers, err = rec.Headers(headers[:0])
+		if err != nil {
 			return nil, err
 		}
 		if err := b.Append(rec.Timestamp, rec.Key, rec.Value, headers); err != nil {

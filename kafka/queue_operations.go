@@ -32,7 +32,8 @@ func operateQueue(ctx context.Context, c *conn, backend queueOperator, req *queu
 	} else {
 		result, err = c.authorizedOperation(ctx, func(ctx context.Context, req *queueapi.Request, authorize queueapi.Authorize) (resp queueapi.Response, err error) {
 			if req.Op == queueapi.ListJobs || req.Op == queueapi.ListSchedules {
-				if c.reserved, err = c.acquire(c.responses, queueResponseBytes); err != nil {
+				c.reserved, err = c.acquire(c.responses, queueResponseBytes)
+				if err != nil {
 					return resp, err
 				}
 				c.resumeUse()
@@ -40,7 +41,8 @@ func operateQueue(ctx context.Context, c *conn, backend queueOperator, req *queu
 			return backend.OperateQueue(ctx, req, authorize)
 		}, req)
 	}
-	if result.ErrorCode, _ = c.describe(err); err != nil {
+	result.ErrorCode, _ = c.describe(err)
+	if err != nil {
 		result.Error = err.Error() // the backend's wording is for Kafka's own requests
 	}
 	resp := kmsg.NewPtrDescribeShareGroupOffsetsResponse()

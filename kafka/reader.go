@@ -51,7 +51,8 @@ func (r *reader) wait() (err error) {
 	waitErr := r.raw.Read(func(fd uintptr) bool {
 		buf := r.pool.Get().(*[readBufferBytes]byte)
 		var again bool
-		if n, again, err = readNow(fd, buf[:]); again || n <= 0 {
+		n, again, err = readNow(fd, buf[:])
+		if again || n <= 0 {
 			r.pool.Put(buf)
 			return !again
 		}

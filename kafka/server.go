@@ -168,7 +168,8 @@ func NewServer(b Backend, o Options) (*Server, error) {
 	s.now = base.Steady(b.Clock())
 	if o.Access != nil {
 		var err error
-		if s.auth, err = newAuthenticator(s); err != nil {
+		s.auth, err = newAuthenticator(s)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -317,7 +318,8 @@ func (s *Server) accept(ln net.Listener) error {
 		nc, err := ln.Accept()
 		switch {
 		case err == nil:
-			if backoff.Reset(); !failing.IsZero() {
+			backoff.Reset()
+			if !failing.IsZero() {
 				s.opts.Logger.Info("kafka: accepting connections again", "after", time.Since(failing).Round(time.Millisecond))
 				failing = time.Time{}
 			}
@@ -390,7 +392,8 @@ func (s *Server) start(nc net.Conn) {
 		c.run()
 		s.mu.Lock()
 		delete(s.conns, c)
-		if a.conns--; a.conns == 0 {
+		a.conns--
+		if a.conns == 0 {
 			delete(s.perAddr, host)
 		}
 		s.mu.Unlock()

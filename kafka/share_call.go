@@ -87,7 +87,8 @@ func (s *shareCall) name(place sharePlace, batches []ackBatch) {
 
 // open waits for the request's turn in its session. Unless it fails, the caller must call close.
 func (s *shareCall) open(epoch int32) (err error) {
-	if s.turn, err = s.conn.server.shareSessions.take(s.conn, s.key, epoch); err != nil {
+	s.turn, err = s.conn.server.shareSessions.take(s.conn, s.key, epoch)
+	if err != nil {
 		return err
 	}
 	s.turn.begin()
@@ -114,7 +115,8 @@ func (s *shareCall) close(epoch int32) {
 func (s *shareCall) prepare(ctx context.Context, parts []*sharePart, renews bool) {
 	for _, p := range parts {
 		p.acks, p.ackErr = convertAcks(p.batches, renews, s.renewable)
-		if p.topic = s.conn.server.backend.TopicByID(p.topicID); p.topic == nil {
+		p.topic = s.conn.server.backend.TopicByID(p.topicID)
+		if p.topic == nil {
 			p.fail(errUnknownShareTopic)
 		}
 	}
@@ -206,10 +208,12 @@ func (s *shareCall) exchange(ctx context.Context) {
 		if req.MaxRecords > 0 {
 			p.downloading = res.Downloading
 		}
-		if p.acks = nil; res.AckErrs != nil {
+		p.acks = nil
+		if res.AckErrs != nil {
 			p.ackErr = res.AckErrs[0]
 		}
-		if p.deliveries, p.alone = res.Deliveries, res.Suspects || res.Refused > shareQuotaBytesMin; res.ReadErr != nil {
+		p.deliveries, p.alone = res.Deliveries, res.Suspects || res.Refused > shareQuotaBytesMin
+		if res.ReadErr != nil {
 			p.fail(res.ReadErr)
 		} else if len(res.Deliveries) > 0 || res.More || res.Refused > 0 || res.Suspects && !req.Suspect {
 			p.ready.Store(true)

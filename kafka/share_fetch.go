@@ -41,7 +41,8 @@ func shareFetch(ctx context.Context, c *conn, req *kmsg.ShareFetchRequest) kmsg.
 	resp, err := c.shareFetch(ctx, req, poll)
 	if err != nil {
 		resp = kmsg.NewPtrShareFetchResponse()
-		if resp.ErrorCode, resp.ErrorMessage = c.describe(err); Code(resp.ErrorCode) == ShareSessionLimitReached {
+		resp.ErrorCode, resp.ErrorMessage = c.describe(err)
+		if Code(resp.ErrorCode) == ShareSessionLimitReached {
 			poll.wait(nil, nil) // the Java client retries at once
 		}
 	}
@@ -131,7 +132,8 @@ func (f *shareFetcher) await(ctx context.Context, poll *longPoll) error {
 		n, held := f.divide(), int64(0)
 		if n > 0 {
 			var err error
-			if held, err = c.acquire(c.responses, int64(max(f.bytes, shareReserveBytesMin))); err != nil {
+			held, err = c.acquire(c.responses, int64(max(f.bytes, shareReserveBytesMin)))
+			if err != nil {
 				return err
 			}
 		}
@@ -141,7 +143,8 @@ func (f *shareFetcher) await(ctx context.Context, poll *longPoll) error {
 			return nil
 		}
 		c.responses.release(held)
-		if asked += n; n > 0 && asked < len(f.fetched) {
+		asked += n
+		if n > 0 && asked < len(f.fetched) {
 			continue // even without a wait, every partition gets its chance
 		} else if n > 0 {
 			base.Signal(f.session.wake) // others may be ready
@@ -155,7 +158,8 @@ func (f *shareFetcher) await(ctx context.Context, poll *longPoll) error {
 			return nil
 		}
 		if f.authz != nil && f.authz != c.currentAuthz() {
-			if f.authz = c.authz; f.authorizeGroup(ctx) != nil {
+			f.authz = c.authz
+			if f.authorizeGroup(ctx) != nil {
 				return nil // the next request gets the error
 			}
 			f.authorizeTopics(ctx, f.parts)
@@ -198,7 +202,8 @@ func (f *shareFetcher) divide() int {
 			continue
 		}
 		if p.alone {
-			if most = 1; len(chosen) > 0 {
+			most = 1
+			if len(chosen) > 0 {
 				break
 			}
 		}
@@ -218,7 +223,8 @@ func (f *shareFetcher) response() *kmsg.ShareFetchResponse {
 	resp.AcquisitionLockTimeoutMillis = f.lockMillis
 	var included []*sharePart
 	for _, p := range f.parts {
-		if p.code = None; p.named || p.err != nil || len(p.deliveries) > 0 {
+		p.code = None
+		if p.named || p.err != nil || len(p.deliveries) > 0 {
 			included = append(included, p)
 		}
 	}
@@ -289,7 +295,8 @@ func (l *longPoll) shorten(d time.Duration) {
 	if l.duration <= d {
 		return
 	}
-	if l.duration = d; l.timer != nil {
+	l.duration = d
+	if l.timer != nil {
 		l.timer.Reset(d)
 	}
 }

@@ -127,7 +127,8 @@ func alterShareGroupOffsets(ctx context.Context, c *conn, req *kmsg.AlterShareGr
 	req.Topics, not = split(req.Topics, c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(req.Topics), func(i int) string { return req.Topics[i].Topic }))
 	resp := kmsg.NewPtrAlterShareGroupOffsetsResponse()
 	if len(req.Topics) > 0 || len(not) == 0 { // a request that is denied as a whole creates no group
-		if resp, _ = c.server.backend.ServeGroup(ctx, c.client, req).(*kmsg.AlterShareGroupOffsetsResponse); resp == nil {
+		resp, _ = c.server.backend.ServeGroup(ctx, c.client, req).(*kmsg.AlterShareGroupOffsetsResponse)
+		if resp == nil {
 			return nil // late request, as in deleteGroups
 		}
 	}

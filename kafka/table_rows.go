@@ -64,7 +64,8 @@ func (c *conn) readRows(ctx context.Context, backend tableReader, field []byte) 
 	if req.Op == tableapi.Scan {
 		need += int64(topic.NumPartitions()) * scanPartitionBytes
 	}
-	if c.reserved, err = c.acquire(c.responses, need); err != nil {
+	c.reserved, err = c.acquire(c.responses, need)
+	if err != nil {
 		return nil, err
 	}
 	c.resumeUse()

@@ -37,7 +37,8 @@ var untimed = []kmsg.Key{kmsg.JoinGroup, kmsg.SyncGroup, kmsg.SASLHandshake, kms
 
 // beginUse starts quota accounting for a request. Without quotas it costs one lookup.
 func (c *conn) beginUse(r *request) {
-	if c.use.quotas = c.quotas(); c.use.quotas != nil {
+	c.use.quotas = c.quotas()
+	if c.use.quotas != nil {
 		c.use = quotaUse{quotas: c.use.quotas, key: r.api.Key, version: r.version, begun: time.Now()}
 	}
 }
@@ -210,7 +211,8 @@ func (c *conn) chargePartitions(ctx context.Context, name string, total int32, a
 // most one buffer, to detect a disconnect.
 func (c *conn) waitThrottle() error {
 	wait := c.use.wait
-	if c.use.wait = 0; wait <= 0 {
+	c.use.wait = 0
+	if wait <= 0 {
 		return nil
 	}
 	begun := c.server.now()

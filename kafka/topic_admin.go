@@ -288,7 +288,8 @@ func deleteRecords(ctx context.Context, c *conn, req *kmsg.DeleteRecordsRequest)
 				}, err
 			}, func(err error) {
 				o := kmsg.NewDeleteRecordsResponseTopicPartition()
-				if o.Partition, o.LowWatermark = p.Partition, int64(start); err != nil {
+				o.Partition, o.LowWatermark = p.Partition, int64(start)
+				if err != nil {
 					o.ErrorCode, o.LowWatermark = int16(c.code(err)), -1
 				}
 				resp.Topics[i].Partitions = append(resp.Topics[i].Partitions, o)

@@ -58,7 +58,8 @@ func newCopier(r *run, stopping, finish context.Context) *copier {
 // copy copies until the mirror stops. A signal on reshaped starts a survey.
 func (c *copier) copy(reshaped <-chan struct{}) {
 	var err error
-	if c.fetcher.client, err = c.source.newClient(); err != nil {
+	c.fetcher.client, err = c.source.newClient()
+	if err != nil {
 		c.tracker.report(targetFault, err)
 		return
 	}
@@ -79,7 +80,8 @@ func (c *copier) copy(reshaped <-chan struct{}) {
 		default:
 		}
 		results, wait := c.fetcher.results, time.Until(c.surveyAt)
-		if c.fetcher.start(ctx, c.cursors); c.head() != nil {
+		c.fetcher.start(ctx, c.cursors)
+		if c.head() != nil {
 			throttled := c.producer.throttledAfter(time.Now()) // must not count against a transaction
 			if throttled == 0 {
 				c.step(ctx)
@@ -130,14 +132,16 @@ func (c *copier) poll(ctx context.Context) *chunk {
 // step copies one round, or with exactly-once the rounds of one transaction, and commits.
 func (c *copier) step(ctx context.Context) {
 	c.verifyQueue(ctx)
-	if c.raiseBounds(ctx); c.head() == nil {
+	c.raiseBounds(ctx)
+	if c.head() == nil {
 		return
 	}
 	r, done := &c.round, newProgress()
 	defer r.reset()
 	var err error // of the producer as a whole
 	for began := time.Now(); ; {
-		if c.fill(ctx, done); r.bytes > 0 && !c.limiter.Wait(int64(r.bytes), ctx.Done()) {
+		c.fill(ctx, done)
+		if r.bytes > 0 && !c.limiter.Wait(int64(r.bytes), ctx.Done()) {
 			return // with a limit, a transaction has one round
 		}
 		if r.sent > 0 {
@@ -157,7 +161,8 @@ func (c *copier) step(ctx context.Context) {
 	if r.halted != nil && r.halted.running {
 		c.fail(r.halted, r.haltErr)
 	}
-	if c.commit(c.finish); len(done.counts) > 0 {
+	c.commit(c.finish)
+	if len(done.counts) > 0 {
 		c.surveyBy(c.surveyed.Add(c.surveyInterval(false)))
 	}
 }

@@ -34,7 +34,8 @@ func (c *copier) createTarget(ctx context.Context, r *route) (*topic, error) {
 	}
 	sources := make([]*topic, len(names))
 	for i, name := range names {
-		if sources[i] = described[name]; sources[i].err != nil {
+		sources[i] = described[name]
+		if sources[i].err != nil {
 			return nil, sources[i].err
 		}
 		if sources[i].isCompacted() != sources[0].isCompacted() {
@@ -88,7 +89,8 @@ func (c *cluster) create(ctx context.Context, name string, sources []*topic) (*t
 	var t *topic
 	err = retryWhile(ctx, func() error {
 		all, err := c.describe(ctx, []string{name}, maxMessageBytes, leatTable)
-		if t = all[name]; err != nil {
+		t = all[name]
+		if err != nil {
 			return err
 		}
 		return t.err

@@ -78,7 +78,8 @@ func (e *echoReader) read(ctx context.Context, p probe, offset int64) (*recordba
 		}
 	}
 	size := int32(1)
-	if p.lookup = !p.isLocal; p.isLocal {
+	p.lookup = !p.isLocal
+	if p.isLocal {
 		size = echoFetchBytes
 	}
 	data, err := p.fetch(ctx, offset, size, false)

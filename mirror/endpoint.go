@@ -147,7 +147,8 @@ func (e Endpoint) open(side string, cfg *Config, closed func(error)) (*cluster, 
 		c.dial = c.link.dial
 	}
 	var err error
-	if c.admin, err = c.newClient(); err != nil {
+	c.admin, err = c.newClient()
+	if err != nil {
 		c.stop()
 		return nil, err
 	}

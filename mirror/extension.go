@@ -31,7 +31,8 @@ func (c *copier) connect(ctx context.Context) (err error) {
 		if e.timeout <= c.usualTimeout() {
 			e.timeout = 0
 		}
-		if c.producer, err = newProducer(ctx, c.target, c.cfg, e.timeout); e.timeout == 0 || !errors.Is(err, kerr.InvalidTransactionTimeout) {
+		c.producer, err = newProducer(ctx, c.target, c.cfg, e.timeout)
+		if e.timeout == 0 || !errors.Is(err, kerr.InvalidTransactionTimeout) {
 			return err
 		}
 	}
@@ -43,7 +44,8 @@ func (c *copier) timeTransaction(done *progress, failed bool) (timedOut bool) {
 	if took < usual {
 		return false
 	}
-	if timedOut = failed && took >= e.timeout; timedOut {
+	timedOut = failed && took >= e.timeout
+	if timedOut {
 		// An outage takes long too, so the limit is what the smallest round may need.
 		r := &c.round
 		bytes := min(r.wireBytes(), windowMin+r.largest) + min(len(done.counts), windowMin/copyOverhead)*checkpointBytes

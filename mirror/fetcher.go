@@ -148,7 +148,8 @@ func (f *fetcher) finish(result *fetch) (chunks []*chunk) {
 			c.failed, c.cursor.fetchFailed = f.source.partitionError(t, n, err), true
 		} else {
 			c.data, c.reader, c.end = p, newReader(p, c.from, f.buffer), endOf(p, c.from)
-			if c.cursor.fetchFrom = c.end; c.end > c.from {
+			c.cursor.fetchFrom = c.end
+			if c.end > c.from {
 				f.rotation = c.cursor.index + 1
 			}
 		}

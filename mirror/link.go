@@ -172,7 +172,8 @@ func (c *linkConn) Read(b []byte) (int, error) {
 			break
 		}
 	}
-	if c.note(&c.read, err); err == nil {
+	c.note(&c.read, err)
+	if err == nil {
 		c.link.received(c, c.read.movingSince())
 	}
 	return n, err
@@ -247,7 +248,8 @@ func (d *deadline) set(t time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.first = time.Time{}
-	if d.began, d.timeout = time.Now(), time.Until(t); d.timeout > 0 {
+	d.began, d.timeout = time.Now(), time.Until(t)
+	if d.timeout > 0 {
 		t = t.Add(d.drain)
 	}
 	return d.apply(t)
@@ -258,7 +260,8 @@ func (d *deadline) allow(drain time.Duration) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	isLonger := drain > d.drain
-	if d.drain = drain; isLonger && d.timeout > 0 {
+	d.drain = drain
+	if isLonger && d.timeout > 0 {
 		return d.apply(time.Now().Add(d.timeout + drain))
 	}
 	return nil
@@ -294,7 +297,8 @@ func (d *deadline) isDraining() bool {
 func (d *deadline) renew() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.moved = time.Now(); d.timeout > 0 {
+	d.moved = time.Now()
+	if d.timeout > 0 {
 		_ = d.apply(d.moved.Add(d.timeout + d.drain)) // fails only on a closed connection, which the next call reports
 	}
 	d.first = cmp.Or(d.first, d.moved)

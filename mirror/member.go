@@ -54,7 +54,8 @@ func (m *member) run(ctx context.Context, flushed <-chan struct{}, report func(R
 	lasting := base.NewBackoff(base.SystemClock{}, retryMin, m.source.pace.heartbeat()) // for faults that need an operator
 	for {
 		var err error
-		if joined = joined && m.session <= m.sessionTimeout(); joined { // a join ends an extension
+		joined = joined && m.session <= m.sessionTimeout()
+		if joined { // a join ends an extension
 			err = m.heartbeat(ctx)
 		} else if now, failed := m.join(ctx); failed != nil {
 			err = failed
@@ -124,7 +125,8 @@ func (m *member) join(ctx context.Context) (Role, error) {
 	sync.ProtocolType, sync.Protocol = &req.ProtocolType, &m.protocol
 	if joined.LeaderID == joined.MemberID {
 		role = Active
-		if sync.GroupAssignment, err = m.assign(ctx, joined); err != nil {
+		sync.GroupAssignment, err = m.assign(ctx, joined)
+		if err != nil {
 			return Joining, err
 		}
 	}
@@ -181,7 +183,8 @@ func (m *member) commit(ctx context.Context, offsets map[base.TopicPartition]com
 			continue
 		}
 		for tp, err := range m.commitPart(ctx, part) {
-			if failed[tp] = err; !isAny(err, kerr.UnknownTopicOrPartition, kerr.TopicAuthorizationFailed, kerr.OffsetMetadataTooLarge) {
+			failed[tp] = err
+			if !isAny(err, kerr.UnknownTopicOrPartition, kerr.TopicAuthorizationFailed, kerr.OffsetMetadataTooLarge) {
 				outage = err
 			}
 		}

@@ -147,7 +147,8 @@ func (c *client) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) 
 	if failed := c.bounded(ctx, func(ctx context.Context) error {
 		if id, ok := c.coordinators.Load(group); ok {
 			direct := *req // kgo may still set its version after ctx has ended
-			if resp, err = direct.RequestWith(ctx, c.Broker(id.(int))); succeeded() {
+			resp, err = direct.RequestWith(ctx, c.Broker(id.(int)))
+			if succeeded() {
 				return nil
 			}
 			c.coordinators.Delete(group)
@@ -155,7 +156,8 @@ func (c *client) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) 
 		resp, err = nil, admin.ErrNoResult
 		for _, shard := range c.RequestSharded(ctx, req) {
 			resp, _ = shard.Resp.(*kmsg.OffsetFetchResponse)
-			if err = shard.Err; succeeded() {
+			err = shard.Err
+			if succeeded() {
 				c.coordinators.Store(group, int(shard.Meta.NodeID))
 			}
 		}
@@ -190,7 +192,8 @@ func (c *cluster) commit(ctx context.Context, req *kmsg.OffsetCommitRequest, off
 		}
 	}
 	for tp, err := range failed {
-		if failed[tp] = c.groupError(req.Group, err); err == nil {
+		failed[tp] = c.groupError(req.Group, err)
+		if err == nil {
 			delete(failed, tp)
 		}
 	}

@@ -134,7 +134,8 @@ func (p probe) scan(ctx context.Context, from, to int64, each func(*recordbatch.
 			if err != nil {
 				return err
 			}
-			if r = newReader(data, from, buffer); len(data.RecordBatches) == 0 {
+			r = newReader(data, from, buffer)
+			if len(data.RecordBatches) == 0 {
 				return p.wrap(admin.ErrNoResult)
 			}
 			return nil

@@ -64,7 +64,8 @@ func newProducer(ctx context.Context, target *cluster, cfg *Config, timeout time
 		p.id, p.group = mirrorstate.SourcePrefix+cfg.Name, mirrorstate.TargetPrefix+cfg.Name
 		options = append(options, kgo.TransactionalID(p.id))
 	}
-	if p.client, err = target.newClient(options...); err != nil {
+	p.client, err = target.newClient(options...)
+	if err != nil {
 		return nil, err
 	}
 	if err := p.check(ctx); err != nil {
@@ -158,7 +159,8 @@ func (p *producer) send(ctx context.Context, r *round, report func(error)) (err 
 		ctx, cancel := context.WithCancelCause(ctx)
 		var watching sync.WaitGroup
 		watching.Go(func() { cancel(p.watch(ctx, slowestTime(r.wireBytes()), report)) })
-		if p.awaitTopics(ctx, unloaded); p.Flush(ctx) != nil {
+		p.awaitTopics(ctx, unloaded)
+		if p.Flush(ctx) != nil {
 			err = context.Cause(ctx)
 		}
 		cancel(nil)
@@ -178,7 +180,8 @@ func (p *producer) awaitTopics(ctx context.Context, topics map[string]bool) {
 	for topic := range topics {
 		for {
 			leader, _, err := p.PartitionLeader(topic, 0)
-			if p.loaded[topic] = leader >= 0; leader >= 0 || err != nil || p.BufferedProduceRecords() == 0 || pause.Wait(ctx, nil) != nil {
+			p.loaded[topic] = leader >= 0
+			if leader >= 0 || err != nil || p.BufferedProduceRecords() == 0 || pause.Wait(ctx, nil) != nil {
 				break
 			}
 		}

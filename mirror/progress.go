@@ -68,7 +68,8 @@ func (p *progress) add(r *round, wall wallClock) {
 	var now int64
 	for _, e := range r.entries {
 		if e.cursor != cur {
-			if cur, counts, failed = e.cursor, p.counts[e.cursor], p.failures[e.cursor]; counts == nil {
+			cur, counts, failed = e.cursor, p.counts[e.cursor], p.failures[e.cursor]
+			if counts == nil {
 				counts = new(tally)
 				p.counts[cur] = counts
 			}
@@ -89,7 +90,8 @@ func (p *progress) add(r *round, wall wallClock) {
 			continue
 		}
 		at := &cur.ahead
-		if at.Next = e.next; e.read {
+		at.Next = e.next
+		if e.read {
 			at.Read, at.Sum = e.next, e.sum
 		}
 		if e.send {

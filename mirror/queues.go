@@ -42,7 +42,8 @@ func (c *copier) spareJobs(ctx context.Context, before map[*cursor]int64, errs m
 	waiting := make(map[string]error) // by topic
 	for cur, to := range before {
 		job, ok := jobs[cur.TopicPartition]
-		if errs[cur] = cmp.Or(err, job.err); errs[cur] != nil {
+		errs[cur] = cmp.Or(err, job.err)
+		if errs[cur] != nil {
 			delete(before, cur)
 			continue
 		}

@@ -35,7 +35,8 @@ func (r *reader) read() *recordbatch.Record {
 			}
 		}
 		if r.inBatch {
-			if r.inBatch, r.err = false, r.it.Err(); r.err != nil {
+			r.inBatch, r.err = false, r.it.Err()
+			if r.err != nil {
 				break
 			}
 			r.skipTo(int64(r.it.Header().NextOffset()))
@@ -44,10 +45,12 @@ func (r *reader) read() *recordbatch.Record {
 			break
 		}
 		h, visible, err := r.batches.Verify()
-		if r.err = err; err != nil {
+		r.err = err
+		if err != nil {
 			break
 		}
-		if r.skipTo(int64(h.BaseOffset)); visible {
+		r.skipTo(int64(h.BaseOffset))
+		if visible {
 			r.inBatch, r.err = true, r.it.Reset(r.batches.Batch(), r.buffer)
 			r.buffer.Detach()
 		} else {

@@ -97,7 +97,8 @@ func (c *copier) resumeAll(ctx context.Context, all []*resumption, ends admin.Of
 		for size := 1; len(left) > 0 && !isOver; {
 			n, began := min(size, len(left)), time.Now()
 			c.resumeEach(ctx, left[:n], ends, unusable)
-			if left, size = left[n:], 2*size; wasFullAfter(began) {
+			left, size = left[n:], 2*size
+			if wasFullAfter(began) {
 				size, isOver = 1, time.Now().After(sliceEnd) && slices.ContainsFunc(c.cursors, func(cur *cursor) bool { return cur.running })
 			}
 		}
@@ -224,7 +225,8 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 	}
 	earlier := int64(-1)
 	if isFirst {
-		if earlier, err = c.earlierCopy(ctx, r.cursor, ends); err != nil {
+		earlier, err = c.earlierCopy(ctx, r.cursor, ends)
+		if err != nil {
 			return err
 		}
 	}
@@ -272,7 +274,8 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 	chosen.Partition, chosen.Epoch, chosen.Step, chosen.Doubtful = r.Partition, epoch, 0, false
 	s.Checkpoint, s.Reset, s.Held = chosen, false, s.Held && !c.cfg.IgnoreTargetRetention
 	s.Paired = r.route.paired
-	if s.Bound = 0; c.cfg.ExactlyOnce && r.route.source.isCompacted() {
+	s.Bound = 0
+	if c.cfg.ExactlyOnce && r.route.source.isCompacted() {
 		s.Bound = s.Next + 1
 	}
 	if discarded { // the offsets have other records now

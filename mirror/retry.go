@@ -33,7 +33,8 @@ func (c *copier) blame(cur *cursor, f *failure) {
 
 // clearFault ends a cursor's fault.
 func (c *copier) clearFault(cur *cursor) {
-	if cur.delay, cur.rest = 0, (rest{}); cur.fault == nil {
+	cur.delay, cur.rest = 0, (rest{})
+	if cur.fault == nil {
 		return
 	}
 	if key := cur.fault; c.setFault(cur, nil, nil) {
@@ -49,7 +50,8 @@ func (c *copier) setFault(cur *cursor, key any, err error) (ended bool) {
 	}
 	if cur.fault != nil {
 		c.failing[cur.fault]--
-		if ended = c.failing[cur.fault] == 0; ended {
+		ended = c.failing[cur.fault] == 0
+		if ended {
 			delete(c.failing, cur.fault)
 		}
 	}

@@ -111,7 +111,8 @@ func (c *copier) fill(ctx context.Context, done *progress) {
 		cur := ch.cursor
 		searchEnd, isFirst := cur.searchEnd(), len(r.entries) == 0 && len(done.counts) == 0
 		// The search for a rejected record must fail no other partition, and verifyQueue needs all progress settled.
-		if r.last = searchEnd > 0 && !isFirst || ch.failed != nil || ch.dials > cur.sourceDials || !cur.state.Allows(ch.end); r.last {
+		r.last = searchEnd > 0 && !isFirst || ch.failed != nil || ch.dials > cur.sourceDials || !cur.state.Allows(ch.end)
+		if r.last {
 			return
 		}
 		ended, err := c.take(ctx, ch, searchEnd)
@@ -121,7 +122,8 @@ func (c *copier) fill(ctx context.Context, done *progress) {
 		if err != nil {
 			r.halted, r.haltErr = cur, err
 		}
-		if r.last = err != nil || searchEnd > 0; r.last || !ended {
+		r.last = err != nil || searchEnd > 0
+		if r.last || !ended {
 			return
 		}
 	}
@@ -167,12 +169,14 @@ func (c *copier) take(ctx context.Context, ch *chunk, end int64) (ended bool, er
 			r.entries = r.entries[:len(r.entries)-1]
 			return true, err
 		}
-		if r.bytes += e.bytes; !e.send {
+		r.bytes += e.bytes
+		if !e.send {
 			continue
 		}
 		r.sent++
 		// kgo fails a record that exceeds the batch limit by itself, and would still send those after it.
-		if r.largest = max(r.largest, e.bytes); e.bytes+recordOverhead+headerOverhead*len(e.record.Headers) > batchBytes {
+		r.largest = max(r.largest, e.bytes)
+		if e.bytes+recordOverhead+headerOverhead*len(e.record.Headers) > batchBytes {
 			break
 		}
 	}
@@ -183,7 +187,8 @@ func (c *copier) take(ctx context.Context, ch *chunk, end int64) (ended bool, er
 func (c *copier) convert(ctx context.Context, rec *recordbatch.Record, e *entry, target *echoReader) (err error) {
 	cur, route := e.cursor, e.cursor.route
 	e.read, e.sum, e.bytes = true, checksum(rec), len(rec.Key)+len(rec.Value)+len(rec.RawHeaders)
-	if c.round.headers, err = rec.Headers(c.round.headers[:0]); err != nil {
+	c.round.headers, err = rec.Headers(c.round.headers[:0])
+	if err != nil {
 		return cur.recordError(rec, err)
 	}
 	origin, isEcho := placeIn(c.round.headers, route.target.id)

@@ -29,7 +29,8 @@ type sessionPart struct {
 // request returns a request for chunks, without its limits.
 func (s *session) request(chunks []*chunk) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
-	if req.SessionID, req.SessionEpoch = s.id, s.epoch; s.epoch == 0 {
+	req.SessionID, req.SessionEpoch = s.id, s.epoch
+	if s.epoch == 0 {
 		s.parts = make(map[*cursor]*sessionPart, len(chunks))
 	}
 	for _, c := range chunks {

@@ -118,7 +118,8 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 	}
 	var all []*topic
 	for _, r := range routes {
-		if all = append(all, r.target); !c.producer.learn(r.target) {
+		all = append(all, r.target)
+		if !c.producer.learn(r.target) {
 			c.disconnect()
 			return nil // the next survey follows at once
 		}
@@ -137,7 +138,8 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 	if wasRunning {
 		c.recheckTargets(ctx)
 	}
-	if c.resumeAll(ctx, resuming, ends, now); !wasRunning {
+	c.resumeAll(ctx, resuming, ends, now)
+	if !wasRunning {
 		c.recheckDials = c.target.admin.dials.Load()
 	}
 	return nil
@@ -202,7 +204,8 @@ func (c *copier) setTarget(ctx context.Context, r *route, targets map[string]*to
 		if slices.ContainsFunc(r.cursors, func(cur *cursor) bool { return cur.state.Target != "" }) {
 			return c.targetChanged(t.name, "it does not exist")
 		}
-		if t, err = c.createTarget(ctx, r); err != nil {
+		t, err = c.createTarget(ctx, r)
+		if err != nil {
 			return err
 		}
 		targets[t.name] = t

@@ -158,7 +158,8 @@ func (c *cluster) describe(ctx context.Context, names []string, further ...strin
 		if t == nil {
 			continue
 		}
-		if t.err = kerr.ErrorForCode(r.ErrorCode); t.err != nil {
+		t.err = kerr.ErrorForCode(r.ErrorCode)
+		if t.err != nil {
 			t.err = c.topicError(t.name, fmt.Errorf("DescribeConfigs: %w", t.err))
 		}
 		t.configs = make(map[string]string)

@@ -183,7 +183,8 @@ func (t *tracker) adopt(tp base.TopicPartition, committed *mirrorstate.State, in
 			p.state.Source = cmp.Or(p.state.Source, initial.Source)
 		default:
 			p.state.Doubtful = p.state.Doubtful || committed.Compare(p.saved.Checkpoint) < 0
-			if p.saved = *committed; committed.Compare(p.state.Checkpoint) == 0 { // the bound changes without the checkpoint
+			p.saved = *committed
+			if committed.Compare(p.state.Checkpoint) == 0 { // the bound changes without the checkpoint
 				p.state.Bound = committed.Bound
 			}
 		}
@@ -212,7 +213,8 @@ func (t *tracker) unsaved() (all map[base.TopicPartition]mirrorstate.State, unmo
 				s.Error = err.Error()
 			}
 			if tp := (base.TopicPartition{Topic: name, Partition: int32(n)}); p.owned && s != p.saved {
-				if all[tp] = s; s.Checkpoint == p.saved.Checkpoint {
+				all[tp] = s
+				if s.Checkpoint == p.saved.Checkpoint {
 					unmoved = append(unmoved, tp)
 				}
 			}

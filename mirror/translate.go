@@ -45,10 +45,12 @@ func (m *Mirror) RewindGroups(ctx context.Context, groups ...string) error {
 func (m *Mirror) translateGroups(ctx context.Context, groups []string, rewind bool) error {
 	return m.connected(ctx, func(ctx, _ context.Context, source, target *cluster) (err error) {
 		t := translator{cfg: &m.cfg, source: source, target: target, rewind: rewind}
-		if t.sources, err = source.list(ctx, m.cfg.sourceTopics()); err != nil {
+		t.sources, err = source.list(ctx, m.cfg.sourceTopics())
+		if err != nil {
 			return err
 		}
-		if t.targets, err = target.list(ctx, m.cfg.targetTopics()); err != nil {
+		t.targets, err = target.list(ctx, m.cfg.targetTopics())
+		if err != nil {
 			return err
 		}
 		for _, group := range groups {
@@ -128,7 +130,8 @@ func (t *translator) translate(ctx context.Context, group string) error {
 				return t.target.partitionError(target, n, ErrTargetChanged)
 			case start < at.FromEnd:
 				back := wayBack{source: t.source.probe(source, n), target: t.target.probe(target, n), start: start, end: at.FromEnd}
-				if offsets[n], err = back.firstUnread(ctx, consumed[tp].offset, at.From); err != nil || offsets[n] >= 0 {
+				offsets[n], err = back.firstUnread(ctx, consumed[tp].offset, at.From)
+				if err != nil || offsets[n] >= 0 {
 					return err
 				}
 			}
@@ -251,7 +254,8 @@ func (s *search) earlier(ctx context.Context, start, end int64) (found int64, er
 	for span, records, bytes := int64(16), 0, 0; end > start && records <= roundEntriesMax && bytes <= 2*windowMax && found < 0 && err == nil; span *= 2 {
 		from := max(end-span, start)
 		err = s.origins(ctx, from, end, func(r *recordbatch.Record, origin int64) bool {
-			if records, bytes = records+1, bytes+len(r.Key)+len(r.Value); origin >= s.wanted {
+			records, bytes = records+1, bytes+len(r.Key)+len(r.Value)
+			if origin >= s.wanted {
 				found = int64(r.Offset)
 			}
 			return found < 0

@@ -49,7 +49,8 @@ func (c *copier) verifySource(ctx context.Context, cur *cursor) error {
 	found, err := c.findInSource(ctx, cur, cur.state.Checkpoint)
 	if found == removed { // a restore also takes the group back
 		commit := c.source.committed(ctx, c.member.group, []base.TopicPartition{cur.TopicPartition})[cur.TopicPartition]
-		if err = commit.err; mirrorstate.Decode(commit.offset, commit.metadata).Compare(cur.state.Checkpoint) < 0 {
+		err = commit.err
+		if mirrorstate.Decode(commit.offset, commit.metadata).Compare(cur.state.Checkpoint) < 0 {
 			found = absent
 		}
 	}
@@ -123,7 +124,8 @@ func (c *cluster) findCopy(ctx context.Context, target *topic, at mirrorstate.Ch
 func (c *copier) verifyStop(ctx context.Context, cur *cursor) error {
 	if s := &cur.state; !cur.stopChecked && s.Stopped == lacksCopy(s.Checkpoint) {
 		found, err := c.target.findCopy(ctx, cur.route.target, s.Checkpoint, new(proof))
-		if cur.stopChecked = err == nil || needsOperator(err); found == present {
+		cur.stopChecked = err == nil || needsOperator(err)
+		if found == present {
 			s.Stopped = ""
 		}
 	}

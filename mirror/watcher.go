@@ -132,7 +132,8 @@ func (r *run) list(ctx context.Context, role Role) (reshaped bool) {
 			for tp := range leadersOf(topic) {
 				p := t.partitionLocked(tp)
 				fetchedEnd := p.end
-				if p.start, p.end, p.listErr = bounds.Of(tp); p.fetched > began {
+				p.start, p.end, p.listErr = bounds.Of(tp)
+				if p.fetched > began {
 					p.end = max(p.end, fetchedEnd)
 				}
 				if p.listErr != nil {
@@ -192,7 +193,8 @@ func (r *run) forgetPartitions(t *topic) {
 
 // follow takes the commit of the active mirror. check is a standby's result for that commit.
 func (p *partitionView) follow(c commit, source string, check *targetCheck, role Role, now int64) {
-	if p.known, p.resumed, p.fault = c.err == nil, false, (fault{}); !p.known {
+	p.known, p.resumed, p.fault = c.err == nil, false, (fault{})
+	if !p.known {
 		p.listErr = c.err
 		return
 	}
