@@ -41,7 +41,8 @@ func (b *Book) EnsureAdmin(ctx context.Context, p *Policy, certificates bool, lo
 func (b *Book) storeAdmin(ctx context.Context, p *Policy, logger *slog.Logger) error {
 	reset, created := false, false
 	err := b.AlterUser(ctx, p.Admin, func(now UserKeys) (next UserKeys, _ error) {
-		if created = len(now) == 0; created {
+		created = len(now) == 0
+		if created {
 			return p.AdminKeys, nil
 		}
 		if p.KeepAdmin == nil || p.KeepAdmin(now) {

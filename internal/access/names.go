@@ -41,10 +41,12 @@ func ParseNames(text string) (*Names, error) {
 				rule.letters, after = after[0], after[1:]
 			}
 			var err error
-			if rule.pattern, err = regexp.Compile(`^(?:` + pattern + `)$`); err != nil {
+			rule.pattern, err = regexp.Compile(`^(?:` + pattern + `)$`)
+			if err != nil {
 				return nil, fmt.Errorf("ssl.principal.mapping.rules: invalid pattern %q: %w", pattern, err)
 			}
-			if rule.replacement, err = translate(replacement, rule.pattern.NumSubexp()); err != nil {
+			rule.replacement, err = translate(replacement, rule.pattern.NumSubexp())
+			if err != nil {
 				return nil, err
 			}
 			rest = after
@@ -52,7 +54,8 @@ func ParseNames(text string) (*Names, error) {
 		n.rules = append(n.rules, rule)
 		rest = strings.TrimSpace(rest)
 		after, more := strings.CutPrefix(rest, ",")
-		if rest = strings.TrimSpace(after); !more && rest != "" {
+		rest = strings.TrimSpace(after)
+		if !more && rest != "" {
 			return nil, fmt.Errorf("ssl.principal.mapping.rules: missing comma before %q", rest)
 		}
 	}

@@ -243,7 +243,8 @@ func (q *Quotas) withStored(name string, configs map[string]string) *Quotas {
 			next.levels[i] += added
 		}
 	}
-	if next.all = next.all.with(e, limits, len(limits) > 0); next.all.root == nil {
+	next.all = next.all.with(e, limits, len(limits) > 0)
+	if next.all.root == nil {
 		return nil
 	}
 	return next

@@ -24,7 +24,8 @@ type Rule struct {
 // SetPrincipal sets User and NotUser from a Kafka principal.
 func (r *Rule) SetPrincipal(principal string) {
 	user, ok := strings.CutPrefix(principal, Principal(""))
-	if r.User, r.NotUser = user, !ok || user == ""; r.NotUser {
+	r.User, r.NotUser = user, !ok || user == ""
+	if r.NotUser {
 		r.User = principal
 	}
 }

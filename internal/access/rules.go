@@ -122,7 +122,8 @@ func (t *rulesOfType) countPrefix(bytes, added int) {
 	if !found {
 		t.lengths = slices.Insert(t.lengths, i, prefixLength{bytes: bytes})
 	}
-	if t.lengths[i].prefixes += added; t.lengths[i].prefixes == 0 {
+	t.lengths[i].prefixes += added
+	if t.lengths[i].prefixes == 0 {
 		t.lengths = slices.Delete(t.lengths, i, i+1)
 	}
 }
@@ -228,7 +229,8 @@ func (r *Rules) DecideAny(user, host string, op kmsg.ACLOperation, kind kmsg.ACL
 	}
 	t := &r.types[kind]
 	every := evaluation{user: user, host: host, op: op}
-	if every.evaluate(t.every); every.deny != nil {
+	every.evaluate(t.every)
+	if every.deny != nil {
 		return Decision{Rule: every.deny}
 	}
 	d := Decision{Allowed: every.allow != nil, Rule: every.allow, Unnamed: !every.named}

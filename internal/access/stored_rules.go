@@ -163,7 +163,8 @@ func (b *Book) AddRules(ctx context.Context, rules []Rule) []error {
 	var main, extensions segmentBatch
 	for i := range rules {
 		r := &rules[i]
-		if errs[i] = r.ValidateStorable(); errs[i] != nil {
+		errs[i] = r.ValidateStorable()
+		if errs[i] != nil {
 			continue
 		}
 		if _, there := b.store.Configured(r.extension().resource())[r.config(true)]; there || !r.fitsMain() {

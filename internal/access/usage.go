@@ -113,7 +113,8 @@ func (u *Usage) budgetLocked(at time.Duration, q Quota) *budget {
 	}
 	if len(u.budgets) >= budgetsMax {
 		k = budgetKey{key: q.Key, level: -1}
-		if b = u.budgets[k]; b != nil {
+		b = u.budgets[k]
+		if b != nil {
 			return b
 		}
 	}

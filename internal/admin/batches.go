@@ -47,7 +47,8 @@ func (b *Batches) Batch() []byte { return b.batch }
 // Verify checks the current batch, and reports whether a consumer sees its records: they are neither markers nor
 // aborted. The caller must verify the batches in order, and omit only those for which [IsLegacy] is true.
 func (b *Batches) Verify() (h recordbatch.Header, visible bool, err error) {
-	if h, err = recordbatch.Verify(b.batch); err != nil {
+	h, err = recordbatch.Verify(b.batch)
+	if err != nil {
 		return h, false, err
 	}
 	for ; len(b.upcoming) > 0 && b.upcoming[0].FirstOffset <= int64(h.LastOffset()); b.upcoming = b.upcoming[1:] {

@@ -64,7 +64,8 @@ func DescribeCluster(ctx context.Context, client *kgo.Client, timeout, election 
 	}
 	req := kmsg.NewPtrMetadataRequest()
 	wire.AskHidden(req)
-	if c.MetadataResponse, err = askMetadata(ctx, c.Source, req); err != nil {
+	c.MetadataResponse, err = askMetadata(ctx, c.Source, req)
+	if err != nil {
 		return nil, err
 	}
 	c.Hidden = wire.Hidden(c.MetadataResponse)
@@ -254,7 +255,8 @@ func EachBroker(ctx context.Context, timeout time.Duration, n int, ask func(ctx 
 	var wg sync.WaitGroup
 	for i := range n {
 		wg.Go(func() {
-			if errs[i] = ask(ctx, i); errors.Is(errs[i], context.DeadlineExceeded) {
+			errs[i] = ask(ctx, i)
+			if errors.Is(errs[i], context.DeadlineExceeded) {
 				errs[i] = fmt.Errorf("no response within %v", timeout)
 			}
 		})

@@ -44,7 +44,8 @@ func SetNodeRequest(node int32, property string, on bool) *kmsg.IncrementalAlter
 func Values(configs []kmsg.DescribeConfigsResponseResourceConfig) map[string]string {
 	values := make(map[string]string)
 	for _, p := range configs {
-		if values[p.Name] = ""; p.Value != nil {
+		values[p.Name] = ""
+		if p.Value != nil {
 			values[p.Name] = *p.Value
 		}
 	}

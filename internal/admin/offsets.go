@@ -199,7 +199,8 @@ func (o Offsets) requests(time int64, committed bool, wanted func(*Listed) bool)
 				rp := kmsg.NewListOffsetsRequestTopicPartition()
 				rp.Partition, rp.Timestamp = l.partition, time
 				rt.Partitions = append(rt.Partitions, rp)
-				if partitions++; partitions%listedAtOnce == 0 {
+				partitions++
+				if partitions%listedAtOnce == 0 {
 					if !yield(req) {
 						return
 					}

@@ -111,7 +111,8 @@ func DescribeQueues(ctx context.Context, client *kgo.Client, names []string) []*
 }
 
 func (q *Queue) read(g *kmsg.DescribeShareGroupOffsetsResponseGroup, broker int32) {
-	if q.Err = errortext.OfCode(g.ErrorCode, g.ErrorMessage); q.Err != nil {
+	q.Err = errortext.OfCode(g.ErrorCode, g.ErrorMessage)
+	if q.Err != nil {
 		return
 	}
 	q.QueueCounts = QueueCounts{}
@@ -123,7 +124,8 @@ func (q *Queue) read(g *kmsg.DescribeShareGroupOffsetsResponseGroup, broker int3
 			p, err := readQueuePartition(t.Topic, &t.Partitions[j])
 			if err != nil {
 				err = fmt.Errorf("topic %q partition %d: %w", p.Topic, p.Partition, err)
-				if failed, first = failed+1, cmp.Or(first, err); t.Partitions[j].ErrorCode != 0 {
+				failed, first = failed+1, cmp.Or(first, err)
+				if t.Partitions[j].ErrorCode != 0 {
 					q.Failed = cmp.Or(q.Failed, err)
 				}
 			}
@@ -151,7 +153,8 @@ func (q *Queue) read(g *kmsg.DescribeShareGroupOffsetsResponseGroup, broker int3
 	default:
 		q.DeadLetters = dead.Count
 	}
-	if q.DeadLetterTopic, q.Paused, q.redriveAt = dead.Topic, dead.Paused, broker; dead.Workers != nil {
+	q.DeadLetterTopic, q.Paused, q.redriveAt = dead.Topic, dead.Paused, broker
+	if dead.Workers != nil {
 		q.Workers = int64(*dead.Workers)
 	}
 }
@@ -164,7 +167,8 @@ func readQueuePartition(topic string, r *kmsg.DescribeShareGroupOffsetsResponseG
 	if r.StartOffset < 0 {
 		return p, errors.New("no worker has read it yet")
 	}
-	if p.Start, p.Depth = r.StartOffset, r.Lag; r.Lag < 0 {
+	p.Start, p.Depth = r.StartOffset, r.Lag
+	if r.Lag < 0 {
 		return p, errors.New("the broker reports no lag")
 	}
 	if c, ok := wire.Queue[wire.QueueCounts](&r.UnknownTags); ok {
@@ -201,7 +205,8 @@ func (q *Queue) Redrive(ctx context.Context, client *kgo.Client) (jobs int, err 
 			err = ErrNoResult
 		}
 		// The count ends the loop if the jobs keep failing.
-		if jobs += result.Jobs; !errors.Is(err, kerr.ThrottlingQuotaExceeded) || int64(jobs) >= q.DeadLetters ||
+		jobs += result.Jobs
+		if !errors.Is(err, kerr.ThrottlingQuotaExceeded) || int64(jobs) >= q.DeadLetters ||
 			base.Sleep(ctx, base.SystemClock{}, time.Duration(resp.ThrottleMillis)*time.Millisecond) != nil {
 			return jobs, err
 		}

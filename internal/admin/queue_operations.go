@@ -65,7 +65,8 @@ func liveBroker(ctx context.Context, client *kgo.Client) (*kgo.Broker, error) {
 func Jobs(ctx context.Context, client *kgo.Client, req queueapi.Request) (page queueapi.Response, err error) {
 	req.Op = queueapi.ListJobs
 	for range pagesMax {
-		if page, err = Operate(ctx, client, &req); err != nil || len(page.Jobs) > 0 || page.Next == "" {
+		page, err = Operate(ctx, client, &req)
+		if err != nil || len(page.Jobs) > 0 || page.Next == "" {
 			break
 		}
 		req.Page = page.Next

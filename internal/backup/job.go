@@ -141,7 +141,8 @@ func (r *run) await(ctx context.Context, j *job, from base.Offset, maxBytes int)
 // continue from, and any batches already fetched from there.
 func (r *run) resume(ctx context.Context, j *job) (from base.Offset, first fetched, err error) {
 	b, damaged := j.bounds(), false
-	if j.have, err = r.s.Copied(j.id); errors.Is(err, store.ErrCorrupt) {
+	j.have, err = r.s.Copied(j.id)
+	if errors.Is(err, store.ErrCorrupt) {
 		j.have, damaged = new(store.CopiedPartition), true
 	} else if err != nil {
 		return 0, fetched{}, err
@@ -162,10 +163,12 @@ func (r *run) resume(ctx context.Context, j *job) (from base.Offset, first fetch
 		if err != nil {
 			return 0, fetched{}, err
 		}
-		if first, err = r.await(ctx, j, max(last.BaseOffset, b.LogStart), 1); err != nil {
+		first, err = r.await(ctx, j, max(last.BaseOffset, b.LogStart), 1)
+		if err != nil {
 			return 0, fetched{}, err
 		}
-		if fits = len(first.batches) > 0 && bytes.Equal(first.batches[0], j.have.Last); fits {
+		fits = len(first.batches) > 0 && bytes.Equal(first.batches[0], j.have.Last)
+		if fits {
 			first.batches = first.batches[1:]
 		}
 	}
@@ -182,7 +185,8 @@ func (r *run) resume(ctx context.Context, j *job) (from base.Offset, first fetch
 			return 0, fetched{}, err
 		}
 		j.stale = true
-		if j.have, err = r.s.Copied(j.id); err != nil {
+		j.have, err = r.s.Copied(j.id)
+		if err != nil {
 			return 0, fetched{}, err
 		}
 	}
@@ -265,7 +269,8 @@ func (r *run) recordCopied(j *job, open bool) error {
 	}
 	// If a tombstone expired before it was copied, the backup would keep the deleted key.
 	if took := r.Clock.Now().Sub(j.since); j.gap && j.topic.Compacts && took >= j.topic.TombstonesKept {
-		if now.recopy = !j.scratch; j.scratch {
+		now.recopy = !j.scratch
+		if j.scratch {
 			r.warn("topic %q partition %d: copying took %v, but delete.retention.ms is %v; the backup may contain keys "+
 				"that were deleted during the copy",
 				j.topic.Name, j.number, took.Round(time.Millisecond), j.topic.TombstonesKept)

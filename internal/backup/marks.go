@@ -36,7 +36,8 @@ func ReadMarks(ctx context.Context, topics []*Topic, leader func(t *Topic, parti
 			mark, err := ask(ctx, node)
 			mu.Lock()
 			defer mu.Unlock()
-			if m.of[node] = mark; err != nil {
+			m.of[node] = mark
+			if err != nil {
 				m.of[node], m.err = "", errors.Join(m.err, fmt.Errorf("node %d: %w", node, err))
 			}
 		})

@@ -46,7 +46,8 @@ func isWithin(path, dir string) bool {
 	if err != nil {
 		return false
 	}
-	if path, err = filepath.Abs(path); err != nil {
+	path, err = filepath.Abs(path)
+	if err != nil {
 		return false
 	}
 	for below := ""; path != below; below, path = path, filepath.Dir(path) {

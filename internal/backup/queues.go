@@ -191,7 +191,8 @@ func (r *run) copyQueues(ctx context.Context) error {
 				if err != nil {
 					return fmt.Errorf("%w from node %d: %w", errSnapshotRead, node, err)
 				}
-				if last, err = c.Add(resp.Page); err != nil {
+				last, err = c.Add(resp.Page)
+				if err != nil {
 					return fmt.Errorf("copying queue state from node %d: %w", node, err)
 				}
 				bytes.Add(int64(len(resp.Page)))

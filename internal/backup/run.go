@@ -145,7 +145,8 @@ func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 		return Result{}, err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if r.s, err = d.open(func(s *store.Store) error { return r.load(ctx, s) }); err != nil {
+	r.s, err = d.open(func(s *store.Store) error { return r.load(ctx, s) })
+	if err != nil {
 		return Result{}, err
 	}
 	err = r.run(ctx, d)
@@ -164,7 +165,8 @@ func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 // listContents fetches the Source's current contents.
 func (r *run) listContents(ctx context.Context) (err error) {
 	r.listedAt = r.Clock.Now().UTC()
-	if r.contents, err = r.src.Contents(ctx); err != nil {
+	r.contents, err = r.src.Contents(ctx)
+	if err != nil {
 		return err
 	}
 	if r.contents.Queues == nil {
@@ -195,7 +197,8 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	if had := countUsers(r.record.Configured); had > 0 && countUsers(r.contents.Configured) == 0 {
 		r.warn("the previous backup had the credentials of %d users; this one replaces it and has none", had)
 	}
-	if r.copier, err = r.s.NewCopier(); err != nil {
+	r.copier, err = r.s.NewCopier()
+	if err != nil {
 		return err
 	}
 	if err := errors.Join(r.copy(ctx), r.copier.Close()); err != nil {

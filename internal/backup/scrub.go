@@ -28,7 +28,8 @@ type ScrubPosition struct {
 // load reads the Record of the previous backup, if there is one, and checks the next part of its batches.
 // Nothing else reads them before a restore.
 func (r *run) load(ctx context.Context, s *store.Store) (err error) {
-	if r.record, err = Load(s); err != nil || r.record == nil {
+	r.record, err = Load(s)
+	if err != nil || r.record == nil {
 		return err
 	}
 	if r.record.Cluster != r.contents.Cluster {
@@ -54,7 +55,8 @@ func (r *run) load(ctx context.Context, s *store.Store) (err error) {
 		if id != at.Partition {
 			at.Partition, at.Offset = id, 0
 		}
-		if left, err = at.advance(ctx, s, left); err != nil || left <= 0 {
+		left, err = at.advance(ctx, s, left)
+		if err != nil || left <= 0 {
 			return err
 		}
 	}

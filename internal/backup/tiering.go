@@ -35,14 +35,16 @@ func (r *run) openTiering(ctx context.Context, d *directory) (err error) {
 		had = r.record.Bucket
 	}
 	if r.Bucket != nil {
-		if bucket, r.put, err = r.Bucket(ctx, r.record.Cluster, had); err != nil {
+		bucket, r.put, err = r.Bucket(ctx, r.record.Cluster, had)
+		if err != nil {
 			return err
 		}
 	}
 	if had != "" && bucket != had {
 		return d.reject("directory references records in the bucket of its earlier backups; specify that bucket, or another directory")
 	}
-	if r.record.Bucket = bucket; r.Bucket != nil && r.record.NextPartition == 1 {
+	r.record.Bucket = bucket
+	if r.Bucket != nil && r.record.NextPartition == 1 {
 		r.inherited, err = r.Numbering(ctx)
 		r.record.NextPartition = max(r.inherited.Next, 1)
 	}
@@ -55,7 +57,8 @@ func (r *run) tierIfDue(ctx context.Context, j *job, n int64) error {
 	if b := j.bounds(); r.put == nil || r.iteration > 0 || b.LocalStart <= b.LogStart {
 		return nil
 	}
-	if r.untiered += n; r.untiered < tierEveryBytes {
+	r.untiered += n
+	if r.untiered < tierEveryBytes {
 		return nil
 	}
 	r.untiered = 0

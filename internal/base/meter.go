@@ -19,7 +19,8 @@ func (m *Meter) Begin() time.Time {
 	now := time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.running++; m.running == 1 {
+	m.running++
+	if m.running == 1 {
 		m.progress = now
 	}
 	return now

@@ -267,7 +267,8 @@ func changeTexts(now map[string]string, a kafka.ConfigAlteration, find func(name
 		}
 		value := p.Value
 		if p.Op != kafka.ConfigSet {
-			if value, err = changeList(known, next[p.Name], p); err != nil {
+			value, err = changeList(known, next[p.Name], p)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -87,7 +87,8 @@ func (b *backend) deadLetters(ctx context.Context, group string) (wire.DeadLette
 	var counting sync.WaitGroup
 	counting.Go(func() { workers = b.o.Queues.Workers(ctx, group) })
 	dead, err := b.o.Queues.DeadLetters(ctx, group)
-	if counting.Wait(); workers >= 0 {
+	counting.Wait()
+	if workers >= 0 {
 		dead.Workers = &workers
 	}
 	dead.Paused = queueadmin.ReadConfig(b.o.Engine, group).Paused

@@ -141,7 +141,8 @@ func (b *backend) DeleteRecords(ctx context.Context, t kafka.Topic, partition in
 		return 0, err
 	}
 	if before == -1 {
-		if _, before, err = p.LeaderBounds(ctx); err != nil {
+		_, before, err = p.LeaderBounds(ctx)
+		if err != nil {
 			return 0, err
 		}
 	}

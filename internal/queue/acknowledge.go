@@ -83,7 +83,8 @@ func (q *Queue) applyPostponed() {
 		i := p.lock.find(p.offset)
 		p.lock.items[i].held = false
 		q.apply(p.lock, i, &p.Ack)
-		if q.postponed = q.postponed[1:]; len(q.postponed) == 0 {
+		q.postponed = q.postponed[1:]
+		if len(q.postponed) == 0 {
 			q.postponed = nil
 		}
 	}

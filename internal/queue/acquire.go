@@ -65,7 +65,8 @@ const (
 // Available, due and unread records take turns, also from one request to the next, so none of the three
 // starves another.
 func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
-	if q.refused = 0; !q.exists || q.config.Paused {
+	q.refused = 0
+	if !q.exists || q.config.Paused {
 		return dst
 	}
 	a := acquisition{Request: r, q: q, out: dst}
@@ -127,7 +128,8 @@ func (a *acquisition) readLog(more func() bool) {
 			a.offerNew(r)
 			return true
 		})
-		if q.fail(err); err != nil || next <= q.cursor {
+		q.fail(err)
+		if err != nil || next <= q.cursor {
 			break
 		}
 		q.work++ // a read may find only markers and aborted records
@@ -142,7 +144,8 @@ func (q *Queue) orderedEnd(end base.Offset) base.Offset {
 	if q.cursor >= q.seenEnd || q.NextDue() > q.now.Wall {
 		q.seenEnd, q.seenAt = end, q.now.Wall
 	}
-	if q.seenAt = min(q.seenAt, q.now.Wall); q.NextDue() <= q.seenAt { // the clock may have been set back
+	q.seenAt = min(q.seenAt, q.now.Wall)
+	if q.NextDue() <= q.seenAt { // the clock may have been set back
 		return q.cursor
 	}
 	return min(q.seenEnd, end)
@@ -160,7 +163,8 @@ func (q *Queue) CanAcquire() bool {
 func (q *Queue) AcquireDead(dst []Delivery, r Request) []Delivery {
 	a := acquisition{Request: r, q: q, out: dst}
 	a.take(deadList, Never-1, a.wantsMore, func(it item) {
-		if q.work++; !q.dropDeleted(it) {
+		q.work++
+		if !q.dropDeleted(it) {
 			a.deliverCopy(it, false)
 		}
 	})
@@ -211,16 +215,19 @@ func (a *acquisition) offerNew(r *Record) {
 // offer delivers or stores an item that has a copy.
 func (a *acquisition) offer(it item, suspect bool) {
 	q := a.q
-	if q.work++; q.dropDeleted(it) || !q.joinLine(&it, nil) {
+	q.work++
+	if q.dropDeleted(it) || !q.joinLine(&it, nil) {
 		return
 	}
 	last := it.deliveries > 0 && it.deliveries >= q.config.DeliveryLimit-1
-	if suspect = suspect || it.losses >= 2 || last && (it.losses == 1 || a.Alone); suspect {
+	suspect = suspect || it.losses >= 2 || last && (it.losses == 1 || a.Alone)
+	if suspect {
 		if !a.Suspect || a.Alone && a.records > 0 {
 			q.push(suspectList, q.sequence, it)
 			return
 		}
-		if a.Suspect = false; a.Alone {
+		a.Suspect = false
+		if a.Alone {
 			a.MaxRecords = 1
 		}
 	}

@@ -153,7 +153,8 @@ func (q *Queue) actOnUnread(a *Action) Outcome {
 	if a.Kind == Reschedule {
 		m.kind, m.due = markDue, a.Due
 	}
-	if q.setMark(m); a.Kind == Take {
+	q.setMark(m)
+	if a.Kind == Take {
 		o.Delivery = q.takeFor(a.Member, item{offset: a.Offset}, &r)
 	}
 	q.passSkipped()
@@ -209,7 +210,8 @@ func (q *Queue) search(offset base.Offset, from []byte) (found, next []byte) {
 				q.fail(err)
 				matches = it.offset == offset
 			}
-			if left--; matches && q.get(key) != nil { // this step may have moved it
+			left--
+			if matches && q.get(key) != nil { // this step may have moved it
 				found = bytes.Clone(key)
 			} else if left == 0 {
 				next = append([]byte{byte(phase)}, key...)

@@ -50,7 +50,8 @@ func (q *Queue) continueSweep() {
 	q.fail(q.storage.Scan(s.from, makeKey(kindAvailable+lists), func(key, value []byte) bool {
 		it, err := decodeItem(value)
 		q.fail(err)
-		if q.work++; err == nil && q.dropDeleted(it) {
+		q.work++
+		if err == nil && q.dropDeleted(it) {
 			q.unlist(key, &it)
 			s.dropped = true
 			q.dropDeletedReady()

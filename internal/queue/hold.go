@@ -101,7 +101,8 @@ func (q *Queue) settleHolds() {
 		}
 		for _, p := range h.places {
 			i := p.lock.find(p.offset)
-			if p.lock.items[i].held = false; committed {
+			p.lock.items[i].held = false
+			if committed {
 				q.apply(p.lock, i, &Ack{Type: Accept})
 			}
 		}

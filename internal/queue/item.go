@@ -104,7 +104,8 @@ func (q *Queue) retry(it item, delay int64) {
 	if !q.keepCopy(&it) {
 		return
 	}
-	if q.keepLine(&it); delay > 0 {
+	q.keepLine(&it)
+	if delay > 0 {
 		q.push(delayedList, q.now.Wall+min(delay, Never-max(q.now.Wall, 0)), it)
 	} else {
 		q.ready = append(q.ready, it)

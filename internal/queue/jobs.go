@@ -87,7 +87,8 @@ type lister struct {
 // the Log's records must stay valid. A record that changes its place between pages may be missed or repeated.
 func (q *Queue) List(listing Listing) (Page, error) {
 	l := &lister{Listing: listing, q: q}
-	if l.run(sections[l.State]); q.err != nil {
+	l.run(sections[l.State])
+	if q.err != nil {
 		return Page{}, q.failure()
 	}
 	return l.Page, nil
@@ -119,7 +120,8 @@ func (l *lister) endAt(position []byte, stalled bool) {
 
 // add adds a job to the page. key is that of its item in a list or a line, or nil.
 func (l *lister) add(j Job, key []byte) {
-	if l.bytesRead += j.Size(); l.selector != nil {
+	l.bytesRead += j.Size()
+	if l.selector != nil {
 		l.selector.visit(&j, key)
 	} else if j.hasHeaders(l.Headers) {
 		l.Jobs, l.bytes = append(l.Jobs, j), l.bytes+j.Size()
@@ -129,7 +131,8 @@ func (l *lister) add(j Job, key []byte) {
 // items lists the items in the keys [lo, hi) whose state is the wanted one.
 func (l *lister) items(from, lo, hi []byte, want State) {
 	q := l.q
-	if lo = later(lo, from); bytes.Compare(lo, hi) >= 0 {
+	lo = later(lo, from)
+	if bytes.Compare(lo, hi) >= 0 {
 		return
 	}
 	q.fail(q.storage.Scan(lo, hi, func(key, value []byte) bool {
@@ -146,7 +149,8 @@ func (l *lister) addItem(key, value []byte, want State) {
 		return
 	}
 	it, err := decodeItem(value)
-	if q.fail(err); err != nil || q.stateOf(key, &it) != want || it.offset < q.deletedBefore {
+	q.fail(err)
+	if err != nil || q.stateOf(key, &it) != want || it.offset < q.deletedBefore {
 		return
 	}
 	j := Job{Record: q.copyOf(it.offset), State: want, Deliveries: it.deliveries, LastError: it.lastError, Since: -1, Due: -1}
@@ -246,7 +250,8 @@ func (l *lister) acquired(from []byte) {
 			j.State, j.Since = Dead, -1
 		}
 		var readable bool
-		if j.Record, readable = l.q.recordOf(&it.item); !readable {
+		j.Record, readable = l.q.recordOf(&it.item)
+		if !readable {
 			l.endAt(copyKey(it.offset), true)
 			return
 		}
@@ -269,7 +274,8 @@ func (l *lister) unread(from []byte) {
 			}
 			return true
 		})
-		if q.fail(err); l.Next == nil && next <= at {
+		q.fail(err)
+		if l.Next == nil && next <= at {
 			l.endAt(copyKey(at), true)
 		}
 		at = next

@@ -30,7 +30,8 @@ func decodeLine(value []byte) (line, error) {
 
 // line returns the stored line of an item's key, if there is one.
 func (q *Queue) line(it *item) (l line, ok bool) {
-	if l, ok = q.lines[it.hash]; ok || int64(len(q.lines)) == q.numLines {
+	l, ok = q.lines[it.hash]
+	if ok || int64(len(q.lines)) == q.numLines {
 		return l, ok
 	}
 	value := q.get(lineKey(it))
@@ -51,7 +52,8 @@ func (q *Queue) setLine(it *item, l line, stored bool) {
 	if q.lines == nil {
 		q.lines = make(map[[16]byte]line)
 	}
-	if delete(q.lines, it.hash); len(q.lines) < cachedLinesMax {
+	delete(q.lines, it.hash)
+	if len(q.lines) < cachedLinesMax {
 		q.lines[it.hash] = l
 	}
 }
@@ -120,7 +122,8 @@ func (q *Queue) removeFirst(key []byte, it *item) bool {
 		firstKey := lineItemKey(it, l.first)
 		first, err := decodeItem(q.get(firstKey))
 		found := bytes.Equal(firstKey, key)
-		if q.fail(err); !found && !q.canceled[first.offset] {
+		q.fail(err)
+		if !found && !q.canceled[first.offset] {
 			break
 		}
 		l.first++
@@ -128,7 +131,8 @@ func (q *Queue) removeFirst(key []byte, it *item) bool {
 		q.set(firstKey, nil)
 		q.setLine(it, l, true)
 		first.flags &^= flagInLine // the line keeps waiting for the same record
-		if q.finish(first); found {
+		q.finish(first)
+		if found {
 			return true
 		}
 	}

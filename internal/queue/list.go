@@ -52,7 +52,8 @@ func (a *acquisition) take(from int, maxRank int64, more func() bool, fn func(it
 	l.rank = Never
 	each := func(key, value []byte) bool {
 		it, err := decodeItem(value)
-		if q.fail(err); q.err != nil {
+		q.fail(err)
+		if q.err != nil {
 			return false
 		}
 		if rank := q.keyNumber(key); rank > maxRank || !more() || !a.copyFits(it) {

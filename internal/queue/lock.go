@@ -88,7 +88,8 @@ func (q *Queue) addToLock(l *lock, it item) {
 
 func (q *Queue) removeFromLock(l *lock, i int) item {
 	it := l.items[i]
-	if l.changed = true; i == 0 { // the usual case
+	l.changed = true
+	if i == 0 { // the usual case
 		l.items = l.items[1:]
 	} else {
 		l.items = slices.Delete(l.items, i, i+1)
@@ -147,7 +148,8 @@ func (q *Queue) endLocks() {
 		q.floor = min(q.floor, l.floor)
 	}
 	q.locks = slices.DeleteFunc(q.locks, func(l *lock) bool { return len(l.items) == 0 })
-	if q.numLocks = int64(len(q.locks)); q.numLocks == 0 {
+	q.numLocks = int64(len(q.locks))
+	if q.numLocks == 0 {
 		q.lockedKeys = nil // a map does not shrink
 	}
 }

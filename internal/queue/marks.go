@@ -100,7 +100,8 @@ func (q *Queue) findMark(offset base.Offset) (m mark, ok bool) {
 	} else if offset < u.from || offset >= u.to {
 		u.window, u.from, u.to = u.window[:0], offset, Never
 		q.scan(key, func(key, value []byte) bool {
-			if u.window = append(u.window, q.decodeMark(key, value)); len(u.window) == windowMarksMax {
+			u.window = append(u.window, q.decodeMark(key, value))
+			if len(u.window) == windowMarksMax {
 				u.to = u.window[windowMarksMax-1].offset + 1
 			}
 			return u.to == Never

@@ -257,7 +257,8 @@ func (q *Queue) Describe() (Info, error) {
 			i.InLines--
 		}
 	}
-	if i.Skipped = min(i.Unread, q.marks.skips); !q.Indexing() {
+	i.Skipped = min(i.Unread, q.marks.skips)
+	if !q.Indexing() {
 		i.Retrying, i.Scheduled = q.retries.count, i.Delayed-q.retries.count
 	}
 	i.Start = min(i.Start, max(q.firstCopy(), q.deletedBefore))

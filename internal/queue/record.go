@@ -101,7 +101,8 @@ func decodeRecord(offset base.Offset, value []byte) (r Record, err error) {
 	r.Offset, r.Timestamp, r.LeaderEpoch = offset, d.Varint(), base.LeaderEpoch(d.Varint())
 	r.Key, r.Value = d.bytes(), d.bytes()
 	headers := d.number()
-	if r.RawHeaders = d.bytes(); headers > int64(min(len(r.RawHeaders)/2, math.MaxInt32)) {
+	r.RawHeaders = d.bytes()
+	if headers > int64(min(len(r.RawHeaders)/2, math.MaxInt32)) {
 		d.Fail("invalid field")
 	}
 	r.NumHeaders = int(headers)
@@ -165,7 +166,8 @@ func (q *Queue) readRecord(offset base.Offset) (r Record, found, readable bool) 
 		return r, false, true
 	}
 	next, err := q.log.Read(offset, func(at *Record) bool {
-		if found = at.Offset == offset; found {
+		found = at.Offset == offset
+		if found {
 			r = *at
 		}
 		return false

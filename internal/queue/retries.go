@@ -26,7 +26,8 @@ func retryKey(offset base.Offset) []byte { return makeKey(kindRetry, int64(offse
 
 func (q *Queue) loadRetries() {
 	value := q.get(makeKey(kindRetrySummary))
-	if q.retries.stored = value != nil; value != nil {
+	q.retries.stored = value != nil
+	if value != nil {
 		d := newDecoder(value)
 		sequence, count, from := d.number(), d.number(), d.bytes()
 		if d.Done() && sequence == q.sequence && (from == nil || len(from) > 0 && (from[0] == kindRetry || from[0] == kindDelayed)) {
@@ -48,11 +49,13 @@ func (q *Queue) continueIndexing() {
 	x := &q.retries
 	for left := indexKeysMax; x.from != nil && left > 0; {
 		from := x.from
-		if x.from = nil; from[0] == kindRetry {
+		x.from = nil
+		if from[0] == kindRetry {
 			x.from = makeKey(kindDelayed)
 		}
 		q.scan(from, func(key, value []byte) bool {
-			if left--; left < 0 {
+			left--
+			if left < 0 {
 				x.from = bytes.Clone(key)
 			} else if key[0] == kindRetry {
 				q.set(key, nil)

@@ -70,12 +70,14 @@ type selector struct {
 func (q *Queue) Select(sel Selection, end base.Offset) (out Selected) {
 	receipts := q.get(makeKey(kindActions))
 	if receipt, ok := q.findReceipt(receipts, sel.ID); ok {
-		if out.Repeated = true; json.Unmarshal([]byte(receipt), &out) != nil {
+		out.Repeated = true
+		if json.Unmarshal([]byte(receipt), &out) != nil {
 			q.fail(corrupt("recent actions"))
 		}
 		return out
 	}
-	if sel.Due = max(q.now.Wall, 0); sel.At.End == 0 {
+	sel.Due = max(q.now.Wall, 0)
+	if sel.At.End == 0 {
 		sel.At.End = end
 	}
 	if sel.At.End == 0 { // there has never been a record
@@ -94,7 +96,8 @@ func (q *Queue) Select(sel Selection, end base.Offset) (out Selected) {
 	if out.Stalled && (sel.State == Dead || sel.Kind == Take && s.l.Next[0] == 0) { // the record may return to a list
 		out.Next = sel.At.Rewind()
 	}
-	if out.Running = nil; len(out.Changed) > 0 {
+	out.Running = nil
+	if len(out.Changed) > 0 {
 		receipt, _ := json.Marshal(out) // this type cannot fail
 		q.addReceipt(receipts, sel.ID, State(receipt))
 	}
@@ -130,7 +133,8 @@ func (s *selector) matches(r *Record) bool {
 // visit applies the action to an item, if that is selected. key is nil for an item in a lock.
 func (s *selector) visit(j *Job, key []byte) {
 	q, o := s.l.q, Outcome{}
-	if s.Offset = j.Offset; !s.matches(&j.Record) {
+	s.Offset = j.Offset
+	if !s.matches(&j.Record) {
 		return
 	}
 	switch {
@@ -148,10 +152,12 @@ func (s *selector) visit(j *Job, key []byte) {
 	default:
 		o = q.actOnItem(&s.Action, key)
 	}
-	if s.out.Full = o.Full; o.Full || o.Again {
+	s.out.Full = o.Full
+	if o.Full || o.Again {
 		s.l.endAt(key, o.Again)
 	} else if o.Applied {
-		if s.out.Changed[o.State]++; o.State == InFlight {
+		s.out.Changed[o.State]++
+		if o.State == InFlight {
 			s.out.Running = append(s.out.Running, j.Offset)
 		}
 	}
@@ -179,10 +185,12 @@ func (s *selector) unread(l *lister, from []byte) {
 			passing = s.visitUnread(r, passing) && passing
 			return true
 		})
-		if q.fail(err); l.Next == nil && next <= at {
+		q.fail(err)
+		if l.Next == nil && next <= at {
 			l.endAt(copyKey(at), true)
 		}
-		if at = next; passing {
+		at = next
+		if passing {
 			q.cursor = max(q.cursor, at)
 		}
 	}
@@ -198,7 +206,8 @@ func (s *selector) visitUnread(r *Record, passing bool) bool {
 	if !wanted || s.State != "" && s.State != state || !s.matches(r) {
 		return !wanted
 	}
-	if s.out.Changed[state]++; s.Kind == Reschedule {
+	s.out.Changed[state]++
+	if s.Kind == Reschedule {
 		q.setMark(mark{offset: r.Offset, kind: markDue, due: s.Due})
 		return false
 	}
@@ -223,7 +232,8 @@ func (s *selector) verify(l *lister, from []byte) {
 		if l.examine(key) && !q.changed(key) {
 			r, err := decodeRecord(offsetIn(key), value)
 			q.fail(err)
-			if l.bytesRead += len(value); s.matches(&r) && !q.canceled[r.Offset] {
+			l.bytesRead += len(value)
+			if s.matches(&r) && !q.canceled[r.Offset] {
 				l.Next = []byte{1} // no record returns to the log
 				s.out.Next.Passes++
 			}

@@ -8,7 +8,8 @@ func (r *Record) AllHeaders() iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		for i, p := 0, 0; i < r.NumHeaders; i++ {
 			var key, value []byte
-			if key, value, p = rawHeader(r.RawHeaders, p); p < 0 || !yield(key, value) {
+			key, value, p = rawHeader(r.RawHeaders, p)
+			if p < 0 || !yield(key, value) {
 				return
 			}
 		}

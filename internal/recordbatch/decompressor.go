@@ -191,7 +191,8 @@ func (d *Decompressor) appendSnappy(dst, src []byte) ([]byte, error) {
 
 // buffer returns the empty buffer, with a capacity of at least n.
 func (d *Decompressor) buffer(n int) []byte {
-	if n = max(n, min(minUnpackBytes, d.MaxBytes())); cap(d.buf) < n {
+	n = max(n, min(minUnpackBytes, d.MaxBytes()))
+	if cap(d.buf) < n {
 		d.buf = make([]byte, 0, n)
 	}
 	return d.buf[:0]

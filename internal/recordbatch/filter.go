@@ -89,7 +89,8 @@ func Filter(batch []byte, d *Decompressor, keep func(*Record) bool, o FilterOpti
 		h.MaxTimestamp = b.max
 	}
 	h.Attributes &^= codecMask
-	if out, err = b.finish(h, codec, o.Level, o.Compressor, o.Dst); err != nil {
+	out, err = b.finish(h, codec, o.Level, o.Compressor, o.Dst)
+	if err != nil {
 		return nil, 0, err
 	}
 	return out, kept, nil

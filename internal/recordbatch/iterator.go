@@ -53,7 +53,8 @@ func (it *Iterator) Reset(batch []byte, d *Decompressor) error {
 		if d == nil {
 			d = NewDecompressor(DefaultMaxDecompressedBytes)
 		}
-		if body, err = d.Decompress(c, body); err != nil {
+		body, err = d.Decompress(c, body)
+		if err != nil {
 			if ce, ok := err.(*CorruptError); ok {
 				ce.BaseOffset = h.BaseOffset
 			}
@@ -114,7 +115,8 @@ func (it *Iterator) Next() bool {
 	p++
 	ts, q := shortVarint(b, p)
 	if q == 0 {
-		if ts, q = varintSlow(b, p); q < 0 {
+		ts, q = varintSlow(b, p)
+		if q < 0 {
 			return it.fail("timestamp delta is malformed")
 		}
 	}
@@ -134,7 +136,8 @@ func (it *Iterator) Next() bool {
 	if q < 0 || n < -1 || n > int64(len(b)-q) {
 		return it.fail("key length is malformed or outside of the record")
 	}
-	if p = q; n >= 0 {
+	p = q
+	if n >= 0 {
 		p += int(n)
 		key = b[q:p:p]
 	}
@@ -145,7 +148,8 @@ func (it *Iterator) Next() bool {
 	if q < 0 || n < -1 || n > int64(len(b)-q) {
 		return it.fail("value length is malformed or outside of the record")
 	}
-	if p = q; n >= 0 {
+	p = q
+	if n >= 0 {
 		p += int(n)
 		value = b[q:p:p]
 	}
@@ -153,7 +157,8 @@ func (it *Iterator) Next() bool {
 	var headers []byte
 	n = 0
 	if p+1 != end || b[p] != 0 {
-		if n, p = varintSlow(b, p); p < 0 {
+		n, p = varintSlow(b, p)
+		if p < 0 {
 			return it.fail("header count is truncated")
 		}
 		// A header takes at least two bytes, for its lengths.

@@ -28,17 +28,21 @@ func (it *Iterator) skipPlain(lo, hi int64, requireKeys bool) (n int, maxTS int6
 		if u == longVarint || ts < lo || ts > hi {
 			break
 		}
-		if u, p = rawVarint(b, p); uint64(u) != uint64(n)<<1 {
+		u, p = rawVarint(b, p)
+		if uint64(u) != uint64(n)<<1 {
 			break
 		}
 		// A length of -1, for null, is encoded as 1. Every other odd number is invalid.
-		if u, p = rawVarint(b, p); u&1 != 0 && (u != 1 || requireKeys) {
+		u, p = rawVarint(b, p)
+		if u&1 != 0 && (u != 1 || requireKeys) {
 			break
 		}
-		if p += int(u >> 1); p >= end {
+		p += int(u >> 1)
+		if p >= end {
 			break
 		}
-		if u, p = rawVarint(b, p); u&1 != 0 && u != 1 || p+int(u>>1) != end-1 || b[end-1] != 0 {
+		u, p = rawVarint(b, p)
+		if u&1 != 0 && u != 1 || p+int(u>>1) != end-1 || b[end-1] != 0 {
 			break
 		}
 		maxTS = max(maxTS, ts)

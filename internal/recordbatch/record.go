@@ -49,7 +49,8 @@ func (r *Record) Headers(dst []RecordHeader) ([]RecordHeader, error) {
 func (r *Record) checkHeaders() bool {
 	p := 0
 	for i := 0; i < r.NumHeaders; i++ {
-		if _, _, p = rawHeader(r.RawHeaders, p); p < 0 {
+		_, _, p = rawHeader(r.RawHeaders, p)
+		if p < 0 {
 			return false
 		}
 	}

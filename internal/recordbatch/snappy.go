@@ -49,7 +49,8 @@ func (d *Decompressor) unpackXerial(b []byte) ([]byte, error) {
 			return nil, errXerialTruncated
 		}
 		var err error
-		if out, err = d.appendSnappy(out, b[:n]); err != nil {
+		out, err = d.appendSnappy(out, b[:n])
+		if err != nil {
 			return nil, err
 		}
 		b = b[n:]
@@ -83,7 +84,8 @@ func snappyOnly(b []byte) bool {
 			}
 			size += n + 1
 		case 1: // copy, offset of 11 bits
-			if size = 2; len(b) < size || (tag>>5 == 0 && b[1] == 0) {
+			size = 2
+			if len(b) < size || (tag>>5 == 0 && b[1] == 0) {
 				return false
 			}
 		case 2: // copy, offset of 16 bits
@@ -112,7 +114,8 @@ func allSnappyOnly(b []byte) bool {
 			continue
 		}
 		n := binary.BigEndian.Uint32(b)
-		if b = b[4:]; !snappyOnly(b[:n]) {
+		b = b[4:]
+		if !snappyOnly(b[:n]) {
 			return false
 		}
 		b = b[n:]

@@ -61,7 +61,8 @@ func Validate(b []byte, l Limits) (Header, error) {
 	if l.MaxBatchBytes > 0 && h.Size() > l.MaxBatchBytes {
 		return Header{}, &TooLargeError{Size: h.Size(), Limit: l.MaxBatchBytes}
 	}
-	if h, err = Verify(b); err != nil {
+	h, err = Verify(b)
+	if err != nil {
 		return Header{}, err
 	}
 	if rule := producerRule(&h, &l); rule != "" {
@@ -147,7 +148,8 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 			return 0, &InvalidRecordError{Record: i, Rule: fmt.Sprintf("offset delta %d, must be %d", r.Offset, i)}
 		}
 		// Every reader decodes the headers, so they count against the limit on decompression too.
-		if headers += r.NumHeaders; it.hdr.Codec() != None && headers > d.MaxBytes()/DecodedHeaderBytes {
+		headers += r.NumHeaders
+		if it.hdr.Codec() != None && headers > d.MaxBytes()/DecodedHeaderBytes {
 			return 0, &DecompressedTooLargeError{Codec: it.hdr.Codec(), Limit: d.MaxBytes()}
 		}
 		if r.NumHeaders > 0 && !r.checkHeaders() {

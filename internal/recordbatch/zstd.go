@@ -69,7 +69,8 @@ func zstdBound(src []byte, limit int) (most int, err error) {
 			continue
 		}
 		var frame uint64
-		if frame, src, err = zstdBlocks(src); err != nil {
+		frame, src, err = zstdBlocks(src)
+		if err != nil {
 			return 0, err
 		}
 		if h.HasCheckSum {
@@ -82,7 +83,8 @@ func zstdBound(src []byte, limit int) (most int, err error) {
 			if h.FrameContentSize > frame {
 				return 0, errZstdClaim
 			}
-			if frame = h.FrameContentSize; frame > uint64(limit-most) {
+			frame = h.FrameContentSize
+			if frame > uint64(limit-most) {
 				return 0, errOverLimit
 			}
 		}

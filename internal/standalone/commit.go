@@ -103,7 +103,8 @@ func (e *Engine) commit(ctx context.Context, batches []*engine.Append, seen engi
 	list := make([]*store.Append, len(batches))
 	for i, a := range batches {
 		var err error
-		if a.Partition, err = a.To.Local(); err != nil {
+		a.Partition, err = a.To.Local()
+		if err != nil {
 			return err
 		}
 		a.Records = true

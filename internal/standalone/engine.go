@@ -93,7 +93,8 @@ func (e *Engine) RetainsBatches() bool { return true }
 func (e *Engine) Append(appends []*engine.Append, hooks store.AppendHooks) error {
 	list := make([]*store.Append, 0, len(appends))
 	for _, a := range appends {
-		if a.Partition, a.Err = a.To.Local(); a.Err == nil {
+		a.Partition, a.Err = a.To.Local()
+		if a.Err == nil {
 			a.Records, a.Epoch = true, e.epoch
 			list = append(list, &a.Append)
 		}
@@ -149,7 +150,8 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 		}
 		if len(b.Records) > 0 {
 			var err error
-			if a.Batch, a.Header, err = o.Encode(ctx, producer, b.Records); err != nil {
+			a.Batch, a.Header, err = o.Encode(ctx, producer, b.Records)
+			if err != nil {
 				return err
 			}
 			if err := o.e.Store.AdmitInternal(len(a.Batch)); err != nil {
@@ -177,7 +179,8 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 		b := batches[i]
 		b.First = a.BaseOffset
 		if with, ok := b.Payload.(*commitPayload); ok {
-			if b.Err = rejectionCause(with.batches); b.Err != nil {
+			b.Err = rejectionCause(with.batches)
+			if b.Err != nil {
 				continue
 			}
 		}

@@ -134,7 +134,8 @@ func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machi
 
 // fenceClients removes the source's clients from both coordinators. It returns the result of abandonTransactions.
 func fenceClients(ctx context.Context, m engine.Machine, r *backup.Record) (producers int64, err error) {
-	if producers, err = abandonTransactions(ctx, m, r, nil); err != nil {
+	producers, err = abandonTransactions(ctx, m, r, nil)
+	if err != nil {
 		return 0, err
 	}
 	return producers, removeMembers(ctx, m, r)

@@ -107,7 +107,8 @@ const recordsPerBatch = 1000
 func appendRecords(ctx context.Context, m engine.Machine, log engine.OffsetsLog, all []coordinator.KV) (err error) {
 	for records := range slices.Chunk(all, recordsPerBatch) {
 		a := &store.Append{Partition: log.Stored}
-		if a.Batch, a.Header, err = log.Encode(ctx, nil, records); err == nil {
+		a.Batch, a.Header, err = log.Encode(ctx, nil, records)
+		if err == nil {
 			err = appendAll(m, a)
 		}
 		if err != nil {
@@ -153,7 +154,8 @@ func endTransactions(m engine.Machine, r *backup.Record, unfinished map[string][
 				}
 				a := &store.Append{Partition: p, Batch: recordbatch.BuildMarker(recordbatch.Marker{Commit: is.Commit}, x.ID, is.Producer.Epoch, now)}
 				_, a.Ended = p.Transaction(x.ID)
-				if a.Header, err = recordbatch.ParseHeader(a.Batch); err != nil {
+				a.Header, err = recordbatch.ParseHeader(a.Batch)
+				if err != nil {
 					return err
 				}
 				markers = append(markers, a)

@@ -120,7 +120,8 @@ func (e *Engine) createTopic(n engine.NewTopic, validateOnly bool) error {
 		if validateOnly {
 			return engine.ErrValidateOnly
 		}
-		if r.PartitionIDs, err = takePartitionIDs(tx, n.Number); err != nil {
+		r.PartitionIDs, err = takePartitionIDs(tx, n.Number)
+		if err != nil {
 			return err
 		}
 		tx.OnDurable(func() { _ = e.applyRecord(&topic{e: e}, r) }) // cannot fail: r was just encoded
@@ -148,7 +149,8 @@ func (e *Engine) AlterTopic(ctx context.Context, id engine.TopicID, fn func(engi
 		if err != nil {
 			return err
 		}
-		if s, err = fn(s); err != nil {
+		s, err = fn(s)
+		if err != nil {
 			return err
 		}
 		altered, err := e.host.EncodeSettings(s)
@@ -238,7 +240,8 @@ func (e *Engine) deleteTopic(t *topic) error {
 		replicas := make([]*store.Partition, len(ids))
 		for i, id := range ids {
 			var err error
-			if replicas[i], err = e.Store.Partition(id); errors.Is(err, store.ErrCorrupt) {
+			replicas[i], err = e.Store.Partition(id)
+			if errors.Is(err, store.ErrCorrupt) {
 				replicas[i] = e.Store.Unreadable(id)
 			} else if err != nil {
 				return fmt.Errorf("topic %q partition %d: %w", r.Name, i, err)

@@ -87,7 +87,8 @@ func (e *Engine) WriteMarkers(_ context.Context, list []txn.Markers) [][]error {
 		for k, p := range m.Partitions {
 			one := m
 			one.Partitions = []base.TopicPartition{p}
-			if results[i][k] = e.exists(kafka.TopicPartition(p)); results[i][k] == nil {
+			results[i][k] = e.exists(kafka.TopicPartition(p))
+			if results[i][k] == nil {
 				results[i][k] = engine.MarkerError(e.finish(nil, []txn.Markers{one}, nil))
 			}
 		}

@@ -64,7 +64,8 @@ type changeFeed struct {
 }
 
 func (f *changeFeed) run(ctx context.Context, from Position) (err error) {
-	if f.watcher, err = f.t.newWatcher(ctx); err != nil {
+	f.watcher, err = f.t.newWatcher(ctx)
+	if err != nil {
 		return err
 	}
 	defer f.watcher.Close()
@@ -108,12 +109,14 @@ func (f *changeFeed) open(ctx context.Context, from Position) (ends []base.Offse
 	if from.IsZero() {
 		f.cursors = make([]cursor, len(parts))
 		for i, p := range parts {
-			if f.cursors[i].next, err = p.End(ctx, true); err != nil {
+			f.cursors[i].next, err = p.End(ctx, true)
+			if err != nil {
 				return nil, err
 			}
 		}
 	} else {
-		if ends, err = f.t.checkPosition(ctx, parts, f.keys, from); err != nil {
+		ends, err = f.t.checkPosition(ctx, parts, f.keys, from)
+		if err != nil {
 			return nil, err
 		}
 		f.cursors = from.cursors()
@@ -178,7 +181,8 @@ func (f *changeFeed) change(ctx context.Context, shared *watch.Record) error {
 	f.t.set.opts.Delivered(1)
 	c := &f.cursors[r.Partition]
 	c.see(&r)
-	if c.next = r.Offset + 1; c.next < c.seen {
+	c.next = r.Offset + 1
+	if c.next < c.seen {
 		now, err := f.t.newest(ctx, &r)
 		if err != nil {
 			return err
@@ -196,7 +200,8 @@ func (f *changeFeed) change(ctx context.Context, shared *watch.Record) error {
 func (f *changeFeed) readCursors() bool {
 	f.watcher.Cursors(func(partition int32, to watch.Cursor) {
 		c := &f.cursors[partition]
-		if c.next = max(c.next, to.Next); to.Seen > c.seen {
+		c.next = max(c.next, to.Next)
+		if to.Seen > c.seen {
 			c.seen, c.sum = to.Seen, to.Sum
 		}
 	})

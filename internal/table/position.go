@@ -161,7 +161,8 @@ func (p *Position) UnmarshalText(text []byte) error {
 	for i := range out.base {
 		out.base[i] = cursor{next: base.Offset(number(math.MaxInt64)), seen: base.Offset(number(math.MaxInt64)), sum: uint32(number(math.MaxUint32))}
 	}
-	if out.lastKey = rest.String(); bad || out.IsZero() || !out.scanning && out.lastKey != "" {
+	out.lastKey = rest.String()
+	if bad || out.IsZero() || !out.scanning && out.lastKey != "" {
 		return errMalformedPosition
 	}
 	*p = out

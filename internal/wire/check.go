@@ -94,7 +94,8 @@ func (w *walker) take(n int) []byte {
 
 // charge adds the cost of n elements.
 func (w *walker) charge(n int, each int64) {
-	if w.cost += int64(n) * each; w.cost > w.rules.Limit {
+	w.cost += int64(n) * each
+	if w.cost > w.rules.Limit {
 		w.fail("decoded size exceeds %d bytes", w.rules.Limit)
 	}
 }
@@ -234,7 +235,8 @@ func (w *walker) inside(t *taggedField, b []byte) {
 	if inner.err == nil && len(inner.in) > 0 && !w.rules.Trailing {
 		inner.fail("%d trailing bytes in tagged field %d", len(inner.in), t.tag)
 	}
-	if w.cost = inner.cost; inner.err != nil {
+	w.cost = inner.cost
+	if inner.err != nil {
 		w.err, w.in = inner.err, nil
 	}
 }

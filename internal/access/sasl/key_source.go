@@ -191,7 +191,8 @@ func (s *keySource) load(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 	var text []byte
-	if err = fmt.Errorf("unexpected HTTP status %s", resp.Status); resp.StatusCode == http.StatusOK {
+	err = fmt.Errorf("unexpected HTTP status %s", resp.Status)
+	if resp.StatusCode == http.StatusOK {
 		text, err = textfile.ReadFrom(resp.Body, "the response", keySetBytesMax)
 	}
 	return text, errors.Join(err, resp.Body.Close())

@@ -51,10 +51,12 @@ func (s *Server) Begin(message []byte) (user string, token bool, err error) {
 	if len(parts) < 2 || !strings.HasPrefix(parts[0], "n=") || !strings.HasPrefix(parts[1], "r=") {
 		return "", false, errors.New("first SCRAM message is not of the form n=USER,r=NONCE")
 	}
-	if user, err = parseName(parts[0][2:]); err != nil {
+	user, err = parseName(parts[0][2:])
+	if err != nil {
 		return "", false, err
 	}
-	if s.clientNonce = parts[1][2:]; !printable(s.clientNonce) {
+	s.clientNonce = parts[1][2:]
+	if !printable(s.clientNonce) {
 		return "", false, errors.New("first SCRAM message has a malformed nonce")
 	}
 	for _, extension := range parts[2:] {

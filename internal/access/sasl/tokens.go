@@ -89,7 +89,8 @@ func (t *Tokens) Verify(ctx context.Context, token string) (access.Identity, err
 	if t.o.Audience != "" {
 		expected.AnyAudience = jwt.Audience{t.o.Audience} // one audience may contain a comma
 		for one := range strings.SplitSeq(t.o.Audience, ",") {
-			if one = strings.TrimSpace(one); one != "" {
+			one = strings.TrimSpace(one)
+			if one != "" {
 				expected.AnyAudience = append(expected.AnyAudience, one)
 			}
 		}

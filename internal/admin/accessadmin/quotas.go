@@ -24,7 +24,8 @@ func FormatEntity(q kadm.ClientQuotaEntity) string {
 		if kind == "ip" {
 			kind = "address"
 		}
-		if words[i] = "any " + kind; c.Name != nil {
+		words[i] = "any " + kind
+		if c.Name != nil {
 			words[i] = kind + " " + strconv.Quote(*c.Name)
 		}
 		if kind == "client" {

@@ -78,7 +78,8 @@ func SetPassword(ctx context.Context, c *kgo.Client, user, password string) erro
 				h = sha512.New
 			}
 			u.Password, u.Salt, u.Iterations = "", salt, info.Iterations
-			if u.SaltedPassword, err = pbkdf2.Key(h, password, salt, int(info.Iterations), h().Size()); err != nil {
+			u.SaltedPassword, err = pbkdf2.Key(h, password, salt, int(info.Iterations), h().Size())
+			if err != nil {
 				return err
 			}
 		}

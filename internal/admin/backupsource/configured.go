@@ -83,7 +83,8 @@ func (s *Source) readConfigured(ctx context.Context) error {
 			{"ACLs", kmsg.DescribeACLs, func() error { return s.addRules(ctx, cache) }},
 			{"quotas", kmsg.DescribeClientQuotas, func() error { return s.addQuotas(ctx, cache) }},
 			{"offsets.retention.minutes, so committed offsets expire only if the restored broker sets it", kmsg.DescribeConfigs, func() (err error) {
-				if r.offsetsRetention, err = s.readOffsetsRetention(ctx); err != nil {
+				r.offsetsRetention, err = s.readOffsetsRetention(ctx)
+				if err != nil {
 					r.offsetsRetention = math.MaxInt32
 					return err
 				}
@@ -323,7 +324,8 @@ func (s *Source) addQuotas(ctx context.Context, cache *access.Book) error {
 		limits := make(map[access.QuotaKey]*float64)
 		for _, v := range q.Values {
 			key, err := e.ParseQuota(v.Key, &v.Value)
-			if errs = append(errs, err); err == nil {
+			errs = append(errs, err)
+			if err == nil {
 				limits[key] = &v.Value
 			}
 		}

@@ -112,7 +112,8 @@ func (s *Source) Contents(ctx context.Context) (*backup.Contents, error) {
 func (s *Source) listTopics(ctx context.Context) (all *backup.Contents, err error) {
 	var dirs logDirs
 	if !s.read {
-		if dirs, err = s.readLogDirs(ctx); err != nil {
+		dirs, err = s.readLogDirs(ctx)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -239,7 +240,8 @@ func (s *Source) addBounds(ctx context.Context, topics []*backup.Topic) error {
 			}
 			if now == nil {
 				var err error
-				if now, err = s.list(ctx, nil); err != nil {
+				now, err = s.list(ctx, nil)
+				if err != nil {
 					return errors.Join(failed, err)
 				}
 			}

@@ -51,7 +51,8 @@ func (s *Source) list(ctx context.Context, stored map[string]topicShape) (*topic
 	if err != nil {
 		return nil, fmt.Errorf("listing brokers: %w", err)
 	}
-	if l.nodes = m.Brokers.NodeIDs(); len(l.nodes) == 0 {
+	l.nodes = m.Brokers.NodeIDs()
+	if len(l.nodes) == 0 {
 		return nil, errors.New("cluster metadata lists no brokers")
 	}
 	for asked := 0; asked < len(l.nodes); { // a response may name more brokers

@@ -56,7 +56,8 @@ func Decode(ctx context.Context, registry Registry, b []byte) Decoded {
 	err := errNoRegistry
 	if registry != nil {
 		var text []byte
-		if text, err = registry.Decode(ctx, id, payload); err == nil {
+		text, err = registry.Decode(ctx, id, payload)
+		if err == nil {
 			if isJSON(text) {
 				return Decoded{SchemaID: id, JSON: text}
 			}

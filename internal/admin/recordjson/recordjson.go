@@ -82,10 +82,12 @@ func Parse(line []byte) (*kgo.Record, error) {
 	}
 	r := &kgo.Record{Partition: -1}
 	var err error
-	if r.Key, err = bytesOf(j.Key, j.KeyBase64, "key"); err != nil {
+	r.Key, err = bytesOf(j.Key, j.KeyBase64, "key")
+	if err != nil {
 		return nil, err
 	}
-	if r.Value, err = bytesOf(j.Value.text, j.ValueBase64, "value"); err != nil {
+	r.Value, err = bytesOf(j.Value.text, j.ValueBase64, "value")
+	if err != nil {
 		return nil, err
 	}
 	for _, h := range j.Headers {
@@ -156,7 +158,8 @@ func unpairedSurrogate(line []byte) string {
 			continue
 		}
 		high, ok := unicodeEscape(line[i:])
-		if i++; !ok || !utf16.IsSurrogate(high) {
+		i++
+		if !ok || !utf16.IsSurrogate(high) {
 			continue
 		}
 		i += 5

@@ -46,7 +46,8 @@ func appendDecoded(to *bytes.Buffer, name string, d Decoded) (err error) {
 	text, field := d.JSON, "decoded"
 	if d.Err != nil {
 		field = "error"
-		if text, err = json.Marshal(d.Err.Error()); err != nil {
+		text, err = json.Marshal(d.Err.Error())
+		if err != nil {
 			return err
 		}
 	}

@@ -52,7 +52,8 @@ func (b *Backup) takeLocked(upTo store.CommitNumber, limit int) (spans []span) {
 	for last := b.run.shipped; last < upTo && len(b.buf) < limit; {
 		from := len(b.buf)
 		buf, taken, err := b.tap.Take(b.buf, upTo, min(from+thinObjectBytes, limit))
-		if b.buf = buf; err != nil || taken.Last == taken.After {
+		b.buf = buf
+		if err != nil || taken.Last == taken.After {
 			break // the Tap has paused, and tells why
 		}
 		spans, last = append(spans, span{taken, from, len(buf)}), taken.Last
@@ -82,7 +83,8 @@ func (w *writer) createOrAbandon(ctx context.Context, name string, data, empty [
 			return objectError(name, err)
 		}
 		err := create(ctx, w.Bucket, name, empty)
-		if abandoned = err == nil; errors.Is(err, errTaken) {
+		abandoned = err == nil
+		if errors.Is(err, errTaken) {
 			start := data[:min(len(data), headerBytesMax)] // has the nonce, and the checksum of the commits
 			err = checkStored(ctx, w.Bucket, name, start, len(start))
 		}

@@ -36,13 +36,15 @@ func (b *Backup) beginEpoch(ctx context.Context, place string) error {
 		return err
 	}
 	if !known || st.copied(place) { // under one id, a copy's marks could overtake its original's in a copy of the bucket
-		if st.Writer, st.Since = rand.Text(), 1; last != nil {
+		st.Writer, st.Since = rand.Text(), 1
+		if last != nil {
 			st.Follows, st.Since = last.at, last.at.Epoch+1
 			b.Logger.Info("taking over the bucket", "from", last.Name, "written", last.Time)
 		}
 	}
 	st.Mark, st.Shipped, st.Place, st.Ended = st.Mark+1, position{}, place, false
-	if st.Epoch = 1; last != nil {
+	st.Epoch = 1
+	if last != nil {
 		st.Epoch += last.at.Epoch
 	}
 	w := &writer{Options: &b.Options, retry: b.persist, uploaded: &b.uploaded, beforeAppend: b.recordNextLocked}
@@ -52,7 +54,8 @@ func (b *Backup) beginEpoch(ctx context.Context, place string) error {
 	if err := w.begin(ctx, last, header{Identity: *id, Writer: st.Writer, Mark: st.Mark, Interval: b.Interval, Retention: st.Tail.Retention}); err != nil {
 		return err
 	}
-	if st.Follows = (position{}); b.store.HasRemote() {
+	st.Follows = (position{})
+	if b.store.HasRemote() {
 		st.Shipped = w.head.at
 	}
 	if err := b.syncTail(w, w.head.at); err != nil {
@@ -94,7 +97,8 @@ func (b *Backup) bind(ctx context.Context) (*identity, error) {
 		return nil, err
 	}
 	if id == nil || id.ID != st.Bucket {
-		if id, err = b.adopt(ctx, id); err != nil {
+		id, err = b.adopt(ctx, id)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -114,7 +118,8 @@ func (b *Backup) adopt(ctx context.Context, id *identity) (*identity, error) {
 		if err != nil || st.Bound || id.Source != "" || head != nil && head.Snapshot != (position{}) {
 			return id, err
 		}
-		if *st = (state{Bucket: id.ID}); head != nil {
+		*st = (state{Bucket: id.ID})
+		if head != nil {
 			st.Follows = head.at
 		}
 		return id, nil

@@ -124,7 +124,8 @@ func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, 
 		urgent: make(chan struct{}, 1), changed: make(chan struct{}, 1), failed: make(chan struct{}, 1), closing: make(chan struct{}),
 		unrestorable: errPending, intact: o.Clock.Now()}
 	var err error
-	if b.state, err = loadState(s); err != nil {
+	b.state, err = loadState(s)
+	if err != nil {
 		return nil, err
 	}
 	b.tap = s.NewTap(store.TapOptions{BufferBytes: int64(max(s.Memory().Scale(bufferBytes), bufferBytesMin)), BufferBytesMax: bufferBytes,
@@ -136,7 +137,8 @@ func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, 
 	b.onWait = func(d time.Duration) { timeout.Reset(d + openTimeout) } // or the Log would open beside a running writer
 	b.Opening = time.Now()
 	err = b.acquire(trying)
-	if b.onWait, b.Opening = nil, (time.Time{}); errors.Is(err, context.Canceled) && ctx.Err() == nil {
+	b.onWait, b.Opening = nil, (time.Time{})
+	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
 		err = fmt.Errorf("no response within %v: %w", openTimeout, err)
 	}
 	// A directory that has used the bucket must open even if its credentials have expired.
@@ -156,7 +158,8 @@ func (b *Backup) Start(source Source) {
 		source.Label()
 		r := &reclaimer{Backup: b, next: time.Now().Add(reclaimDelay)}
 		for pause := pauseMin; b.w.Load() == nil; pause = min(2*pause, pauseMax) {
-			if r.reclaimIfDue(); b.sleep(pause) != nil {
+			r.reclaimIfDue()
+			if b.sleep(pause) != nil {
 				return
 			}
 			b.report(acquiring, b.acquire(b.ctx))
@@ -183,9 +186,11 @@ const (
 // note records the outcome of an attempt.
 func (b *Backup) note(activity string, err error) {
 	b.mu.Lock()
-	if delete(b.failures, activity); err != nil {
+	delete(b.failures, activity)
+	if err != nil {
 		b.failures[activity] = err
-		if b.status.Errors++; activity == verifying {
+		b.status.Errors++
+		if activity == verifying {
 			b.status.VerifyErrors++
 		}
 	}
@@ -237,7 +242,8 @@ func (b *Backup) persist(_ context.Context, request func() error) error {
 		if err != nil && time.Since(first) > verifiedAgeMax-verifyPeriod {
 			b.expireVerification(err)
 		}
-		if b.report(shipping, err); err == nil {
+		b.report(shipping, err)
+		if err == nil {
 			return nil
 		}
 		if err := b.sleep(min(pause, max(logPauseMax, pausePerAttempt*time.Since(began)))); err != nil {
@@ -355,14 +361,16 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 		n := spansWithin(spans, limit)
 		if n == 0 {
 			spans = b.takeLocked(upTo, limit)
-			if n = len(spans); n == 0 {
+			n = len(spans)
+			if n == 0 {
 				break // the Tap has paused, and tells why
 			}
 		}
 		first, last, began := spans[0], spans[n-1], time.Now()
 		buf := b.buf[first.from-headerBytesMax : last.to] // the header may overwrite uploaded commits
 		abandoned, err := b.w.Load().tryAppendLocked(b.ctx, buf, n > 1, func(h *header) {
-			if h.Mark, h.After = b.state.Mark, first.After; b.run.restorable {
+			h.Mark, h.After = b.state.Mark, first.After
+			if b.run.restorable {
 				h.Restorable = last.Time.UTC()
 			}
 		})
@@ -371,7 +379,8 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 		}
 		if abandoned {
 			b.size, total = objectSize{}, 0
-			if failed++; failed == abandonedMax {
+			failed++
+			if failed == abandonedMax {
 				b.gaveUp.Store(true)
 				break
 			}
@@ -380,7 +389,8 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 		spans, total, failed = spans[n:], min(total+len(buf), objectBytes), 0
 		b.size.observe(len(buf), total, time.Since(began))
 		b.logged.Add(int64(len(buf) - headerBytesMax))
-		if b.run.shipped, b.run.time = last.Last, last.Time.UTC(); b.run.restorable {
+		b.run.shipped, b.run.time = last.Last, last.Time.UTC()
+		if b.run.restorable {
 			b.confirm(last.Last, b.run.time)
 		}
 	}
@@ -441,13 +451,15 @@ func (b *Backup) Status() Status {
 		behind = b.intact
 	}
 	if isUnrestorable(b.unrestorable) {
-		if s.Restorable = (time.Time{}); s.Err == nil || isUnrestorable(s.Err) {
+		s.Restorable = (time.Time{})
+		if s.Err == nil || isUnrestorable(s.Err) {
 			s.Err = b.unrestorable
 		} else {
 			s.Err = fmt.Errorf("%w; %w", b.unrestorable, s.Err)
 		}
 	}
-	if s.Fenced = errors.Is(context.Cause(b.ctx), ErrFenced); !behind.IsZero() {
+	s.Fenced = errors.Is(context.Cause(b.ctx), ErrFenced)
+	if !behind.IsZero() {
 		s.Lag = max(now.Sub(behind), time.Nanosecond)
 	} else if !s.Fenced {
 		s.Restorable = now

@@ -61,7 +61,8 @@ func (v *view) check(ctx context.Context) (snapshots int, damage []error, err er
 		if l := logs[at.Epoch]; l != nil {
 			l.first, l.last = at, cmp.Or(l.last, at)
 		}
-		if newer = at; at.compare(oldest) <= 0 {
+		newer = at
+		if at.compare(oldest) <= 0 {
 			break
 		}
 	}

@@ -71,7 +71,8 @@ func (b *Backup) whileProgressing(fn func(context.Context) error) error {
 		for seen, wait := before, closeStall; base.Sleep(ctx, base.SystemClock{}, wait) == nil; {
 			s := b.Status()
 			failing := s.Err != nil && s.Errors > seen && s.Errors-before >= closeFailures
-			if seen, wait = s.Errors, closeStall-b.meter.Idle(); wait <= 0 || failing {
+			seen, wait = s.Errors, closeStall-b.meter.Idle()
+			if wait <= 0 || failing {
 				cancel(context.DeadlineExceeded)
 				return
 			}

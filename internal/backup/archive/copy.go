@@ -158,7 +158,8 @@ func (c *copier) pass(ctx context.Context) (same int64, changed bool, err error)
 		if failed != nil {
 			err = failed
 		}
-		if removeBefore(name); err != nil {
+		removeBefore(name)
+		if err != nil {
 			break
 		}
 		if at, ok := parseLogName(name); ok && at.Epoch < c.oldest {

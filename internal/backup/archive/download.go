@@ -54,7 +54,8 @@ func (d *download) run(ctx context.Context) (err error) {
 		d.m.HasLog = false
 	}
 	if last.Epoch != d.m.at.Epoch && d.m.HasLog {
-		if last, err = newest(ctx, d.b, epochPrefix(d.m.at.Epoch)); err != nil {
+		last, err = newest(ctx, d.b, epochPrefix(d.m.at.Epoch))
+		if err != nil {
 			return err
 		}
 		last.Seq = max(last.Seq, d.m.From) // the object that publishes the snapshot comes no earlier
@@ -201,7 +202,8 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64, f
 	window, turns := downloadsAtOnce, 0 // the first turns objects of ahead have their turn
 	for next := d.m.From; ; ahead = ahead[1:] {
 		if next > last && len(ahead) == 0 {
-			if last, err = final(); err != nil {
+			last, err = final()
+			if err != nil {
 				return false, err
 			} else if next > last {
 				break
@@ -209,7 +211,8 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64, f
 		}
 		for ; next <= last && len(ahead) < window; next++ {
 			o := &logObject{header: header{at: position{d.m.at.Epoch, next}}, turn: make(chan struct{}), done: make(chan struct{})}
-			if ahead = append(ahead, o); kept.load(o, d.m.Nonce) {
+			ahead = append(ahead, o)
+			if kept.load(o, d.m.Nonce) {
 				o.err = context.Cause(ctx)
 				close(o.done)
 			} else {
@@ -221,10 +224,12 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64, f
 		}
 		o := ahead[0]
 		ahead[0], turns = nil, turns-1
-		if <-o.done; o.err == nil {
+		<-o.done
+		if o.err == nil {
 			o.err = trail.admit(&o.header, last)
 		}
-		if window = min(window+1, smallAtOnce); o.Size >= smallBytes {
+		window = min(window+1, smallAtOnce)
+		if o.Size >= smallBytes {
 			window = max(window/2, downloadsAtOnce)
 		}
 		switch {
@@ -245,7 +250,8 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64, f
 		for n, commits := o.After+1, o.commits; len(commits) > 0; n++ {
 			t, err := store.CommitTime(commits)
 			if err == nil && n > d.m.Through && !d.at.IsZero() {
-				if t = d.m.trueTime(n, t, good); t.After(d.at) {
+				t = d.m.trueTime(n, t, good)
+				if t.After(d.at) {
 					return false, nil
 				}
 			}
@@ -257,7 +263,8 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64, f
 			} else if err != nil {
 				return false, err
 			}
-			if applied = n; n > d.m.Through {
+			applied = n
+			if n > d.m.Through {
 				good = t.UTC()
 			}
 		}
@@ -294,7 +301,8 @@ func (t *trail) pass(h *header, applied store.CommitNumber) {
 	if h.Snapshot.compare(t.snapshot) > 0 && (h.Size > 0 || h.Through > 0 && applied >= h.Through) {
 		t.snapshot = h.Snapshot
 	}
-	if t.sealed = h.Seal != ""; h.Snapshot == t.snapshot {
+	t.sealed = h.Seal != ""
+	if h.Snapshot == t.snapshot {
 		t.restorable = h.Restorable
 	}
 }

@@ -164,7 +164,8 @@ func (w *fileWriter) copy(ctx context.Context, from io.Reader, to io.WriterAt) (
 		for more := 0; err == nil && n < len(buf); n += more { // not io.ReadFull, whose error hides a broken transfer
 			more, err = from.Read(buf[n:])
 		}
-		if w.sum = crc32.Update(w.sum, castagnoli, buf[:n]); to != nil {
+		w.sum = crc32.Update(w.sum, castagnoli, buf[:n])
+		if to != nil {
 			_, w.err = to.WriteAt(buf[:n], w.size)
 		}
 		w.size += int64(n)

@@ -206,7 +206,8 @@ func (u *upload) list(dir string) (files []file, err error) {
 			files = append(files, more...)
 		case name != lockName && !strings.HasSuffix(name, ".log"):
 			key := fileKey{Path: relative, Size: info.Size()}
-			if key.Sample, err = u.sample(relative, info); err != nil {
+			key.Sample, err = u.sample(relative, info)
+			if err != nil {
 				return nil, err
 			}
 			files = append(files, file{fileKey: key})
@@ -248,7 +249,8 @@ func (u *upload) store(ctx, running context.Context, f *file, epoch uint64) (err
 	}
 	defer func() { err = errors.Join(err, local.Close()) }()
 	*f = file{fileKey: f.fileKey}
-	if f.Sum, err = checksum(io.NewSectionReader(local, 0, f.Size)); err != nil {
+	f.Sum, err = checksum(io.NewSectionReader(local, 0, f.Size))
+	if err != nil {
 		return err
 	}
 	_, isLeft := u.left[f.suffix()]
@@ -280,7 +282,8 @@ func (u *upload) storeParts(ctx context.Context, f *file, local io.ReaderAt, epo
 	var previous file
 	for at, size := int64(0), u.partBytes(f, 0); at < f.Size; {
 		part := f.part(at, size)
-		if part.Sum, err = checksum(io.NewSectionReader(local, at, size)); err != nil {
+		part.Sum, err = checksum(io.NewSectionReader(local, at, size))
+		if err != nil {
 			return err
 		}
 		part.Epoch = cmp.Or(u.left[part.suffix()], epoch)
@@ -309,7 +312,8 @@ func (u *upload) storeObject(ctx context.Context, f *file, local io.ReaderAt, ep
 		if err := u.checkExisting(ctx, f); !audit.IsUnreadable(err) {
 			return auditError(err)
 		}
-		if f.Copy++; f.Epoch != epoch {
+		f.Copy++
+		if f.Epoch != epoch {
 			f.Epoch, f.Copy = epoch, 0
 		}
 	}

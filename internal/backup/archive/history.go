@@ -44,7 +44,8 @@ func (v *view) history(ctx context.Context) iter.Seq2[*manifest, error] {
 				return // it has expired
 			}
 			if isUnreadable(err) {
-				if m = (&manifest{at: at}); older > 0 {
+				m = (&manifest{at: at})
+				if older > 0 {
 					m.Previous = listed[older-1]
 				}
 			}
@@ -103,7 +104,8 @@ func inspect[T any](ctx context.Context, b bucket.Bucket, read func(*view) (T, e
 		if err != nil {
 			return result, err
 		}
-		if result, err = read(v); !errors.Is(err, fs.ErrNotExist) || attempt == inspectAttempts {
+		result, err = read(v)
+		if !errors.Is(err, fs.ErrNotExist) || attempt == inspectAttempts {
 			return result, err
 		}
 		if listed, failed := listSnapshots(ctx, b); failed != nil || slices.Equal(listed, v.listed) {
@@ -115,7 +117,8 @@ func inspect[T any](ctx context.Context, b bucket.Bucket, read func(*view) (T, e
 // readView takes the newest listed log object for the end of the log.
 func readView(ctx context.Context, b bucket.Bucket) (v *view, err error) {
 	v = &view{b: b, lostFiles: make(map[string]error)}
-	if v.identity, err = readIdentity(ctx, b); err != nil || v.identity == nil {
+	v.identity, err = readIdentity(ctx, b)
+	if err != nil || v.identity == nil {
 		return v, err
 	}
 	at, err := newest(ctx, b, logPrefix)

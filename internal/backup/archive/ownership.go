@@ -114,11 +114,13 @@ func readIdentity(ctx context.Context, b bucket.Bucket) (*identity, error) {
 	err := read(ctx, b, identityName, bucket.ToEnd, id)
 	if errors.Is(err, fs.ErrNotExist) {
 		var name string
-		if name, err = first(ctx, b, ""); err != nil || name == "" {
+		name, err = first(ctx, b, "")
+		if err != nil || name == "" {
 			return nil, err
 		}
 		if err = read(ctx, b, identityName, bucket.ToEnd, id); errors.Is(err, fs.ErrNotExist) { // or else it was just created
-			if *id, err = readIdentityCopy(ctx, b); err == nil && id.ID == "" {
+			*id, err = readIdentityCopy(ctx, b)
+			if err == nil && id.ID == "" {
 				return nil, unusable("it has the object %q, but %w; use the exact prefix of a backup, or an unused prefix. If this is a cluster's "+
 					"tiered storage and objects were deleted, start one node once with RemoteConfig.TakeOver (--bucket-take-over)", name, errNoIdentity)
 			}

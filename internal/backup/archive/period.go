@@ -55,7 +55,8 @@ func (v *view) readTimeline(ctx context.Context, more func(*manifest) bool) (t t
 			return t, err
 		}
 		if lost != nil && (!m.HasLog || next == nil || m.at.Epoch != next.at.Epoch) {
-			if end, step, err = v.endOfLog(ctx, m); err != nil {
+			end, step, err = v.endOfLog(ctx, m)
+			if err != nil {
 				return t, err
 			}
 		}
@@ -66,11 +67,13 @@ func (v *view) readTimeline(ctx context.Context, more func(*manifest) bool) (t t
 		for _, f := range m.Files {
 			p.bytes += f.Size
 		}
-		if t.periods = append(t.periods, p); !more(m) {
+		t.periods = append(t.periods, p)
+		if !more(m) {
 			break
 		}
 		m.Files, m.Clock, m.Numbering.Topics = nil, nil, nil
-		if next, lost, end, step = p, nil, m.GapSince, m.Step; end.IsZero() {
+		next, lost, end, step = p, nil, m.GapSince, m.Step
+		if end.IsZero() {
 			end = m.Time
 		}
 	}
@@ -120,7 +123,8 @@ func (v *view) find(ctx context.Context, at time.Time) (*period, error) {
 	}
 	p := t.periods[0]
 	if !at.IsZero() {
-		if p = t.choose(at, v.head); p == nil {
+		p = t.choose(at, v.head)
+		if p == nil {
 			return nil, t.explain(at)
 		}
 	}
@@ -139,7 +143,8 @@ func (t *timeline) choose(at time.Time, head *header) (best *period) {
 	var later, earlier int // the periods so far that began after at, and those since the last of them
 	for _, p := range t.periods {
 		if p.from.After(at) {
-			if earlier = 0; !p.from.After(head.Time) {
+			earlier = 0
+			if !p.from.After(head.Time) {
 				later++
 			}
 			continue

@@ -153,7 +153,8 @@ func (t *Target) openView(ctx context.Context, b bucket.Bucket) (*view, error) {
 	if err != nil {
 		return nil, err
 	}
-	if ctx = bucket.Outlast(ctx, outages); v.head != nil {
+	ctx = bucket.Outlast(ctx, outages)
+	if v.head != nil {
 		if err := checkOrder(ctx, b); err != nil {
 			return nil, err
 		}
@@ -166,7 +167,8 @@ func (t *Target) openView(ctx context.Context, b bucket.Bucket) (*view, error) {
 func checkOrder(ctx context.Context, b bucket.Bucket) error {
 	left := orderedNames
 	for _, err := range bucket.Names(bucket.LimitPages(ctx, orderedNames), b, logPrefix, "") {
-		if left--; err != nil || left == 0 {
+		left--
+		if err != nil || left == 0 {
 			return objectError("listing", err)
 		}
 	}

@@ -44,7 +44,8 @@ func (w *writer) inherit(ctx context.Context, id string, last *header, previous 
 	case stored != 0:
 		w.retention = stored
 	default:
-		if w.retention, err = w.firstRetention(ctx, id, last, newest); err != nil {
+		w.retention, err = w.firstRetention(ctx, id, last, newest)
+		if err != nil {
 			return err
 		}
 	}

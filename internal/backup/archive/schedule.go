@@ -84,7 +84,8 @@ func (b *Backup) takeSnapshots() {
 			failed := b.verify(&last)
 			if collect && failed == nil && last.repairPause == 0 {
 				last.collectPause = min(max(2*last.collectPause, time.Second), period)
-				if failed = b.collect(&last); failed == nil {
+				failed = b.collect(&last)
+				if failed == nil {
 					last.collectPause = 0
 				}
 			}

@@ -58,7 +58,8 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 	if err := w.keepIdentity(b.ctx); err != nil {
 		return err
 	}
-	if m.Needs, err = b.source.Needs(b.ctx); err != nil { // before the checkpoint, whose floors can only be higher
+	m.Needs, err = b.source.Needs(b.ctx)
+	if err != nil { // before the checkpoint, whose floors can only be higher
 		return err
 	}
 	w.keepSegments(m.Needs)
@@ -67,7 +68,8 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 	gapSince := b.beginSnapshot(m, u)
 	logged := b.logged.Load()
 	parent := fsys.PathJoin(b.dir, checkpointDir)
-	if u.dir, err = newCheckpointPath(fsys, parent); err != nil {
+	u.dir, err = newCheckpointPath(fsys, parent)
+	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, inuse.Discard(fsys, parent)) }()
@@ -83,13 +85,15 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 		}
 		return inuse.Discard(fsys, path) // the store may have deleted its own link
 	}
-	if m.Files, err = u.run(b.ctx); err != nil {
+	m.Files, err = u.run(b.ctx)
+	if err != nil {
 		return err
 	}
 	if err := b.linkToLog(m, gapSince); err != nil {
 		return err
 	}
-	if m.Step = w.lastHeader().Step; m.GapSince.IsZero() {
+	m.Step = w.lastHeader().Step
+	if m.GapSince.IsZero() {
 		m.Step = stepBetween(w.newest.skew, skew)
 	}
 	if err := w.writeManifest(b.ctx, m); err != nil {
@@ -173,7 +177,8 @@ func (b *Backup) publish(m *manifest, skew time.Duration) error {
 	}
 	upTo, asOf := m.After, m.Time
 	if m.HasLog {
-		if upTo = b.run.shipped; upTo > m.Through {
+		upTo = b.run.shipped
+		if upTo > m.Through {
 			asOf = b.run.time
 		}
 	}

@@ -64,7 +64,8 @@ func (s *spool) load(o *logObject, nonce string) bool {
 	}
 	if size > 0 {
 		data, stored := make([]byte, size), *o
-		if n, _ = s.file.ReadAt(data, s.offset+spoolLengthBytes); stored.decode(data[:n]) != nil || stored.Nonce != nonce {
+		n, _ = s.file.ReadAt(data, s.offset+spoolLengthBytes)
+		if stored.decode(data[:n]) != nil || stored.Nonce != nonce {
 			return false
 		}
 		*o = stored
@@ -79,7 +80,8 @@ func (s *spool) keep(o *logObject) error {
 	if s.file == nil {
 		return nil
 	}
-	if s.unchecked += len(o.data); s.unchecked >= spoolCheckBytes {
+	s.unchecked += len(o.data)
+	if s.unchecked >= spoolCheckBytes {
 		s.unchecked = 0
 		if u, err := s.fs.GetDiskUsage(s.dir); err == nil && u.TotalBytes > 0 && u.AvailBytes < uint64(min(spoolFreeMin, 2*s.offset)) {
 			return errors.Join(s.close(), s.fs.Remove(s.fs.PathJoin(s.dir, spoolName)))
@@ -93,7 +95,8 @@ func (s *spool) keep(o *logObject) error {
 		data = nil
 	}
 	n, err := s.file.WriteAt(append(binary.BigEndian.AppendUint32(nil, uint32(len(data)+1)), data...), s.offset)
-	if s.offset += int64(n); err == nil && time.Since(s.synced) >= spoolSyncInterval {
+	s.offset += int64(n)
+	if err == nil && time.Since(s.synced) >= spoolSyncInterval {
 		err = s.file.Sync()
 		s.synced = time.Now()
 	}
@@ -102,7 +105,8 @@ func (s *spool) keep(o *logObject) error {
 
 func (s *spool) close() error {
 	f := s.file
-	if s.file, s.reading = nil, false; f == nil {
+	s.file, s.reading = nil, false
+	if f == nil {
 		return nil
 	}
 	return f.Close()

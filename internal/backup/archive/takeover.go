@@ -63,7 +63,8 @@ func (o *Options) awaitSilence(ctx context.Context, head *header) error {
 	s := &successor{Options: o, head: head}
 	wait := func() error {
 		left := s.silenceLeft()
-		if o.logWait(head, left); o.onWait != nil {
+		o.logWait(head, left)
+		if o.onWait != nil {
 			o.onWait(left)
 		}
 		if err := base.Sleep(ctx, base.SystemClock{}, left); err != nil {
@@ -180,7 +181,8 @@ func (s *successor) restore(ctx context.Context, t *Target, v *view) (err error)
 		return err
 	}
 	if s.TakeOver && v.damaged == nil { // the writer may be running, and the restore must have all that it confirms
-		if v.head, _, err = s.sealAs(ctx, *v.identity, st, ""); err != nil {
+		v.head, _, err = s.sealAs(ctx, *v.identity, st, "")
+		if err != nil {
 			return err
 		}
 	}
@@ -191,7 +193,8 @@ func (s *successor) restore(ctx context.Context, t *Target, v *view) (err error)
 		}
 		s.requireSilence(silence)
 	}
-	if s.observe(v.head); !v.hasBackup() { // the writer may be uploading its first snapshot
+	s.observe(v.head)
+	if !v.hasBackup() { // the writer may be uploading its first snapshot
 		return s.await(ctx, v)
 	}
 	return t.restore(ctx, v, time.Time{}, s)
@@ -211,7 +214,8 @@ func (s *successor) await(ctx context.Context, v *view) error {
 		if err != nil || head == nil {
 			return cmp.Or(err, unusable("all objects below %s have disappeared during the restore; put them back", logPrefix))
 		}
-		if s.observe(head); head.Seal == sealClosed || silent && !s.running && s.silenceLeft() == 0 {
+		s.observe(head)
+		if head.Seal == sealClosed || silent && !s.running && s.silenceLeft() == 0 {
 			break
 		}
 		err = base.Sleep(ctx, base.SystemClock{}, watchInterval)

@@ -134,7 +134,8 @@ func (u *Uploader) Upload(ctx context.Context, s Staged) (bytes int64, stored bo
 	}
 	if sinceCollection >= w.collectionPeriod() {
 		var floors segments.Floors
-		if floors, err = w.segments.Pending(ctx, w.Bucket, s.Needs); err == nil {
+		floors, err = w.segments.Pending(ctx, w.Bucket, s.Needs)
+		if err == nil {
 			u.collected, err = w.collect(ctx, floors)
 		}
 	}
@@ -158,7 +159,8 @@ func (u *Uploader) snapshot(ctx context.Context, s *Staged, download bool) (err 
 			}
 			return nil
 		}}
-	if m.Files, err = up.run(ctx); err != nil {
+	m.Files, err = up.run(ctx)
+	if err != nil {
 		return err
 	}
 	if err := w.writeManifest(ctx, m); err != nil {

@@ -169,13 +169,15 @@ func (w *writer) verifyLog(ctx context.Context, head *header) error {
 		if !ok {
 			continue
 		}
-		if top = cmp.Or(top, at); at.compare(head.at) > 0 {
+		top = cmp.Or(top, at)
+		if at.compare(head.at) > 0 {
 			continue
 		}
 		if at != (position{head.at.Epoch, listed - 1}) {
 			break
 		}
-		if listed--; listed <= lowest {
+		listed--
+		if listed <= lowest {
 			listed = w.newest.from
 			break
 		}

@@ -73,7 +73,8 @@ func (w *writer) begin(ctx context.Context, last *header, h header) error {
 		h.Step, h.Suspect, h.Listed = last.Step, last.Suspect, last.Listed
 	}
 	h.Retention, w.auditor = w.retention, audit.New(w.Bucket, identityName, h.Nonce)
-	if w.auditor.Listed = h.Listed; h.Suspect != "" {
+	w.auditor.Listed = h.Listed
+	if h.Suspect != "" {
 		w.auditor.Suspect(h.Suspect)
 	}
 	w.sent = time.Now()
@@ -138,7 +139,8 @@ func (w *writer) tryAppendLocked(ctx context.Context, buf []byte, divisible bool
 	h.After, h.Size, h.Sum = 0, 0, 0
 	unedited := h
 	h.Size, h.Sum = len(commits), crc32.Checksum(commits, castagnoli)
-	if edit(&h); h.Snapshot != w.head.Snapshot || !h.Restorable.Equal(w.head.Restorable) {
+	edit(&h)
+	if h.Snapshot != w.head.Snapshot || !h.Restorable.Equal(w.head.Restorable) {
 		h.Step = stepBetween(w.newest.skew, w.clock.skew())
 	}
 	name := h.at.logName()
@@ -153,7 +155,8 @@ func (w *writer) tryAppendLocked(ctx context.Context, buf []byte, divisible bool
 	buf = buf[headerBytesMax-len(encoded):]
 	copy(buf, encoded)
 	sent := time.Now()
-	if abandoned, err = w.createOrAbandon(ctx, name, buf, empty, divisible); abandoned {
+	abandoned, err = w.createOrAbandon(ctx, name, buf, empty, divisible)
+	if abandoned {
 		h, buf = unedited, empty
 	}
 	// The name may have held a seal, which a lifecycle rule has deleted, or a clone that took this writer for its own crashed

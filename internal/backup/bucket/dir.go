@@ -82,7 +82,8 @@ func (d *dir) List(ctx context.Context, prefix string) iter.Seq2[string, error] 
 		err := d.begin(ctx, prefix, CheckPrefix(prefix))
 		if err == nil {
 			var more bool
-			if more, err = d.walk(ctx, prefix, yield); err == nil && more {
+			more, err = d.walk(ctx, prefix, yield)
+			if err == nil && more {
 				err = d.checkRoot() // walk skips the directories that vanished, which may be all of them
 			}
 		}

@@ -147,7 +147,8 @@ func (e *encrypted) Read(ctx context.Context, name string, offset, length int64)
 	if end != ToEnd {
 		end -= blockAt(first)
 	}
-	if d.body, err = ReadResuming(ctx, e.inner, name, blockAt(first), end); err != nil {
+	d.body, err = ReadResuming(ctx, e.inner, name, blockAt(first), end)
+	if err != nil {
 		return nil, err
 	}
 	d.body = ReportProgress(ctx, d.body)

@@ -19,7 +19,8 @@ func ParseKeys(text []byte) ([][]byte, error) {
 	var keys [][]byte
 	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
 		line, _, _ = strings.Cut(line, "#")
-		if line = strings.TrimSpace(line); line == "" {
+		line = strings.TrimSpace(line)
+		if line == "" {
 			continue
 		}
 		key := decodeKey(line)

@@ -63,7 +63,8 @@ func Names(ctx context.Context, b Bucket, prefix, after string) iter.Seq2[string
 					case name <= from:
 						continue
 					}
-					if last = name; !yield(name, nil) {
+					last = name
+					if !yield(name, nil) {
 						break
 					}
 					asked = time.Now()

@@ -43,7 +43,8 @@ func (b recovering) List(ctx context.Context, prefix string) iter.Seq2[string, e
 		}()
 		for name, err := range b.inner.List(ctx, prefix) {
 			listing = false
-			if listing = yield(name, err); !listing {
+			listing = yield(name, err)
+			if !listing {
 				return
 			}
 		}

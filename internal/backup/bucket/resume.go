@@ -61,7 +61,8 @@ type resumingBody struct {
 
 func (r *resumingBody) Read(p []byte) (n int, err error) {
 	attempt := func() error {
-		if n, err = r.read(p); n == 0 && r.isResumable(err) {
+		n, err = r.read(p)
+		if n == 0 && r.isResumable(err) {
 			return err
 		}
 		return nil
@@ -86,7 +87,8 @@ func (r *resumingBody) read(p []byte) (n int, err error) {
 		r.body = body
 	}
 	n, err = r.body.Read(p)
-	if r.offset, r.moved = r.offset+int64(n), r.moved || n > 0; r.left != ToEnd {
+	r.offset, r.moved = r.offset+int64(n), r.moved || n > 0
+	if r.left != ToEnd {
 		r.left = max(r.left-int64(n), 0)
 	}
 	if r.isResumable(err) {
@@ -104,7 +106,8 @@ func (r *resumingBody) isResumable(err error) bool {
 
 func (r *resumingBody) Close() error {
 	body := r.body
-	if r.body = nil; body == nil {
+	r.body = nil
+	if body == nil {
 		return nil
 	}
 	return body.Close()

@@ -72,7 +72,8 @@ func (s *Service) CheckBucket(ctx context.Context) error {
 		return err
 	}
 	s.original.Store(!copied)
-	if s.copied.Store(copied); copied {
+	s.copied.Store(copied)
+	if copied {
 		s.o.Logger.Warn("deleting expired segments is suspended", "why", copiedAlert)
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)

@@ -53,7 +53,8 @@ func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Opt
 		out.UploadedBytes, stored, err = c.uploader.Upload(ctx, archive.Staged{FS: o.FS, Dir: dir, AsOf: r.AsOf, Needs: r.Needs,
 			Numbering: r.Numbering, Segments: r.Segments, Begin: c.Begin, Progress: c.Progress})
 		r.Warnings = append(r.Warnings, c.uploader.Alerts()...)
-		if out.Result = r; err != nil && stored {
+		out.Result = r
+		if err != nil && stored {
 			out.Warnings = append(out.Warnings, "expired backups were not deleted: "+err.Error())
 			err = c.Close()
 		}
@@ -68,7 +69,8 @@ func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Opt
 // Close releases the bucket. A later Run acquires it again.
 func (c *ClusterBackup) Close() error {
 	u := c.uploader
-	if c.uploader = nil; u == nil {
+	c.uploader = nil
+	if u == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), sealTimeout)

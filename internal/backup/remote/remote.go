@@ -140,7 +140,8 @@ func New(o Options) (*Service, error) {
 	}
 	s := &Service{o: o}
 	var err error
-	if s.o.Dir, err = store.ResolvePath(o.FS, o.Dir); err != nil || o.Config == nil {
+	s.o.Dir, err = store.ResolvePath(o.FS, o.Dir)
+	if err != nil || o.Config == nil {
 		return s, err
 	}
 	if IsInside(o.Config.Bucket, o.Dir) {
@@ -182,7 +183,8 @@ func (s *Service) Prepare(ctx context.Context, locked bool) error {
 		var last *archive.Progress
 		began, logged := time.Now(), time.Time{}
 		err := archive.Prepare(ctx, s.writer, archive.Target{FS: s.o.FS, Dir: s.o.Dir, Locked: locked, Progress: func(p archive.Progress) {
-			if last = &p; time.Since(logged) >= progressInterval {
+			last = &p
+			if time.Since(logged) >= progressInterval {
 				logged = time.Now()
 				s.o.Logger.Info("restoring from the bucket", "bytes", p.Bytes, "total_bytes", p.TotalBytes,
 					"log_objects", p.LogObjects, "total_log_objects", p.TotalLogObjects)
@@ -213,7 +215,8 @@ func (s *Service) Acquire(ctx context.Context, st *store.Store) (err error) {
 
 // Attach provides the parts of the Log, before it serves any call. reclaim is tier.Options.Reclaim.
 func (s *Service) Attach(st *store.Store, c *catalog.Catalog, e engine.Engine, reclaim func(context.Context)) {
-	if s.store, s.catalog, s.engine = st, c, e; s.o.Config != nil {
+	s.store, s.catalog, s.engine = st, c, e
+	if s.o.Config != nil {
 		s.tier = tier.New(tier.Options{Bucket: s.writer.Bucket, Catalog: c, Engine: e, Store: st, Guard: s.o.Guard, Faults: s.faults,
 			Writable: s.writable, Reclaim: reclaim})
 		s.clones = tier.CloneDetector{Bucket: s.writer.Bucket, Configs: e, TakeOver: s.writer.TakeOver, Cluster: func() string {
@@ -234,7 +237,8 @@ func (s *Service) Start() {
 		}
 		return
 	}
-	if s.tier.Measure(); s.backup != nil {
+	s.tier.Measure()
+	if s.backup != nil {
 		s.backup.Start(archive.Source{Needs: s.tier.Needs, OnFailure: s.o.OnFailure, Label: func() { s.o.Labels.Set(goroutine.Remote) },
 			Checkpoint: func(dir string) error { return s.engine.Checkpoint(context.Background(), dir, nil) }})
 	}
@@ -323,7 +327,8 @@ func (s *Service) StopReads() {
 
 // Close completes the backup. It follows the last write, and precedes the store's Close.
 func (s *Service) Close() error {
-	if s.StopReads(); s.backup == nil {
+	s.StopReads()
+	if s.backup == nil {
 		return nil
 	}
 	return s.backup.Close()

@@ -164,7 +164,8 @@ func (c *Cache) Get(id base.PartitionID, s layout.Segment, position uint32, read
 		return e.data, nil
 	}
 	e.ready = ready
-	if c.admitLocked(spent); !e.started {
+	c.admitLocked(spent)
+	if !e.started {
 		e.partial = nil // it has no memory
 		c.missLocked(e)
 	}
@@ -297,7 +298,8 @@ func (c *Cache) victimLocked(rule evictionRule) (victim *entry) {
 
 func (c *Cache) evictLocked(e *entry) {
 	delete(c.entries, e.key)
-	if delete(c.evicted, e.key); e.data != nil && !e.done {
+	delete(c.evicted, e.key)
+	if e.data != nil && !e.done {
 		if len(c.evicted) >= evictedMax {
 			clear(c.evicted)
 		}
@@ -312,7 +314,8 @@ func (c *Cache) download(e *entry) {
 		c.faults.Repeated(slog.LevelError, c, err, "reading from tiered storage failed")
 	}
 	c.mu.Lock()
-	if e.partial = nil; err != nil {
+	e.partial = nil
+	if err != nil {
 		if len(data) > 0 {
 			e.partial = data
 		}

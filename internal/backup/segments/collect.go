@@ -28,7 +28,8 @@ const Deleted base.Offset = math.MaxInt64
 // Lower lowers f so that it also keeps the records that another state needs.
 func (f Floors) Lower(other Needs) {
 	for id, floor := range f {
-		if f[id] = min(floor, other.Floor(id)); f[id] == 0 {
+		f[id] = min(floor, other.Floor(id))
+		if f[id] == 0 {
 			delete(f, id)
 		}
 	}

@@ -75,7 +75,8 @@ func download(ctx context.Context, b bucket.Bucket, name string, s layout.Segmen
 	err := bucket.Retry(ctx, func() error {
 		more, err := bucket.Get(ctx, b, name, int64(len(data)), int64(s.Size)-int64(len(data)), data)
 		if err == nil && (len(more) != int(s.Size) || xxhash.Sum64(more) != s.Hash) {
-			if err = bucket.ErrCorrupt; bytes.HasPrefix(more, []byte(bucket.EncryptedMagic)) {
+			err = bucket.ErrCorrupt
+			if bytes.HasPrefix(more, []byte(bucket.EncryptedMagic)) {
 				err = fmt.Errorf("%w: the object is encrypted; configure its key", bucket.ErrKey)
 			}
 		}

@@ -87,12 +87,14 @@ func (d *CloneDetector) check(ctx context.Context, announce bool) (listed bool, 
 	}
 	cloned := len(unknown) > 0
 	d.cloned.Store(cloned)
-	if d.TakeOver = false; announce || cloned && (!d.responded || len(own) == 0) {
+	d.TakeOver = false
+	if announce || cloned && (!d.responded || len(own) == 0) {
 		if err := d.replace(ctx, own); err != nil {
 			return false, err
 		}
 	}
-	if d.responded = cloned; cloned {
+	d.responded = cloned
+	if cloned {
 		return false, ErrCloned
 	}
 	return len(own) > 0, nil

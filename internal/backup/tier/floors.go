@@ -182,7 +182,8 @@ func (c *Collector) collect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.due.Lower(needs); len(c.due) > 0 {
+	c.due.Lower(needs)
+	if len(c.due) > 0 {
 		if announced, err := c.Clones.check(ctx, false); err != nil {
 			return err
 		} else if !announced {

@@ -114,7 +114,8 @@ func (m *Manager) Metrics() Metrics {
 			m.o.Faults.End(id)
 			continue
 		}
-		if out.Bytes += t.bytes; t.err != nil {
+		out.Bytes += t.bytes
+		if t.err != nil {
 			out.Err = t.err
 		}
 	}
@@ -184,7 +185,8 @@ func (m *Manager) Tier(ctx context.Context, t *catalog.Topic) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.topics[t.ID] = (topicState{p.tiered.Load(), err}); err == nil {
+	m.topics[t.ID] = (topicState{p.tiered.Load(), err})
+	if err == nil {
 		m.o.Faults.End(t.ID)
 	} else {
 		m.errors.Add(1)
@@ -226,7 +228,8 @@ func (p *pass) move(ctx context.Context, partition *catalog.Partition, r *store.
 	var o store.TierOptions // with no limits, Tier only finds the references that a Raft snapshot has delivered
 	if c.RemoteStorage && !c.RemoteCopyDisabled && p.unavailable.Load() == nil {
 		var err error
-		if o, err = p.limits(c, r); err != nil {
+		o, err = p.limits(c, r)
+		if err != nil {
 			return err
 		}
 	}
@@ -280,7 +283,8 @@ func (p *pass) limits(c *topicconfig.Config, r *store.Partition) (o store.TierOp
 	if c.LocalRetentionBytes > 0 {
 		bytes = c.LocalRetentionBytes
 	}
-	if o.Below, err = r.LocalLimit(before, ahead, bytes); err != nil || c.LocalRetention <= 0 || c.SegmentAge == topicconfig.Forever {
+	o.Below, err = r.LocalLimit(before, ahead, bytes)
+	if err != nil || c.LocalRetention <= 0 || c.SegmentAge == topicconfig.Forever {
 		return o, err
 	}
 	o.PartialBelow, err = r.LocalLimit(before-c.SegmentAge.Milliseconds(), ahead, -1)

@@ -53,7 +53,8 @@ func (p *Point[T, R]) Join(item T) (self *Member[T, R], batch []*Member[T, R]) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.open != nil {
-		if *p.open = append(*p.open, self); len(*p.open) == MembersMax {
+		*p.open = append(*p.open, self)
+		if len(*p.open) == MembersMax {
 			p.open = nil
 		}
 		return self, nil
@@ -65,7 +66,8 @@ func (p *Point[T, R]) Join(item T) (self *Member[T, R], batch []*Member[T, R]) {
 	if p.yield == nil {
 		p.yield = runtime.Gosched
 	}
-	if p.open = own; p.caughtUp.L == nil {
+	p.open = own
+	if p.caughtUp.L == nil {
 		p.caughtUp.L = &p.mu
 	}
 	for yields, before := 0, 0; p.open == own && len(*own) > before && yields < yieldsMax; yields++ {
@@ -114,8 +116,10 @@ func (p *Point[T, R]) Wait(m *Member[T, R], leave <-chan struct{}) (result R, ok
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if m.left = true; ok || len(m.result) > 0 {
-		if p.resumed++; p.resumed == p.awaited {
+	m.left = true
+	if ok || len(m.result) > 0 {
+		p.resumed++
+		if p.resumed == p.awaited {
 			p.caughtUp.Broadcast()
 		}
 	}

@@ -30,7 +30,8 @@ func (c *Client) Append(list []*engine.Append, hooks store.AppendHooks) error {
 		const overhead = 32 // of a batch in the request
 		n, size := 1, 2*overhead+len(list[0].Batch)
 		for ; n < len(list) && n < 4096; n++ {
-			if size += overhead + len(list[n].Batch); size > limit {
+			size += overhead + len(list[n].Batch)
+			if size > limit {
 				break
 			}
 		}
@@ -52,7 +53,8 @@ func (c *Client) startAppend(epoch uint64, list []*engine.Append) (wait func()) 
 		var results []protocol.Stored
 		if err == nil {
 			<-p.Done // the request refers to the batches
-			if results, err = p.result(); err == nil {
+			results, err = p.result()
+			if err == nil {
 				err = setResults(list, results)
 			}
 		} else if errors.Is(err, context.Canceled) {
@@ -60,10 +62,12 @@ func (c *Client) startAppend(epoch uint64, list []*engine.Append) (wait func()) 
 		}
 		var left atomic.Int32 // pending batches
 		for i, a := range list {
-			if a.Err = c.explain(c.o.Host.Draining(), cmp.Or(err, a.Err), a.To); err == nil && results[i].Pending {
+			a.Err = c.explain(c.o.Host.Draining(), cmp.Or(err, a.Err), a.To)
+			if err == nil && results[i].Pending {
 				left.Add(1)
 				a.Wait = func() {
-					if c.awaitAppend(p.Call, i, a); left.Add(-1) == 0 {
+					c.awaitAppend(p.Call, i, a)
+					if left.Add(-1) == 0 {
 						p.Cancel()
 					}
 				}
@@ -100,7 +104,8 @@ func setResults(list []*engine.Append, results []protocol.Stored) error {
 }
 
 func setResult(a *engine.Append, r *protocol.Stored) {
-	if a.Err = a.To.(*partition).c.hideNodeFailure(r.Err); r.Err == nil {
+	a.Err = a.To.(*partition).c.hideNodeFailure(r.Err)
+	if r.Err == nil {
 		a.BaseOffset, a.Header.MaxTimestamp, a.Duplicate = r.Offset, r.Timestamp, r.Duplicate
 		a.To.(*partition).learn(protocol.OffsetRange{High: r.Offset + base.Offset(a.Header.NumRecords)})
 	}

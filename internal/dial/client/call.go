@@ -26,7 +26,8 @@ type pending[R any] struct {
 // start sends a call in the session epoch, or with 0 in any. After an error, nothing was sent.
 func start[Q, R any](ctx context.Context, c *Client, op protocol.Op[Q, R], epoch uint64, q Q) (_ pending[R], err error) {
 	if offsets := offsetsOf(&q); len(offsets) > 0 {
-		if epoch, err = c.verifyOffsets(ctx, epoch, offsets); err != nil {
+		epoch, err = c.verifyOffsets(ctx, epoch, offsets)
+		if err != nil {
 			return pending[R]{}, err
 		}
 	}
@@ -76,7 +77,8 @@ func (p pending[R]) wait(ctx context.Context) (none R, _ error) {
 func (p pending[R]) partial(ctx context.Context) (R, error) {
 	r, err := p.wait(ctx)
 	if err != nil && ctx.Err() != nil && offload.Wait(ctx, p.Done) == nil {
-		if r, err = p.result(); err != nil {
+		r, err = p.result()
+		if err != nil {
 			err = engine.Interrupted(ctx.Err(), err)
 		}
 	}
@@ -89,7 +91,8 @@ func (p pending[R]) outcome(ctx context.Context) (r R, err error) {
 	select {
 	case <-p.Done:
 	case <-ctx.Done():
-		if p.Cancel(); offload.Wait(ctx, p.Done) != nil {
+		p.Cancel()
+		if offload.Wait(ctx, p.Done) != nil {
 			return r, offload.Abandon("the server", ctx.Err(), p.Done)
 		}
 	}

@@ -63,7 +63,8 @@ func (c *Client) MergeDomain(p engine.Partition) (domain uint64, ok bool) {
 // Commit implements engine.Committer.
 func (c *Client) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) error {
 	q, partitions := commitRequest(batches, &seen)
-	if q.Offsets = offsets; len(batches)+len(seen.Acks) == 0 && offsets == nil {
+	q.Offsets = offsets
+	if len(batches)+len(seen.Acks) == 0 && offsets == nil {
 		return c.explain(ctx, c.validate(ctx, q, seen.AsOf), partitions...)
 	}
 	_, err := c.commit(ctx, q, batches, seen.AsOf)
@@ -133,7 +134,8 @@ func settle(ctx context.Context, p pending[[]protocol.Stored], batches []*engine
 func (c *Client) validate(ctx context.Context, q protocol.CommitRequest, epoch uint64) (err error) {
 	if c.LocksReads() {
 		var p pending[[]protocol.Stored]
-		if p, err = start(ctx, c, protocol.Commit, epoch, q); err == nil {
+		p, err = start(ctx, c, protocol.Commit, epoch, q)
+		if err == nil {
 			_, err = p.wait(ctx)
 		}
 	} else if epoch != 0 && epoch != c.link.Epoch() { // otherwise the reads are from one snapshot
@@ -147,7 +149,8 @@ func (c *Client) validate(ctx context.Context, q protocol.CommitRequest, epoch u
 
 // commitRequest also returns the partitions that the request names. It clears AsOf if nothing was read.
 func commitRequest(batches []*engine.Append, seen *engine.Seen) (q protocol.CommitRequest, partitions []engine.Partition) {
-	if q.Batches, q.CallerRetries = batchesOf(batches), seen.CallerRetries; !seen.HasReads() {
+	q.Batches, q.CallerRetries = batchesOf(batches), seen.CallerRetries
+	if !seen.HasReads() {
 		seen.AsOf = 0
 	}
 	if !seen.Began.IsZero() {

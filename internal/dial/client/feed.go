@@ -84,7 +84,8 @@ func (f *feed) run(ctx context.Context) error {
 		defer handle.Cancel()
 	}
 	for size := 4 * fetchBytesMin; err == nil; {
-		if size, err = f.poll(ctx, handle, size); errors.Is(err, errNodeFailed) {
+		size, err = f.poll(ctx, handle, size)
+		if errors.Is(err, errNodeFailed) {
 			f.failedIn = handle.Epoch
 		}
 	}
@@ -186,7 +187,8 @@ func (f *feed) allowanceLocked() int {
 func (f *feed) accountLocked(bytes int) {
 	f.progress++
 	f.buffered += bytes
-	if f.c.feeds.buffered.Add(int64(bytes)); f.blocked && f.allowanceLocked() > 0 {
+	f.c.feeds.buffered.Add(int64(bytes))
+	if f.blocked && f.allowanceLocked() > 0 {
 		f.blocked = false
 		base.Signal(f.repoll)
 	}

@@ -38,7 +38,8 @@ func (f *floor) unconfirmed() bool {
 func (f *floor) confirm(epoch uint64, leader base.Offset) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.enterLocked(epoch); f.epoch == epoch {
+	f.enterLocked(epoch)
+	if f.epoch == epoch {
 		f.current, f.earlier = max(f.current, min(f.earlier, leader)), 0
 	}
 }

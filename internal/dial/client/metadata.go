@@ -121,7 +121,8 @@ func (c *Client) followEvents(ctx context.Context) error {
 	c.applyTopics(&r)
 	m.mu.Lock()
 	for _, g := range r.Groups {
-		if m.groups[g.Group] = g.Properties; len(g.Properties) == 0 {
+		m.groups[g.Group] = g.Properties
+		if len(g.Properties) == 0 {
 			delete(m.groups, g.Group)
 		}
 		m.configs.Fire(groupconfig.Resource(g.Group))
@@ -228,7 +229,8 @@ type signals struct {
 func (s *signals) set(id uint64, fn func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.by[id] = fn; fn == nil {
+	s.by[id] = fn
+	if fn == nil {
 		delete(s.by, id)
 	}
 }

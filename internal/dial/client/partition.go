@@ -59,7 +59,8 @@ func (p *partition) Bounds(ctx context.Context) (low, end base.Offset, err error
 
 func (p *partition) LeaderBounds(ctx context.Context) (low, end base.Offset, err error) {
 	call, r, err := keep(ctx, p.c, protocol.Bounds, at(p, none{}))
-	if p.learn(r); err == nil {
+	p.learn(r)
+	if err == nil {
 		p.high.confirm(call.Epoch, r.High)
 		p.describedLow.confirm(call.Epoch, r.Low)
 		p.describedHigh.confirm(call.Epoch, r.High)
@@ -87,7 +88,8 @@ func confirmFloors(ctx context.Context, partitions ...*partition) {
 
 func (p *partition) StableEnd(ctx context.Context) (base.Offset, error) {
 	end, err := callAt(ctx, p, protocol.StableEnd, none{})
-	if p.learn(protocol.OffsetRange{High: end}); err == nil && p.high.unconfirmed() { // Changes starts to read at high
+	p.learn(protocol.OffsetRange{High: end})
+	if err == nil && p.high.unconfirmed() { // Changes starts to read at high
 		_, _, err = p.LeaderBounds(ctx)
 	}
 	return end, err

@@ -42,15 +42,18 @@ type leader struct {
 // Exchange implements share.Leader.
 func (l leader) Exchange(ctx context.Context, r share.Request) (res share.Result, err error) {
 	c := l.in.c
-	if c.signals.set(l.signal, r.Notify); r.Leave != 0 {
+	c.signals.set(l.signal, r.Notify)
+	if r.Leave != 0 {
 		c.signals.set(l.signal, nil)
 	}
 	size := max(int(l.fetchBytes.Load()), fetchBytesMin)
 	r.MaxBytes = min(r.MaxBytes, size)
 	for err = session.ErrNotSent; session.Ended(err); {
 		var p pending[share.Result]
-		if p, err = start(ctx, c, protocol.Exchange, 0, at(l.in, protocol.ExchangeRequest{Group: l.group, Request: r, Signal: l.signal})); err == nil {
-			if res, err = p.wait(ctx); err == nil {
+		p, err = start(ctx, c, protocol.Exchange, 0, at(l.in, protocol.ExchangeRequest{Group: l.group, Request: r, Signal: l.signal}))
+		if err == nil {
+			res, err = p.wait(ctx)
+			if err == nil {
 				l.fetchBytes.Store(int64(nextFetchBytes(size, p.Call)))
 			}
 		}
@@ -86,7 +89,8 @@ func (c *Client) Announce(ctx context.Context, group string) (withdraw func(), _
 		}
 		next, _, err := keep(ctx, c, protocol.AddWorker, group)
 		if err == nil {
-			if held.Store(next); ctx.Err() != nil { // withdraw may have canceled the previous one
+			held.Store(next)
+			if ctx.Err() != nil { // withdraw may have canceled the previous one
 				next.Cancel()
 			}
 		}

@@ -73,7 +73,8 @@ func (r *reader) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
 	}
 	got := &r.results[0]
 	r.tombstonesFrom, r.skipTo = got.TombstonesFrom, got.Next
-	if r.f.progress++; got.Err != nil {
+	r.f.progress++
+	if got.Err != nil {
 		r.want.Report = true
 		r.askLocked(from)
 		return got.Err
@@ -124,7 +125,8 @@ func (r *reader) Close() {
 	r.want.Close = true
 	r.dropLocked(len(r.results))
 	r.changeLocked()
-	if delete(f.readers, r.want.Reader); len(f.readers) == 0 {
+	delete(f.readers, r.want.Reader)
+	if len(f.readers) == 0 {
 		delete(all.by, f.wake)
 		f.stop()
 	}
@@ -133,7 +135,8 @@ func (r *reader) Close() {
 // receiveLocked takes an entry of a reply. It ignores the result of a request that has been replaced.
 func (r *reader) receiveLocked(got *protocol.Fetched) {
 	r.offsets = got.Offsets
-	if r.learn(got.OffsetRange); got.From != r.want.From || got.From < 0 {
+	r.learn(got.OffsetRange)
+	if got.From != r.want.From || got.From < 0 {
 		return
 	}
 	if len(r.results) > 0 && r.results[0].Err != nil {

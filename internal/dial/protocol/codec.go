@@ -165,7 +165,8 @@ func (c *coder) mapping(v reflect.Value) {
 			item.Set(v.MapIndex(key))
 		}
 		c.value(key)
-		if c.value(item); c.decoding {
+		c.value(item)
+		if c.decoding {
 			v.SetMapIndex(key, item)
 		}
 	}

@@ -94,7 +94,8 @@ func (c *coder) error(p *error) {
 	for all, i := reflect.ValueOf(&typed).Elem(), 0; c.depth <= errorDepthMax && i < all.NumField(); i++ {
 		field := all.Field(i)
 		errors.As(*p, field.Addr().Interface())
-		if c.value(field); !field.IsNil() {
+		c.value(field)
+		if !field.IsNil() {
 			e.causes = append(e.causes, field.Interface().(error))
 		}
 	}

@@ -16,7 +16,8 @@ func (c *coder) layout(p any) bool {
 		c.error(v)
 	case *time.Time:
 		if seconds, nanos := v.Unix(), int64(v.Nanosecond()); c.flag(!v.IsZero()) {
-			if c.fields(&seconds, &nanos); c.decoding {
+			c.fields(&seconds, &nanos)
+			if c.decoding {
 				*v = time.Unix(seconds, nanos)
 			}
 		}

@@ -38,7 +38,8 @@ func handle[Q, R any](s *Server, op protocol.Op[Q, R], serve func(*call, *Q) (R,
 		c.Run = func() net.Buffers {
 			var result R
 			return c.run(k, invalid, &result, func(discard bool) (err error) {
-				if result = *new(R); !discard {
+				result = *new(R)
+				if !discard {
 					result, err = serve(c, &q)
 				}
 				return err
@@ -76,7 +77,8 @@ func (c *call) run(k protocol.Kind, err error, result any, serve func(discard bo
 	}
 	for again := k.Is(protocol.Query); ; again = false {
 		if began := time.Now(); err == nil {
-			if err = denied(serve(false)); k.Is(protocol.Query) { // the others mostly wait for the disk
+			err = denied(serve(false))
+			if k.Is(protocol.Query) { // the others mostly wait for the disk
 				c.Conn.Charge(access.RequestTime, 100*time.Since(began).Seconds())
 			}
 		}

@@ -73,7 +73,8 @@ func (c *call) takeTurn(r turn.Request, known bool) (release func(), ok bool) {
 	record := func(held turn.Claim, present bool) int {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.turns[c] = held; !present {
+		c.turns[c] = held
+		if !present {
 			delete(c.turns, c)
 		}
 		return len(c.turns)
@@ -140,7 +141,8 @@ func (c *call) commit(q *protocol.CommitRequest) (results []protocol.Stored, err
 	}
 	if q.Merged > 0 && q.Offsets == nil && c.mergeable(&tx) {
 		var rest engine.Remainder
-		if rest, err = c.Engine.CommitMerged(c.Ctx, tx.batches, tx.seen, min(q.Merged, len(c.Frame.Bytes))); rest != nil {
+		rest, err = c.Engine.CommitMerged(c.Ctx, tx.batches, tx.seen, min(q.Merged, len(c.Frame.Bytes)))
+		if rest != nil {
 			err = rest(c.Session()) // for the callers that have not left
 		}
 	} else {
@@ -166,7 +168,8 @@ func (c *call) addWrites(tx *transaction, q *protocol.CommitRequest) error {
 		if a.Header.ProducerID != recordbatch.NoProducerID || tx.partitions[use{b.In, "batch"}] != nil {
 			return malformed("a commit has one batch for a partition, without a producer id")
 		}
-		if tx.batches, tx.partitions[use{b.In, "batch"}] = append(tx.batches, a), p; p.Topic.Config().Table {
+		tx.batches, tx.partitions[use{b.In, "batch"}] = append(tx.batches, a), p
+		if p.Topic.Config().Table {
 			tx.tables = append(tx.tables, a)
 		}
 		if a.Header.Codec() != recordbatch.None {
@@ -315,7 +318,8 @@ func (s *Server) mergeable(tx *transaction) bool {
 	domains := make(map[uint64]bool)
 	for _, p := range tx.partitions {
 		domain, ok := s.Engine.MergeDomain(p.At)
-		if domains[domain] = true; !ok {
+		domains[domain] = true
+		if !ok {
 			return false
 		}
 	}

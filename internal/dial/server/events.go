@@ -52,7 +52,8 @@ func (e *events) add(event func(*protocol.EventsReply)) uint64 {
 
 func (e *events) signal(id uint64) {
 	e.add(func(r *protocol.EventsReply) {
-		if r.AllSignals = len(r.Signals) == eventsMax; !r.AllSignals {
+		r.AllSignals = len(r.Signals) == eventsMax
+		if !r.AllSignals {
 			r.Signals = append(r.Signals, id)
 		}
 	})
@@ -125,7 +126,8 @@ func (c *call) awaitEvents(*none) (protocol.EventsReply, error) {
 		topicsChanged, configsChanged := c.Topics.Catalog.Changed(), c.Engine.ConfigsChanged()
 		r, shown := c.events.take() // first, so that the metadata is at least as new as the serial
 		r.Stretch = int64(c.Engine.Stretch(1) - 1)
-		if c.addMetadata(&r, shown); r.Serial != 0 || r.Server != nil || len(r.Topics)+len(r.Deleted)+len(r.Groups) > 0 || r.Stretch != c.known.stretch {
+		c.addMetadata(&r, shown)
+		if r.Serial != 0 || r.Server != nil || len(r.Topics)+len(r.Deleted)+len(r.Groups) > 0 || r.Stretch != c.known.stretch {
 			c.known.stretch = r.Stretch
 			return r, nil
 		}
@@ -147,12 +149,14 @@ func (c *call) addMetadata(r *protocol.EventsReply, shown []engine.TopicID) {
 	configs, complete, changed := c.Engine.ConfigSet(), !listed, version != k.topics
 	var groups []string
 	for resource := range configs.ChangesSince(k.configs) {
-		if changed = true; resource.Kind == raftmeta.ResourceGroup {
+		changed = true
+		if resource.Kind == raftmeta.ResourceGroup {
 			groups = append(groups, resource.Name)
 		}
 		complete = complete || resource.Kind == raftmeta.ResourceRules // the client may see more now
 	}
-	if k.topics, k.configs = version, configs; changed || k.server == nil {
+	k.topics, k.configs = version, configs
+	if changed || k.server == nil {
 		server := c.describe()
 		k.server, complete = server, complete || !reflect.DeepEqual(server, k.server)
 	}

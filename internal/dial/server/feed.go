@@ -110,7 +110,8 @@ func (f *feed) change(changes []protocol.ReaderChange) error {
 			r = &reader{ReaderChange: q}
 			f.byID[q.Reader], f.order = r, append(f.order, r)
 		}
-		if r.From, r.Report, r.Close = q.From, r.Report || q.Report, q.Close; r.Close {
+		r.From, r.Report, r.Close = q.From, r.Report || q.Report, q.Close
+		if r.Close {
 			delete(f.byID, q.Reader)
 			r.close()
 		} else if r.at == nil {
@@ -199,13 +200,15 @@ func (f *feed) readInto(result *protocol.Fetched, r *reader, maxBytes int) int {
 		result.Aborted, result.Next, result.Err = got.Aborted, h.NextOffset(), err
 	case errors.Is(err, store.ErrDownloading): // the reader signals later
 	case corrupt:
-		if result.Next, result.Err = r.at.NextBatch(bad.Offset); result.Err == nil {
+		result.Next, result.Err = r.at.NextBatch(bad.Offset)
+		if result.Err == nil {
 			result.Err = err
 		}
 	case err != nil:
 		result.Err = err
 	default: // compaction has left a gap, or the reader has changed its source
-		if result.Next = got.HighWatermark; r.Committed {
+		result.Next = got.HighWatermark
+		if r.Committed {
 			result.Next = min(result.Next, got.LastStable)
 		}
 		base.Signal(f.wake)

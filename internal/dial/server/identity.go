@@ -73,7 +73,8 @@ func (r *serverRun) record(s *store.Store, readOnly bool) (own string, all []str
 		r.name = name
 	}
 	stored, _, err := s.Get(runsSetting)
-	if all = strings.Fields(string(stored)); readOnly && len(all) > 0 {
+	all = strings.Fields(string(stored))
+	if readOnly && len(all) > 0 {
 		r.name = all[len(all)-1]
 	}
 	return r.name, append(all, r.name), err

@@ -115,7 +115,8 @@ func (c *call) exchange(p *catalog.Partition, q protocol.ExchangeRequest) (none 
 	if r.MaxRecords > 0 {
 		brief, cancel := context.WithTimeout(c.Ctx, 250*time.Millisecond)
 		defer cancel()
-		if throttled = cmp.Or(c.Conn.Throttle(brief, access.ConsumerBytes), c.Conn.Throttle(brief, access.RequestTime)) != nil; throttled {
+		throttled = cmp.Or(c.Conn.Throttle(brief, access.ConsumerBytes), c.Conn.Throttle(brief, access.RequestTime)) != nil
+		if throttled {
 			r.MaxRecords = 0
 		} else if err := c.Reserve(r.MaxBytes); err != nil {
 			return none, err

@@ -96,12 +96,14 @@ func (c *call) append(q *protocol.AppendRequest) ([]protocol.Stored, error) {
 	var valid []*engine.Append
 	size := 0
 	for i, b := range q.Batches {
-		if all[i], _, results[i].Err = c.prepare(b.In, b.Arg); results[i].Err == nil {
+		all[i], _, results[i].Err = c.prepare(b.In, b.Arg)
+		if results[i].Err == nil {
 			valid, size = append(valid, all[i]), size+len(b.Arg)
 		}
 	}
 	for _, a := range valid {
-		if a.AcksAll = q.AcksAll; size < cap(c.Frame.Bytes)/4*3 { // the tail cache would keep the whole frame for it
+		a.AcksAll = q.AcksAll
+		if size < cap(c.Frame.Bytes)/4*3 { // the tail cache would keep the whole frame for it
 			a.Batch = bytes.Clone(a.Batch)
 		} else {
 			a.Memory = c.Frame.Memory
@@ -117,7 +119,8 @@ func (c *call) append(q *protocol.AppendRequest) ([]protocol.Stored, error) {
 		if results[i].Err != nil {
 			continue
 		}
-		if results[i] = storedOf(a); a.Wait != nil {
+		results[i] = storedOf(a)
+		if a.Wait != nil {
 			result := make(chan protocol.Stored, 1)
 			pending[i] = result
 			a.Memory.Hold()

@@ -59,7 +59,8 @@ func (v *view) endAttempt() {
 func (c *call) newView(readTx bool) error {
 	v := new(view)
 	err := v.keep(c, v, func() {
-		if v.endAttempt(); v.tx != nil {
+		v.endAttempt()
+		if v.tx != nil {
 			v.tx.End()
 		}
 	})
@@ -107,7 +108,8 @@ func (c *call) read(q *protocol.ReadRequest) (r protocol.ReadReply, err error) {
 	switch q.Kind {
 	case protocol.ReadRow:
 		row, ok, failed := v.rows.Row(p.At, q.Keys.From)
-		if err = failed; ok {
+		err = failed
+		if ok {
 			r.Rows = []store.Row{row}
 		}
 	case protocol.ReadRows:
@@ -134,8 +136,10 @@ func (v *view) prepare(p *catalog.Partition, q *protocol.ReadRequest) (err error
 	if q.Attempt != v.attempt {
 		v.endAttempt()
 	}
-	if v.attempt = q.Attempt; v.rows == nil {
-		if c.openTables(); v.tx != nil {
+	v.attempt = q.Attempt
+	if v.rows == nil {
+		c.openTables()
+		if v.tx != nil {
 			v.rows, err = v.tx.Begin()
 			v.began = time.Now()
 		} else {
@@ -160,7 +164,8 @@ func (v *view) prepare(p *catalog.Partition, q *protocol.ReadRequest) (err error
 	if err := c.Charge(2 * size); err != nil {
 		return err
 	}
-	if v.noted[p] += size; v.noted[p] >= notedBytesMax {
+	v.noted[p] += size
+	if v.noted[p] >= notedBytesMax {
 		span.From, span.To = nil, nil
 	}
 	v.claim = append(v.claim, span)
@@ -174,7 +179,8 @@ func (v *view) readPage(r *protocol.ReadReply, p *catalog.Partition, q *protocol
 			return err
 		}
 		r.Rows, size = append(r.Rows, row), size+rowBytes*(1+len(row.Headers))+recordbatch.RecordSizeMax(row.Key, row.Value, row.Headers)
-		if r.More = len(r.Rows) >= q.RowsMax || size >= pageBytes; r.More {
+		r.More = len(r.Rows) >= q.RowsMax || size >= pageBytes
+		if r.More {
 			break
 		}
 	}

@@ -74,7 +74,8 @@ func (l *Link) Start(ctx context.Context, epoch uint64, k protocol.Kind, request
 		if sent {
 			return c, nil
 		}
-		if c.pool.Release(c.credit); err == nil {
+		c.pool.Release(c.credit)
+		if err == nil {
 			err = l.awaitChange(ctx, began)
 		}
 		if err != nil {

@@ -147,7 +147,8 @@ func (c *connection) authenticate(ctx context.Context, o *Options, addr string) 
 		if resp.ErrorCode != 0 {
 			return fmt.Errorf("%w: %s", engine.ErrDenied, *cmp.Or(resp.ErrorMessage, new("authentication failed")))
 		}
-		if done, next, err = exchange.Challenge(resp.SASLAuthBytes); err != nil {
+		done, next, err = exchange.Challenge(resp.SASLAuthBytes)
+		if err != nil {
 			err = fmt.Errorf("%w: authentication failed: %w", engine.ErrDenied, err)
 		}
 	}

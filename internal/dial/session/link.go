@@ -143,7 +143,8 @@ func (l *Link) CloseWith(cause error) {
 
 // Abandon stops the Link permanently, because its server has other data.
 func (l *Link) Abandon(cause error) {
-	if l.stop(cause); context.Cause(l.ctx) == cause {
+	l.stop(cause)
+	if context.Cause(l.ctx) == cause {
 		l.o.Logger.Error("dialed Log stopped, because its server has other data", "err", cause)
 	}
 }
@@ -310,7 +311,8 @@ func (l *Link) tryAll(ctx context.Context, timeout time.Duration, stay bool) (_ 
 		if err == nil {
 			return c, nil
 		}
-		if errs = append(errs, fmt.Errorf("%s: %w", l.o.Addrs[n], err)); errors.Is(err, protocol.ErrUnfit) {
+		errs = append(errs, fmt.Errorf("%s: %w", l.o.Addrs[n], err))
+		if errors.Is(err, protocol.ErrUnfit) {
 			unfit = append(unfit, n)
 		} else if stay && i == 0 && !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, context.DeadlineExceeded) {
 			break

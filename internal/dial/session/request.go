@@ -114,7 +114,8 @@ func (s *session) admit(a *attachment, f *frame, in handover.Frame) error {
 
 func (s *session) startLocked(r *Request) {
 	r.Ctx, r.cancel = context.WithCancel(context.Background())
-	if s.lastCall, s.requests[r.id] = r.id, r; !r.Polls {
+	s.lastCall, s.requests[r.id] = r.id, r
+	if !r.Polls {
 		s.busy++
 	}
 	if r.Lane != nil {
@@ -164,11 +165,13 @@ func (r *Request) finish(reply net.Buffers) {
 	if !r.Fits(size) && r.replyBytes == 0 && r.reserve(s.ctx, size) != nil {
 		reply = nil
 	}
-	if r.unreserve(r.replyBytes - chargeOf(size)); reply == nil {
+	r.unreserve(r.replyBytes - chargeOf(size))
+	if reply == nil {
 		s.stop()
 	}
 	s.mu.Lock()
-	if r.Run, r.Frame, r.finished = nil, (handover.Frame{}), true; !r.Polls {
+	r.Run, r.Frame, r.finished = nil, (handover.Frame{}), true
+	if !r.Polls {
 		s.busy--
 		base.Signal(s.finished)
 	}
@@ -179,14 +182,16 @@ func (r *Request) finish(reply net.Buffers) {
 	}
 	ends := r.kept == nil || r.abandoned
 	s.mu.Unlock()
-	if base.Signal(s.wake); ends {
+	base.Signal(s.wake)
+	if ends {
 		r.abort()
 	}
 }
 
 // deliveredLocked frees the memory of the reply.
 func (r *Request) deliveredLocked() {
-	if r.unreserve(r.replyBytes); !r.moved {
+	r.unreserve(r.replyBytes)
+	if !r.moved {
 		r.Conn.Requests().Release(requestBytes)
 	}
 }
@@ -209,11 +214,13 @@ func (r *Request) abort() {
 	s := r.s
 	r.cancel()
 	s.mu.Lock()
-	if r.abandoned = true; !r.finished || s.requests[r.id] == nil {
+	r.abandoned = true
+	if !r.finished || s.requests[r.id] == nil {
 		s.mu.Unlock()
 		return
 	}
-	if delete(s.requests, r.id); r.standing {
+	delete(s.requests, r.id)
+	if r.standing {
 		s.standing--
 	}
 	r.Conn.Requests().Release(r.held)
@@ -337,7 +344,8 @@ func (r *Request) extend(more int64) bool {
 
 // Reserve replaces the reservation with one for a reply of the given size, and waits for the memory if necessary.
 func (r *Request) Reserve(size int) error {
-	if r.unreserve(r.replyBytes); r.Fits(size) {
+	r.unreserve(r.replyBytes)
+	if r.Fits(size) {
 		return nil
 	}
 	return r.reserve(r.Ctx, size)

@@ -144,11 +144,13 @@ func (srv *Server) Serve(ctx context.Context, conn handover.Conn, first []byte) 
 	if err == nil {
 		s, err = srv.attach(ctx, a, &w)
 	}
-	if err = cmp.Or(conn.Write(net.Buffers{handshakeFrame([]uint16{protocol.Version}, &err, &w)}), err); s == nil {
+	err = cmp.Or(conn.Write(net.Buffers{handshakeFrame([]uint16{protocol.Version}, &err, &w)}), err)
+	if s == nil {
 		return err
 	}
 	defer s.detach(a)
-	if a.heard = time.Now(); err == nil {
+	a.heard = time.Now()
+	if err == nil {
 		err = s.serve(a)
 	}
 	conn.Close(err)
@@ -182,7 +184,8 @@ func (srv *Server) attach(ctx context.Context, a *attachment, w *welcome) (s *se
 	if srv.closing.Load() {
 		return nil, errGoodbye
 	}
-	if w.Identity, err = srv.Service.Identity(a.Identity); err != nil {
+	w.Identity, err = srv.Service.Identity(a.Identity)
+	if err != nil {
 		return nil, err
 	}
 	if err := srv.Service.Unfit(); err != nil && a.HasChoice && !a.Insists {
@@ -192,7 +195,8 @@ func (srv *Server) attach(ctx context.Context, a *attachment, w *welcome) (s *se
 	defer cancel()
 	user, _ := a.Client()
 	if found, ok := srv.sessions.Load(a.Session); ok && found.(*session).user == user {
-		if s = found.(*session); !a.Resume || !s.takeOver(a) {
+		s = found.(*session)
+		if !a.Resume || !s.takeOver(a) {
 			s.stop()
 			if err := offload.Wait(limited, s.ended); err != nil { // or its commits could follow those of its successor
 				return nil, fmt.Errorf("the calls of the previous session are still running: %w", err)
@@ -279,10 +283,12 @@ func (s *session) serve(a *attachment) (err error) {
 	})
 	for checked := (time.Time{}); err == nil; {
 		var f handover.Frame
-		if f, err = a.Read(silenceMax); err != nil {
+		f, err = a.Read(silenceMax)
+		if err != nil {
 			break
 		}
-		if a.heard, err = time.Now(), s.receive(a, f); err == nil && a.heard.Sub(checked) >= time.Second {
+		a.heard, err = time.Now(), s.receive(a, f)
+		if err == nil && a.heard.Sub(checked) >= time.Second {
 			checked, err = a.heard, s.check(a)
 		}
 	}

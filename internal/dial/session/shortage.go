@@ -68,7 +68,8 @@ func (r *Request) moveLocked(size int) bool {
 	if r.moved {
 		return !r.Conn.Responses().Awaited()
 	}
-	if r.moved = r.extend(int64(finishedBytes+size) - r.replyBytes); r.moved {
+	r.moved = r.extend(int64(finishedBytes+size) - r.replyBytes)
+	if r.moved {
 		r.Conn.Requests().Release(requestBytes)
 	}
 	return r.moved

@@ -113,7 +113,8 @@ func (s *stream) resumeLocked(received uint64) error {
 // countLocked counts a received message.
 func (s *stream) countLocked(f *frame) {
 	s.received++
-	if s.owed += len(f.body); s.owed >= ackBytes {
+	s.owed += len(f.body)
+	if s.owed >= ackBytes {
 		base.Signal(s.wake)
 	}
 }
@@ -183,7 +184,8 @@ func (s *stream) take(last kind) (frames net.Buffers, more bool) {
 	for i := range n {
 		add(&waiting[i])
 	}
-	if more = n < len(waiting); !more && last != 0 {
+	more = n < len(waiting)
+	if !more && last != 0 {
 		add(&message{kind: last})
 	}
 	s.written, s.owed = s.written+uint64(n), 0

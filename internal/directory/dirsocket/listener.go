@@ -60,11 +60,13 @@ func (l *listener) bind() error {
 		return err
 	}
 	return withShortPath(l.path, func(short string) (err error) {
-		if l.UnixListener, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: short}); err != nil {
+		l.UnixListener, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: short})
+		if err != nil {
 			return err
 		}
 		l.SetUnlinkOnClose(false) // by then, short may name another file
-		if l.file, err = os.Lstat(l.path); err != nil {
+		l.file, err = os.Lstat(l.path)
+		if err != nil {
 			return err
 		}
 		return os.Chmod(l.path, 0o600)

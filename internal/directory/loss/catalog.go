@@ -58,7 +58,8 @@ func (a *acceptance) loadCatalog() error {
 }
 
 func (a *acceptance) loadMetadata() (err error) {
-	if a.node, err = a.opts.OpenNode(a.store); err != nil {
+	a.node, err = a.opts.OpenNode(a.store)
+	if err != nil {
 		return err
 	}
 	img := a.node.Image()

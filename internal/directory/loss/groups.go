@@ -143,7 +143,8 @@ func (a *acceptance) checkRedrives(group string, id base.PartitionID) error {
 }
 
 func (a *acceptance) lacksState(group string, id base.PartitionID) (p *store.Partition, missing bool, err error) {
-	if p, err = a.store.Partition(id); err != nil {
+	p, err = a.store.Partition(id)
+	if err != nil {
 		return nil, false, err
 	}
 	head, err := p.Share(group).Get(queue.HeadKey())

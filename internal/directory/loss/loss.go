@@ -159,7 +159,8 @@ func (a *acceptance) fillHoles(ctx context.Context, holes []store.Hole) (err err
 			if slices.ContainsFunc(holes[i+1:], func(later store.Hole) bool { return later.Partition == h.Partition && later.Records > 0 }) {
 				continue
 			}
-			if h, err = a.store.WidenHole(h); err != nil {
+			h, err = a.store.WidenHole(h)
+			if err != nil {
 				return err
 			}
 		}

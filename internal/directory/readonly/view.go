@@ -19,7 +19,8 @@ func View(fsys store.FS, dir string, budget memory.Budget) (view store.FS, path 
 	if fsys == nil {
 		fsys = store.Disk()
 	}
-	if path, err = store.RealPath(fsys, dir); err != nil {
+	path, err = store.RealPath(fsys, dir)
+	if err != nil {
 		return nil, "", fmt.Errorf("leat: opening %s: %w", dir, err)
 	}
 	found, walBytes, err := inspect(fsys, path)
@@ -38,7 +39,8 @@ func View(fsys store.FS, dir string, budget memory.Budget) (view store.FS, path 
 func inspect(fsys store.FS, dir string) (found bool, walBytes int64, err error) {
 	names, err := fsys.List(dir)
 	for _, name := range names {
-		if found = found || store.OwnsFile(name); integrity.IsWAL(name) {
+		found = found || store.OwnsFile(name)
+		if integrity.IsWAL(name) {
 			info, err := fsys.Stat(fsys.PathJoin(dir, name))
 			if err != nil {
 				return false, 0, err

@@ -197,7 +197,8 @@ func (p *Pool) put(w *worker) {
 		close(w.ops)
 		return
 	}
-	if p.idle = append(p.idle, w); p.dismissal == nil {
+	p.idle = append(p.idle, w)
+	if p.dismissal == nil {
 		p.dismissal = time.AfterFunc(idleMax, p.dismiss)
 	}
 }

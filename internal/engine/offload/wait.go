@@ -73,7 +73,8 @@ type ending struct {
 func (e *ending) run(op func() error, deliver func() bool) {
 	defer func() {
 		panicked := recover()
-		if e.panicked = panicked; !deliver() && panicked != nil {
+		e.panicked = panicked
+		if !deliver() && panicked != nil {
 			panic(panicked)
 		}
 	}()

@@ -78,7 +78,8 @@ func (a *Admin) Delete(ctx context.Context, group string) error {
 
 // find returns the coordinator and the description of a group that exists.
 func (a *Admin) find(ctx context.Context, group string) (c engine.Groups, d coordinator.GroupDescription, err error) {
-	if c, err = a.Groups.Service(ctx, false); err != nil {
+	c, err = a.Groups.Service(ctx, false)
+	if err != nil {
 		return nil, d, err
 	}
 	if err := catalog.ValidateGroupID(group); err != nil {

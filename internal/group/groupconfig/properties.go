@@ -78,7 +78,8 @@ func (c *Config) Settings(set map[string]string) coordinator.GroupSettings {
 	// Versions without share groups accepted any positive values, so they are clamped instead of checked.
 	if session, heartbeat := ShareTimers.Parse(set); session != 0 || heartbeat != 0 {
 		session = min(max(cmp.Or(session, c.SessionTimeout), SessionTimeoutMin), SessionTimeoutMax)
-		if heartbeat = max(cmp.Or(heartbeat, c.HeartbeatInterval), heartbeatMin); heartbeat >= session {
+		heartbeat = max(cmp.Or(heartbeat, c.HeartbeatInterval), heartbeatMin)
+		if heartbeat >= session {
 			heartbeat = session / 3
 		}
 		s.ShareSessionTimeout, s.ShareHeartbeatInterval = session, heartbeat

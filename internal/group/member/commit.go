@@ -38,7 +38,8 @@ func (m *Member) Mark(rs []engine.Record) {
 func (m *Member) readsLocked(r *engine.Record) *Partition {
 	o := m.marked
 	if o == nil || o.tp.Partition != r.Partition || o.tp.Topic != r.Topic {
-		if o = m.owned[base.TopicPartition{Topic: r.Topic, Partition: r.Partition}]; o == nil {
+		o = m.owned[base.TopicPartition{Topic: r.Topic, Partition: r.Partition}]
+		if o == nil {
 			return nil
 		}
 		m.marked = o

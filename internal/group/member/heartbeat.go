@@ -85,7 +85,8 @@ func (m *Member) run() {
 			beat.Reset(retry)
 			if errors.Is(err, errHeartbeatTimeout) {
 				m.env.Counters.HeartbeatTimeouts.Add(1)
-				if timeouts++; timeouts <= m.opts.ToleratedTimeouts {
+				timeouts++
+				if timeouts <= m.opts.ToleratedTimeouts {
 					m.env.Logger.Warn("group heartbeat timed out; retrying", "group", m.group, "member", m.id, "timeouts", timeouts, "err", err)
 					continue
 				}

@@ -31,7 +31,8 @@ type membership struct {
 
 // confirm records a successful heartbeat, and starts a new period if the last one has ended.
 func (p *membership) confirm(sent time.Time) {
-	if p.confirmed = sent; p.ctx == nil || p.ctx.Err() != nil {
+	p.confirmed = sent
+	if p.ctx == nil || p.ctx.Err() != nil {
 		p.ctx, p.end = context.WithCancelCause(context.Background())
 	}
 }

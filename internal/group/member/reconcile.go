@@ -255,7 +255,8 @@ func (m *Member) takeOne(ctx context.Context, o *Partition, at base.Offset, star
 	}
 	o.next, o.committed = at, at
 	if start != nil {
-		if at, err = start(ctx, part, !m.opts.Consumer.Uncommitted); err != nil {
+		at, err = start(ctx, part, !m.opts.Consumer.Uncommitted)
+		if err != nil {
 			return err
 		}
 		o.next, o.committed = 0, 0

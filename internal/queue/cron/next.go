@@ -30,7 +30,8 @@ func (e *Expression) Next(at time.Time) time.Time {
 		if change.IsZero() || tick.Before(change) {
 			return tick
 		}
-		if at = change; e.hourly {
+		at = change
+		if e.hourly {
 			match = e.nextReading(readingOf(at).Add(-time.Millisecond))
 		} else if !match.After(readingOf(at)) {
 			return at

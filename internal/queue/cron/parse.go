@@ -174,7 +174,8 @@ func (f field) addTo(s *set) func(item string) error {
 		}
 		step := 1
 		if stepped {
-			if step, err = strconv.Atoi(stepText); err != nil || step < 1 {
+			step, err = strconv.Atoi(stepText)
+			if err != nil || step < 1 {
 				return errors.New("the step is not a positive number")
 			}
 		}
@@ -195,12 +196,14 @@ func (f field) bounds(span string, stepped bool) (low, high int, err error) {
 		return f.min, end, nil
 	}
 	from, to, isRange := strings.Cut(span, "-")
-	if low, err = f.value(from); err != nil || !isRange && !stepped {
+	low, err = f.value(from)
+	if err != nil || !isRange && !stepped {
 		return low, low, err
 	} else if !isRange {
 		return low, max(low, end), nil
 	}
-	if high, err = f.value(to); f.cyclic && high == f.min && low > high {
+	high, err = f.value(to)
+	if f.cyclic && high == f.min && low > high {
 		high = f.max
 	}
 	if err == nil && high < low {

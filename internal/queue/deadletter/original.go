@@ -136,7 +136,8 @@ func (h *history) observe(record *engine.Record) bool {
 // has not grown. If it has, sendCurrent reads the new records and decides again.
 func (r *redrive) sendCurrent(ctx context.Context, h *history, jobs []*job) (err error) {
 	for range conflictsMax {
-		if h.next, err = r.read(ctx, h.home, h.next, consume.DefaultOptions().FetchBytes, h.observe); err != nil {
+		h.next, err = r.read(ctx, h.home, h.next, consume.DefaultOptions().FetchBytes, h.observe)
+		if err != nil {
 			return err
 		}
 		var current []*job

@@ -88,7 +88,8 @@ func (a *Admin) drop(ctx context.Context, group, topic string, partition int32, 
 	defer cancel()
 	errs := make([]error, len(offsets))
 	queueadmin.InParallel(len(offsets), func(i int) {
-		if errs[i] = ctx.Err(); errs[i] == nil {
+		errs[i] = ctx.Err()
+		if errs[i] == nil {
 			errs[i] = a.Queues.Queues.DropJob(ctx, group, queueapi.JobID{Topic: topic, Partition: partition, Offset: offsets[i]})
 		}
 	})
@@ -127,7 +128,8 @@ func (x *action) run(ctx context.Context) (o queue.Outcome, err error) {
 	case queueapi.RescheduleJob:
 		a.Due = x.At
 	}
-	if o, err = x.apply(ctx, p, x.Group, a); errors.Is(err, coordinator.ErrGroupNotFound) { // no worker has read the partition
+	o, err = x.apply(ctx, p, x.Group, a)
+	if errors.Is(err, coordinator.ErrGroupNotFound) { // no worker has read the partition
 		if err = x.Queues.Register(ctx, x.Group, id.Topic); err == nil {
 			o, err = x.apply(ctx, p, x.Group, a)
 		}
@@ -149,7 +151,8 @@ func (x *action) apply(ctx context.Context, p *catalog.Partition, group string, 
 		if err := ctx.Err(); err != nil {
 			return o, err
 		}
-		if o, err = leader.Act(ctx, a); err != nil {
+		o, err = leader.Act(ctx, a)
+		if err != nil {
 			return o, markUnknown(queueadmin.ShareError(p, x.Group, err))
 		}
 		switch {
@@ -217,7 +220,8 @@ func (x *action) redrive(ctx context.Context, p *catalog.Partition, offset base.
 			err = errors.Join(err, x.DeadLetters.Leave(ctx, p, x.Group, member))
 		}
 	}()
-	if o, err = x.apply(ctx, p, queueadmin.RedriveGroup(x.Group), queue.Action{Kind: queue.Take, Offset: offset, Member: member}); err != nil || !o.Applied {
+	o, err = x.apply(ctx, p, queueadmin.RedriveGroup(x.Group), queue.Action{Kind: queue.Take, Offset: offset, Member: member})
+	if err != nil || !o.Applied {
 		return o, err
 	}
 	batch := deadletter.Batch{In: p, Group: x.Group, Member: member, Letters: []queue.Delivery{*o.Delivery}}

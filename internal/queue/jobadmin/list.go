@@ -95,7 +95,8 @@ func (a *Admin) List(ctx context.Context, req *queueapi.Request, authorize queue
 			job, malformed := jobOf(s, &page.Jobs[i])
 			resp.Jobs, bytes, err = append(resp.Jobs, job), bytes+page.Jobs[i].Size(), cmp.Or(err, malformed)
 		}
-		if s.From = page.Next; s.From == nil {
+		s.From = page.Next
+		if s.From == nil {
 			sources = sources[1:]
 		} else {
 			continued++
@@ -189,10 +190,12 @@ func (a *Admin) read(ctx context.Context, group string, s *source, l queue.Listi
 	defer cancel()
 	leader, err := a.Queues.Queues.Share(s.partition.At, group)
 	for err == nil {
-		if page, err = leader.List(ctx, l); err != nil || !page.Stalled || len(page.Jobs) > 0 {
+		page, err = leader.List(ctx, l)
+		if err != nil || !page.Stalled || len(page.Jobs) > 0 {
 			break
 		}
-		if l.From = page.Next; base.Sleep(ctx, base.SystemClock{}, pollInterval) != nil {
+		l.From = page.Next
+		if base.Sleep(ctx, base.SystemClock{}, pollInterval) != nil {
 			page, err = share.Page{}, fmt.Errorf("%w: %w", errStalled, ctx.Err())
 		}
 	}

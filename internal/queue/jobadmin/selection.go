@@ -60,7 +60,8 @@ func (a *Admin) Change(ctx context.Context, req *queueapi.Request, authorize que
 	}
 	for n, began := 0, time.Now(); len(sources) > 0 && err == nil && n < pageStepsMax && time.Since(began) < pageTime; n++ {
 		var done bool
-		if done, err = x.step(ctx, &sources[0]); errors.Is(err, engine.ErrTopicDeleted) {
+		done, err = x.step(ctx, &sources[0])
+		if errors.Is(err, engine.ErrTopicDeleted) {
 			done, err = true, nil
 		}
 		switch {
@@ -74,7 +75,8 @@ func (a *Admin) Change(ctx context.Context, req *queueapi.Request, authorize que
 	if len(x.totals.Changed) > 0 {
 		a.Logger.Info("jobs changed", "action", req.Op, "group", req.Group, "count", x.totals.Sum(), "were", formatStates(x.totals.Changed))
 	}
-	if resp.Totals, resp.Next = x.totals, x.later; len(sources) > 0 {
+	resp.Totals, resp.Next = x.totals, x.later
+	if len(sources) > 0 {
 		resp.Next = sources[0].String()
 	}
 	switch {
@@ -101,7 +103,8 @@ func (x *selection) sources(ctx context.Context, authorize queueapi.Authorize) (
 	if err := x.Queues.Reattach(ctx, x.Group); err != nil {
 		return nil, err
 	}
-	if x.partitions, err = x.Queues.Registered(ctx, x.Group); err != nil {
+	x.partitions, err = x.Queues.Registered(ctx, x.Group)
+	if err != nil {
 		return nil, err
 	}
 	if len(x.partitions) == 0 && x.State != queue.Dead { // success would claim that no selected job can run
@@ -193,7 +196,8 @@ func (x *selection) send(ctx context.Context, s *source, group string, sel queue
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	sel.ID, sel.Key, sel.At = mathrand.Int64N(math.MaxInt64)+1, x.Key, s.At
-	if out, err = leader.Select(ctx, sel); err != nil {
+	out, err = leader.Select(ctx, sel)
+	if err != nil {
 		err = markUnknown(queueadmin.ShareError(s.partition, x.Group, err))
 	}
 	return out, err
@@ -205,7 +209,8 @@ func (x *selection) stepInQueue(ctx context.Context, s *source) (out queue.Selec
 		sel.Kind = queue.Reschedule
 	}
 	// No worker has read the partition. After the first step, the error means that the queue was deleted.
-	if out, err = x.send(ctx, s, x.Group, sel); errors.Is(err, coordinator.ErrGroupNotFound) && s.At.End == 0 {
+	out, err = x.send(ctx, s, x.Group, sel)
+	if errors.Is(err, coordinator.ErrGroupNotFound) && s.At.End == 0 {
 		if err = x.Queues.Register(ctx, x.Group, s.Topic); err == nil {
 			out, err = x.send(ctx, s, x.Group, sel)
 		}
@@ -232,11 +237,13 @@ func (x *selection) stepInLetters(ctx context.Context, s *source) (out queue.Sel
 	}
 	sel.Kind, sel.Member = queue.Take, queue.Member{ID: rand.Text()}
 	var sent deadletter.Sent
-	if out, err = x.send(ctx, s, group, sel); err == nil {
+	out, err = x.send(ctx, s, group, sel)
+	if err == nil {
 		sent, err = x.DeadLetters.RedriveSome(ctx, deadletter.Batch{In: p, Group: x.Group, Member: sel.Member, Letters: out.Deliveries,
 			Homes: x.partitions, Overwrite: x.Op == queueapi.OverwriteJobs})
 	}
-	if out.Changed = asDead(int64(sent.Jobs)); sent.Left != nil {
+	out.Changed = asDead(int64(sent.Jobs))
+	if sent.Left != nil {
 		x.left = sent.Left
 	}
 	if err != nil || out.Repeated || sent.Left != nil {

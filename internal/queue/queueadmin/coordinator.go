@@ -78,7 +78,8 @@ func (s *SharePartitions) Describe(ctx context.Context, group string, tp coordin
 		if err == nil {
 			info, err = DescribeShare(ctx, s.Queues, p, group)
 		}
-		if all[i].NoState = errors.Is(err, coordinator.ErrGroupNotFound); err == nil || all[i].NoState {
+		all[i].NoState = errors.Is(err, coordinator.ErrGroupNotFound)
+		if err == nil || all[i].NoState {
 			all[i].StartOffset, all[i].Lag = info.Start, info.Lag()
 			all[i].Counts = shareCounts(&info)
 			if at, err := s.Broker.Locate(p.At); err == nil { // otherwise the epoch is unknown

@@ -73,7 +73,8 @@ func (a *Admin) Describe(ctx context.Context, group string) (Info, error) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		dead, err := a.DeadLetters(ctx, group)
-		if deadErr = err; err == nil {
+		deadErr = err
+		if err == nil {
 			info.DeadLetters = dead.Count
 		}
 	})

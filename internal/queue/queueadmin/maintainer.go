@@ -41,7 +41,8 @@ type Maintainer struct {
 func (m *Maintainer) FollowLeaders(ctx context.Context) {
 	for {
 		changed := m.Members.LeadersChanged()
-		if m.Resume(ctx); changed == nil {
+		m.Resume(ctx)
+		if changed == nil {
 			return
 		}
 		select {
@@ -115,7 +116,8 @@ func (m *Maintainer) Expired(ctx context.Context, p *catalog.Partition, groups [
 	if from == to || !strings.HasPrefix(p.Topic.Name, properties.DeadLetterPrefix) {
 		return nil
 	}
-	if from = max(from, m.redrivenBefore(p.Topic.Name, floors)); from < to {
+	from = max(from, m.redrivenBefore(p.Topic.Name, floors))
+	if from < to {
 		m.Logger.Warn("retention removed dead letters that were not redriven", "topic", p.Topic.Name, "partition", p.Number, "offset", from, "last_offset", to-1)
 	}
 	return nil

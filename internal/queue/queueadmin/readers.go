@@ -20,7 +20,8 @@ type readers struct {
 func (r *readers) changed(topics *catalog.Catalog, configs raftmeta.ConfigSet) (groups []string) {
 	ids, version, listed := topics.ChangedSince(r.version)
 	groups = r.update(configs)
-	if r.version = version; !listed {
+	r.version = version
+	if !listed {
 		return configs.Names(raftmeta.ResourceGroup)
 	}
 	for _, id := range ids {
@@ -51,7 +52,8 @@ func (r *readers) update(configs raftmeta.ConfigSet) (groups []string) {
 func (r *readers) replace(group string, old, now map[string]string) {
 	for property := range old {
 		if topic, ok := strings.CutPrefix(property, topicPrefix); ok {
-			if delete(r.byTopic[topic], group); len(r.byTopic[topic]) == 0 {
+			delete(r.byTopic[topic], group)
+			if len(r.byTopic[topic]) == 0 {
 				delete(r.byTopic, topic)
 			}
 		}

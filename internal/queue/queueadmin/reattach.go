@@ -259,7 +259,8 @@ func (a *Admin) withTopics(now, topics, named map[string]string) map[string]stri
 	var deleted []string
 	for property := range now {
 		if name, ok := strings.CutPrefix(property, topicPrefix); ok {
-			if free--; a.Catalog.Topic(name) == nil {
+			free--
+			if a.Catalog.Topic(name) == nil {
 				deleted = append(deleted, property)
 			}
 		}

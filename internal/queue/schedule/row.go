@@ -134,7 +134,8 @@ func (r *row) skipTo(now int64) {
 	if i >= 0 && r.Done[i].To >= now {
 		return
 	}
-	if r.Done = slices.Insert(r.Done, i+1, period{now, now}); len(r.Done) <= periodsMax {
+	r.Done = slices.Insert(r.Done, i+1, period{now, now})
+	if len(r.Done) <= periodsMax {
 		return
 	}
 	gap := func(i int) int64 { return r.Done[i+1].From - r.Done[i].To }

@@ -58,7 +58,8 @@ func (s *Service) Run() {
 		}
 		if t != led {
 			stop()
-			if led, stop = t, func() {}; t != nil {
+			led, stop = t, func() {}
+			if t != nil {
 				stop = start(ctx, func(ctx context.Context) {
 					s.persist(ctx, "", func() error { return s.follow(ctx, t) })
 				})
@@ -194,7 +195,8 @@ func (x *runner) step(ctx context.Context) error {
 		x.next = nil
 		return err
 	}
-	if x.ticks.Add(int64(len(ticks))); skipped {
+	x.ticks.Add(int64(len(ticks)))
+	if skipped {
 		x.o.Logger.Info("schedule missed ticks; produced only the latest", "schedule", x.name, "tick", time.UnixMilli(ticks[0]).UTC())
 	}
 	return nil
@@ -221,7 +223,8 @@ func (x *runner) produceDue(ctx context.Context) (ticks []int64, skipped bool, e
 		if err != nil || !ok {
 			return cmp.Or(err, ErrUnknownSchedule) // follow is about to stop the runner
 		}
-		if x.row, x.next, err = x.load(&stored); err != nil {
+		x.row, x.next, err = x.load(&stored)
+		if err != nil {
 			return err
 		}
 		now, _ := x.timeAt(x.now()) // step reports it
@@ -257,7 +260,8 @@ func checkClock(r *row, now int64) error {
 func (s *Service) report(name string, err error) {
 	s.mu.Lock()
 	_, failed := s.failing[name]
-	if delete(s.failing, name); err != nil {
+	delete(s.failing, name)
+	if err != nil {
 		s.failing[name] = err
 	}
 	s.mu.Unlock()

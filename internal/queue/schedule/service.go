@@ -117,7 +117,8 @@ func (s *Service) Set(ctx context.Context, def *queueapi.Schedule, authorize que
 			r.endTiming(s.now())
 		}
 		r.Version, r.Schedule, r.Owner = rowVersion, *def, access.ActorOf(ctx)
-		if changed = !bytes.Equal(r.encode(), old); !changed {
+		changed = !bytes.Equal(r.encode(), old)
+		if !changed {
 			return nil
 		}
 		r.Revision = rand.Int64()
@@ -132,7 +133,8 @@ func (s *Service) Set(ctx context.Context, def *queueapi.Schedule, authorize que
 func (s *Service) validate(def *queueapi.Schedule) error {
 	size := len(def.Key) + len(def.Value)
 	for _, h := range def.Headers {
-		if size += len(h.Key) + len(h.Value) + 1; !utf8.ValidString(h.Key) {
+		size += len(h.Key) + len(h.Value) + 1
+		if !utf8.ValidString(h.Key) {
 			return &engine.ConfigError{Property: "Schedule.Headers", Value: base.QuoteShort(h.Key), Rule: "must have keys in UTF-8"}
 		}
 	}
@@ -239,7 +241,8 @@ func (s *Service) topicOf(r *row) (*catalog.Topic, error) {
 
 // load decodes a row. If only its timing is invalid on this node, it returns the row too.
 func (s *Service) load(stored *engine.Record) (r *row, next timing, err error) {
-	if r, err = decodeRow(stored.Key, stored.Value); err == nil {
+	r, err = decodeRow(stored.Key, stored.Value)
+	if err == nil {
 		next, err = r.timing(s.now())
 	}
 	return r, next, err

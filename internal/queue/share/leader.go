@@ -224,7 +224,8 @@ func (p *partition) acquire(r *Request, res *Result) {
 			res.Deliveries = p.q.Acquire(make([]queue.Delivery, 0, min(p.acquired, r.MaxRecords)), r.Request)
 		})
 		res.Refused = p.q.Refused()
-		if p.acquired = len(res.Deliveries); p.acquired == 0 && errors.Is(err, store.ErrDownloading) {
+		p.acquired = len(res.Deliveries)
+		if p.acquired == 0 && errors.Is(err, store.ErrDownloading) {
 			res.Downloading = true // the partition wakes the waiting members later
 		} else if p.acquired == 0 {
 			res.ReadErr = err
@@ -246,7 +247,8 @@ func detach(deliveries []queue.Delivery) {
 }
 
 func (p *partition) register(r *Request, res *Result) {
-	if res.Suspects = p.q.HasSuspects(); !r.Member.Embedded {
+	res.Suspects = p.q.HasSuspects()
+	if !r.Member.Embedded {
 		res.Locked = time.Duration(p.q.LockedMillis(r.Member)) * time.Millisecond
 	}
 	if r.Notify != nil && r.MaxRecords > 0 && r.Leave == 0 && len(res.Deliveries) == 0 {
@@ -262,15 +264,18 @@ func (p *partition) describe(info *Info) (err error) {
 	p.log.peeks = true
 	defer func() { p.log.peeks = false }()
 	info.Exists = p.q.Exists()
-	if info.Info, err = p.q.Describe(); err != nil {
+	info.Info, err = p.q.Describe()
+	if err != nil {
 		return err
 	}
-	if info.Backlog, err = p.q.Backlog(); err != nil {
+	info.Backlog, err = p.q.Backlog()
+	if err != nil {
 		return err
 	}
 	committed := p.config.ReadCommitted
 	unread, _, err := p.Records.CountRecords(info.End-base.Offset(info.Unread), info.End, committed)
-	if info.UnreadRecords = max(0, unread-info.Skipped); err != nil || !committed {
+	info.UnreadRecords = max(0, unread-info.Skipped)
+	if err != nil || !committed {
 		return err
 	}
 	behind, open, err := p.Records.CountRecords(max(info.End, info.Start), p.Records.HighWatermark(), true)

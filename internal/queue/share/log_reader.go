@@ -112,7 +112,8 @@ func (l *logReader) Read(from base.Offset, fn func(r *queue.Record) bool) (next 
 		return next, err
 	}
 	if w == nil {
-		if w, err = l.fill(from); err != nil && l.deferErrors {
+		w, err = l.fill(from)
+		if err != nil && l.deferErrors {
 			l.deferred = err
 			return from, nil
 		} else if err != nil {
@@ -167,7 +168,8 @@ func (l *logReader) fill(from base.Offset) (w *window, err error) {
 		return nil, err
 	}
 	if n := len(w.records); n > 0 {
-		if l.expected = n + n/32; cap(w.records) > n+n/8 {
+		l.expected = n + n/32
+		if cap(w.records) > n+n/8 {
 			w.records = slices.Clone(w.records)
 		}
 	}
@@ -201,11 +203,13 @@ func (l *logReader) scan(from base.Offset, maxBytes, wholeBytes int, fn func(r *
 				defer l.budget.returnDecompressor(d)
 			}
 			err = it.Reset(f.Batches[i], d)
-			if size += it.Bytes(); i == 0 && size+it.Left()*recordBytes <= wholeBytes {
+			size += it.Bytes()
+			if i == 0 && size+it.Left()*recordBytes <= wholeBytes {
 				first = min(first, h.BaseOffset) // records are released in any order
 			}
 			for err == nil && it.Next() {
-				if r.Record, r.LeaderEpoch = *it.Record(), h.LeaderEpoch; r.Offset < first {
+				r.Record, r.LeaderEpoch = *it.Record(), h.LeaderEpoch
+				if r.Offset < first {
 					continue
 				} else if !fn(&r) {
 					return first, r.Offset, nil

@@ -181,7 +181,8 @@ func (m *Manager) forgetLocked(p *partition) {
 	p.stop(ErrNoState)
 	id := p.Records.ID()
 	if groups := m.partitions[id]; groups[p.Group] == p {
-		if delete(groups, p.Group); len(groups) == 0 {
+		delete(groups, p.Group)
+		if len(groups) == 0 {
 			delete(m.partitions, id)
 		}
 	}

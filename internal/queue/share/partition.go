@@ -202,7 +202,8 @@ func (p *partition) takeCalls() (calls []*call, ok bool) {
 	m := p.m
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if p.hasDead = p.q != nil && p.q.HasDead(); p.hasDead && !m.opts.KeepDead && !p.moving && p.ctx.Err() == nil {
+	p.hasDead = p.q != nil && p.q.HasDead()
+	if p.hasDead && !m.opts.KeepDead && !p.moving && p.ctx.Err() == nil {
 		p.moving = true
 		m.wg.Go(p.moveDead)
 	}
@@ -237,7 +238,8 @@ func (p *partition) sleep() {
 		defer timer.Stop()
 		// A test's clock may have leapt between reading it and setting the timer.
 		before := now
-		if now = p.m.now(); now.Steady-before.Steady <= clockSlackMillis {
+		now = p.m.now()
+		if now.Steady-before.Steady <= clockSlackMillis {
 			fired = timer.C()
 		}
 	}
@@ -301,7 +303,8 @@ func (p *partition) step(calls []*call, now queue.Time) {
 		p.notify()
 	}
 	// A record that was due in this step and is still waiting needs a free lock, and so a write.
-	if p.expiry, p.due = p.q.NextExpiry(), p.q.NextDue(); p.due <= now.Wall {
+	p.expiry, p.due = p.q.NextExpiry(), p.q.NextDue()
+	if p.due <= now.Wall {
 		p.due = queue.Never
 	}
 	if p.q.Indexing() {
@@ -328,7 +331,8 @@ func (p *partition) store(calls []*call, now queue.Time) (wrote bool, err error)
 		}
 		applied() // a caller must learn of its hold even if a further step fails
 		p.recovered, wrote = true, wrote || len(w.Ops) > 0
-		if p.report(&report, now); !p.q.Continues() {
+		p.report(&report, now)
+		if !p.q.Continues() {
 			return wrote, nil
 		}
 		if err := context.Cause(p.ctx); err != nil {
@@ -342,13 +346,15 @@ func (p *partition) store(calls []*call, now queue.Time) (wrote bool, err error)
 func (p *partition) begin(now queue.Time) (err error) {
 	survive := true
 	if !p.recovered {
-		if survive, err = p.Backend.Recover(); err != nil {
+		survive, err = p.Backend.Recover()
+		if err != nil {
 			return err
 		}
 	}
 	loads := p.q == nil
 	if loads {
-		if p.q, err = queue.Load(p.Backend, &p.log, p.config.Config, now); err != nil {
+		p.q, err = queue.Load(p.Backend, &p.log, p.config.Config, now)
+		if err != nil {
 			return err
 		}
 	}
@@ -360,7 +366,8 @@ func (p *partition) begin(now queue.Time) (err error) {
 		p.q.EndLocks(func(m queue.Member) bool { return m.Embedded && !strings.HasPrefix(m.ID, DialedPrefix) }, queue.Lose)
 	}
 	if gone := p.m.gone.Load(); gone != nil && (loads || gone != p.gone) {
-		if p.gone = gone; !p.config.OrderByKey {
+		p.gone = gone
+		if !p.config.OrderByKey {
 			p.q.EndLocks(*gone, queue.Lose)
 		}
 	}
@@ -380,7 +387,8 @@ func (p *partition) begin(now queue.Time) (err error) {
 
 // fail voids a step. The waiting members retry, which loads the state again or reports the error.
 func (p *partition) fail(calls []*call, err error) {
-	if err = markCorrupt(err); p.Records.Leaving() {
+	err = markCorrupt(err)
+	if p.Records.Leaving() {
 		err = store.ErrPartitionDropped // its keys may have vanished in the middle of the step
 	}
 	if len(calls) == 0 && p.ctx.Err() == nil && !p.Records.Leaving() {

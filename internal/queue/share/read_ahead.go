@@ -49,7 +49,8 @@ func newReadAhead(limit int) *readAhead {
 func (a *readAhead) reserve(s *slot) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.evictLocked(s); !s.used {
+	a.evictLocked(s)
+	if !s.used {
 		s.used = true
 		a.slots++
 	}
@@ -72,7 +73,8 @@ func (a *readAhead) store(s *slot, w *window) {
 func (a *readAhead) release(s *slot) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.evictLocked(s); s.used {
+	a.evictLocked(s)
+	if s.used {
 		s.used = false
 		a.slots--
 	}

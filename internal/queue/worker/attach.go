@@ -118,7 +118,8 @@ func (a *attachment) probe(ctx context.Context) {
 		queueadmin.InParallel(len(errs), func(i int) {
 			ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()
-			if _, errs[i] = queueadmin.DescribeShare(ctx, a.w.set.o.Queues, a.pending[i], a.w.group); errs[i] == nil {
+			_, errs[i] = queueadmin.DescribeShare(ctx, a.w.set.o.Queues, a.pending[i], a.w.group)
+			if errs[i] == nil {
 				errs[i] = a.addSource(a.pending[i])
 			}
 		})
@@ -131,7 +132,8 @@ func (a *attachment) probe(ctx context.Context) {
 				last = errs[i]
 			}
 		}
-		if a.pending = left; len(left) == 0 {
+		a.pending = left
+		if len(left) == 0 {
 			return
 		} else if ctx.Err() == nil && time.Since(progress) >= attachStall {
 			a.warn(cmp.Or(last, coordinator.ErrNotAvailable))

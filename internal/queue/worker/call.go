@@ -88,7 +88,8 @@ func (w *Worker) handle(j *Job, outcome queue.Ack) {
 	}()
 	values := context.WithoutCancel(w.work)
 	for {
-		if j = w.finishAndTake(j, outcome, &callContext{values: values}); j == nil {
+		j = w.finishAndTake(j, outcome, &callContext{values: values})
+		if j == nil {
 			return
 		}
 		w.call(j, &outcome)
@@ -101,7 +102,8 @@ func (w *Worker) finishAndTake(previous *Job, outcome queue.Ack, ctx *callContex
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if previous != nil {
-		if w.endCallLocked(previous, outcome); previous.diskFull {
+		w.endCallLocked(previous, outcome)
+		if previous.diskFull {
 			w.mu.Unlock()
 			_ = base.Sleep(w.stopped, w.set.o.Clock, diskFullDelay) // the loop below ends if the worker has stopped
 			w.mu.Lock()
@@ -178,7 +180,8 @@ func (w *Worker) isDueToShutdown(err error) bool {
 func (w *Worker) endCallLocked(j *Job, outcome queue.Ack) {
 	delete(w.calls, j)
 	if j.cause != nil {
-		if w.canceled[j.id()]--; w.canceled[j.id()] == 0 {
+		w.canceled[j.id()]--
+		if w.canceled[j.id()] == 0 {
 			delete(w.canceled, j.id())
 		}
 	}

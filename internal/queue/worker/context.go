@@ -31,7 +31,8 @@ func (c *callContext) use() context.Context {
 		return c.inner
 	}
 	ctx, cancel := context.WithCancelCause(c.values)
-	if c.inner, c.end = ctx, cancel; c.canceled != nil {
+	c.inner, c.end = ctx, cancel
+	if c.canceled != nil {
 		cancel(c.canceled)
 	} else if !c.deadline.IsZero() {
 		ctx, stop := context.WithDeadlineCause(ctx, c.deadline, errJobTimeout)

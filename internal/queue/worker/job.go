@@ -86,7 +86,8 @@ func (j *Job) Settled(stored bool) {
 	w := j.source.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if j.commits.Add(-1); stored {
+	j.commits.Add(-1)
+	if stored {
 		w.forgetLocked(j)
 	}
 }
@@ -97,7 +98,8 @@ func RecordOf(tp base.TopicPartition, d *queue.Delivery) (r engine.Record, err e
 	r = engine.Record{Topic: tp.Topic, Partition: tp.Partition, Offset: d.Offset, LeaderEpoch: d.LeaderEpoch,
 		Timestamp: base.FromUnixMillis(d.Timestamp), Key: d.Key, Value: d.Value}
 	if d.NumHeaders > 0 {
-		if r.Headers, err = d.Headers(make([]recordbatch.RecordHeader, 0, d.NumHeaders)); err != nil {
+		r.Headers, err = d.Headers(make([]recordbatch.RecordHeader, 0, d.NumHeaders))
+		if err != nil {
 			err = errors.Join(store.ErrCorrupt, err)
 		}
 		r.Headers = slices.DeleteFunc(r.Headers, func(h recordbatch.RecordHeader) bool { return h.Key == queue.OnlyGroupHeader })

@@ -78,7 +78,8 @@ func (w *Worker) configure(c *queueadmin.Config) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	changed := w.paused != c.Paused
-	if w.paused, w.singleAttempt = c.Paused, c.MaxAttempts == 1; changed {
+	w.paused, w.singleAttempt = c.Paused, c.MaxAttempts == 1
+	if changed {
 		w.hasReadyLocked()
 		w.scheduleLocked()
 	}
@@ -96,11 +97,13 @@ func (w *Worker) renew(now time.Time, interval time.Duration) (next time.Duratio
 		w.lease = interval * renewalsPerLock
 	}
 	w.returnReadyLocked(func(j *Job) bool { return now.Sub(j.since) >= interval }) // their locks are not renewed
-	if next = interval; w.cfg.JobTimeout != topicconfig.Forever {
+	next = interval
+	if w.cfg.JobTimeout != topicconfig.Forever {
 		next = min(next, w.cfg.JobTimeout)
 	}
 	for _, j := range slices.Clone(w.running) {
-		if next = w.checkTimeoutLocked(j, now, next); j.done {
+		next = w.checkTimeoutLocked(j, now, next)
+		if j.done {
 			continue
 		}
 		if locked := j.expires.Sub(now); w.lease > 0 && locked > 0 {

@@ -17,7 +17,8 @@ type jobReport struct {
 }
 
 func (w *Worker) reportLocked(r *jobReport, j *Job, err string) {
-	if r.count++; r.count == 1 {
+	r.count++
+	if r.count == 1 {
 		r.attrs = []any{"group", w.group, "topic", j.source.partition.Topic.Name, "partition", j.source.partition.Number, "offset", j.offset, "attempt", j.attempt, "err", err}
 	}
 	if r.busy {

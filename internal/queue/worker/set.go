@@ -97,7 +97,8 @@ func (s *Set) Start(ctx context.Context, group string, topics []string, cfg Conf
 		s.o.Logger.Warn("starting a worker is delayed; waiting for the cluster or the group's coordinator", "group", group)
 	})
 	err = engine.RetryTimeouts(ctx, func() error { return s.o.Registry.AlterQueue(ctx, group, nil) })
-	if slow.Stop(); err != nil {
+	slow.Stop()
+	if err != nil {
 		return nil, err
 	}
 	if _, chosen := s.o.Configs.Configured(groupconfig.Resource(group))[properties.DeadLetterTopic]; !chosen {
@@ -109,7 +110,8 @@ func (s *Set) Start(ctx context.Context, group string, topics []string, cfg Conf
 		w.workCalls = workCalls{fn: fn, work: ctx, calls: make(map[*Job]struct{}), canceled: make(map[jobID]int)}
 	}
 	settled := make(chan error, len(followed))
-	if w.withdraw, err = s.o.Registry.Announce(ctx, group); err != nil {
+	w.withdraw, err = s.o.Registry.Announce(ctx, group)
+	if err != nil {
 		return nil, err
 	}
 	if err := w.start(followed, settled); err != nil {
@@ -183,7 +185,8 @@ func (s *Set) add(w *Worker) error {
 func (s *Set) remove(w *Worker) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.byGroup[w.group], w); len(s.byGroup[w.group]) == 0 {
+	delete(s.byGroup[w.group], w)
+	if len(s.byGroup[w.group]) == 0 {
 		delete(s.byGroup, w.group)
 	}
 	if w.fn != nil {
@@ -199,7 +202,8 @@ func (s *Set) AddRemote(group string, drop func(queueapi.JobID)) (remove func())
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.remote[group] = slices.DeleteFunc(s.remote[group], func(f *func(queueapi.JobID)) bool { return f == &drop }); len(s.remote[group]) == 0 {
+		s.remote[group] = slices.DeleteFunc(s.remote[group], func(f *func(queueapi.JobID)) bool { return f == &drop })
+		if len(s.remote[group]) == 0 {
 			delete(s.remote, group)
 		}
 	}

@@ -183,7 +183,8 @@ func (s *source) wake() {
 
 func (s *source) wakeLocked() {
 	if !s.available && !s.failing {
-		if s.available = true; s.quota == 0 {
+		s.available = true
+		if s.quota == 0 {
 			s.nominateLocked()
 		}
 	}
@@ -202,7 +203,8 @@ func (s *source) sendLocked(a queue.Ack, waiter ackWaiter) {
 
 func (s *source) leaveLocked() {
 	s.resendHeldLocked()
-	if s.leaving = true; s.used {
+	s.leaving = true
+	if s.used {
 		s.startLocked()
 	}
 }
@@ -238,7 +240,8 @@ func (s *source) run() {
 		if w.stopped.Err() == nil {
 			req.MaxRecords = s.quota
 		}
-		if s.used = !s.leaving; s.leaving {
+		s.used = !s.leaving
+		if s.leaving {
 			req.Leave = queue.Return
 		}
 		settles, finished, suspects, expires := s.quota > 0, w.finished, s.suspects, w.now().Add(w.lease)
@@ -355,7 +358,8 @@ func (s *source) returnUnreceivedLocked(res *share.Result) {
 
 // postponeLocked sends an outcome again after a pause, which delays no other job.
 func (s *source) postponeLocked(a heldAck) {
-	if s.held = append(s.held, a); len(s.held) == 1 {
+	s.held = append(s.held, a)
+	if len(s.held) == 1 {
 		s.w.wg.Go(func() {
 			s.w.pause(heldRetry)
 			s.w.mu.Lock()
@@ -405,7 +409,8 @@ func (s *source) settleLocked(jobs []Job, more bool) {
 	}
 	w.granted, w.released, s.released = w.granted-s.quota, w.released-s.released, 0
 	w.acquiring[s.rank]--
-	if s.quota = 0; w.tokens != nil {
+	s.quota = 0
+	if w.tokens != nil {
 		w.tokens.spend(w.now(), len(jobs))
 	}
 	for i := range jobs {
@@ -415,7 +420,8 @@ func (s *source) settleLocked(jobs []Job, more bool) {
 		w.stopLocked(cause)
 		return
 	}
-	if s.available = (s.available || more) && !s.failing; s.available {
+	s.available = (s.available || more) && !s.failing
+	if s.available {
 		s.nominateLocked()
 	}
 	w.watchReadyLocked()

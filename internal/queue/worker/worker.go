@@ -73,7 +73,8 @@ func newWorker(set *Set, group string, topics int, cfg Config) *Worker {
 		overruns: jobReport{message: "job ignores its context and is still running"},
 		stalls:   jobReport{message: "too many jobs ignore their context; running fewer jobs at a time"}}
 	c := w.queueConfig()
-	if w.paused, w.singleAttempt = c.Paused, c.MaxAttempts == 1; set.o.Clustered {
+	w.paused, w.singleAttempt = c.Paused, c.MaxAttempts == 1
+	if set.o.Clustered {
 		w.lease = c.LockDuration
 	}
 	if cfg.Rate != nil {
@@ -198,7 +199,8 @@ type finishCall struct {
 
 func (c *finishCall) report(err error) {
 	c.err = cmp.Or(c.err, err)
-	if c.left--; c.left == 0 {
+	c.left--
+	if c.left == 0 {
 		close(c.done)
 	}
 }
@@ -319,7 +321,8 @@ func (w *Worker) stopLocked(cause error) {
 	if w.stopped.Err() == nil && !errors.Is(cause, engine.ErrClosed) { // the program may not look at the result of Work
 		w.wg.Go(func() { w.set.o.Logger.Warn("worker stopped", "group", w.group, "err", cause) })
 	}
-	if w.stop(cause); w.readyTimer != nil {
+	w.stop(cause)
+	if w.readyTimer != nil {
 		w.readyTimer.Stop()
 	}
 	for _, j := range w.ready {

@@ -128,7 +128,8 @@ func (b *Bucket) Read(ctx context.Context, name string, offset, length int64) (i
 	if err != nil {
 		return nil, err
 	}
-	if data = data[min(offset, int64(len(data))):]; length >= 0 {
+	data = data[min(offset, int64(len(data))):]
+	if length >= 0 {
 		data = data[:min(length, int64(len(data)))]
 	}
 	return io.NopCloser(bytes.NewReader(data)), nil

@@ -395,7 +395,8 @@ func (l *boot) MaybeError(op errorfs.Op) error {
 	full, sick, lack, hung := d.full, d.failSync, d.noFiles, d.hung
 	var do func()
 	if fsync && d.current == l && d.atSync != nil {
-		if d.syncs--; d.syncs == 0 {
+		d.syncs--
+		if d.syncs == 0 {
 			do, d.atSync = d.atSync, nil
 		}
 	}

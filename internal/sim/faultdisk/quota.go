@@ -86,7 +86,8 @@ func (q *quota) link(path string, e *extent) {
 func (q *quota) unlink(path string) {
 	if e := q.files[path]; e != nil {
 		delete(q.files, path)
-		if e.links--; e.links == 0 {
+		e.links--
+		if e.links == 0 {
 			q.used -= e.bytes
 		}
 	}
@@ -211,7 +212,8 @@ type quotaFile struct {
 // within calls write with the part of p that fits at an offset.
 func (f *quotaFile) within(p []byte, at int64, write func([]byte) (int, error)) (n int, err error) {
 	fits := max(0, int64(len(p))-f.q.grow(f.extent, at+int64(len(p))))
-	if n, err = write(p[:fits]); err == nil && n < len(p) {
+	n, err = write(p[:fits])
+	if err == nil && n < len(p) {
 		err = &os.PathError{Op: "write", Path: f.name, Err: syscall.ENOSPC}
 	}
 	return n, err

@@ -177,7 +177,8 @@ func (c *conn) takeLocked(b []byte) int {
 		first := &c.in.pieces[0]
 		k := copy(b[n:], first.data)
 		n += k
-		if first.data = first.data[k:]; len(first.data) == 0 {
+		first.data = first.data[k:]
+		if len(first.data) == 0 {
 			*first = piece{}
 			c.in.pieces = c.in.pieces[1:]
 		}

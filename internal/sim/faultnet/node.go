@@ -118,7 +118,8 @@ func (n *Node) address(port int) string { return net.JoinHostPort(n.name, strcon
 // takePortLocked returns the next ephemeral port. The caller must hold net.mu.
 func (n *Node) takePortLocked() int {
 	port := n.nextPort
-	if n.nextPort++; n.nextPort > 65535 {
+	n.nextPort++
+	if n.nextPort > 65535 {
 		n.nextPort = firstPort
 	}
 	return port

@@ -41,7 +41,8 @@ func (c *Cluster) TryRemoveNode(ctx context.Context, id int) error {
 	c.node(id) // validate the ID
 	for next, last := id, error(nil); ; {
 		var by *leat.Log
-		if next, by = c.NextRunning(next, id); by == nil {
+		next, by = c.NextRunning(next, id)
+		if by == nil {
 			last = errors.Join(last, errors.New("no other node is running"))
 		} else if last = c.removeBy(ctx, by, id); last == nil {
 			break

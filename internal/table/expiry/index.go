@@ -32,7 +32,8 @@ func (x *index) add(s span, now int64) {
 		return
 	}
 	i, _ := slices.BinarySearchFunc(*x, s, func(a, b span) int { return cmp.Compare(a.from, b.from) })
-	if *x = slices.Insert(*x, i, s); len(*x) > spansMax {
+	*x = slices.Insert(*x, i, s)
+	if len(*x) > spansMax {
 		x.merge(now)
 	}
 }

@@ -85,12 +85,14 @@ func (s *Sweeper) Step(p Partition, clock clockguard.Reading, d *recordbatch.Dec
 		if !ok {
 			break
 		}
-		if rest.from = max(rest.from, p.LogStart()); rest.from >= rest.to {
+		rest.from = max(rest.from, p.LogStart())
+		if rest.from >= rest.to {
 			continue
 		}
 		var part span
 		before := len(st.keys)
-		if part, err = st.read(rest); err != nil {
+		part, err = st.read(rest)
+		if err != nil {
 			part = unreadable(p, rest, now)
 		}
 		if len(st.keys) > before && err == nil {
@@ -174,7 +176,8 @@ func (st *step) read(s span) (part span, err error) {
 		if err := it.Err(); err != nil {
 			return part, err
 		}
-		if part.to = min(it.Header().NextOffset(), s.to); part.to == s.to {
+		part.to = min(it.Header().NextOffset(), s.to)
+		if part.to == s.to {
 			break
 		}
 	}
@@ -204,7 +207,8 @@ func (st *step) visit(r *recordbatch.Record, unread bool) (pending int64, err er
 		}
 		return deadline, err
 	}
-	if ok, err = st.isRow(r); ok {
+	ok, err = st.isRow(r)
+	if ok {
 		st.keys, st.keyBytes = append(st.keys, bytes.Clone(r.Key)), st.keyBytes+len(r.Key)
 	}
 	return Never, err

@@ -45,7 +45,8 @@ func (w *Watcher) catchUpLocked(ctx context.Context) (more bool) {
 		h.mu.Unlock()
 		entries, ready, err := w.readLagging(ctx, &r, quota)
 		h.mu.Lock()
-		if more = ready; err != nil {
+		more = ready
+		if err != nil {
 			w.failLocked(err)
 		}
 		if !ready || w.err != nil {
@@ -75,8 +76,10 @@ func (w *Watcher) readLagging(ctx context.Context, r *partitionRead, quota int) 
 		return nil, false, err
 	}
 	defer h.End()
-	if r.reader = l.readers[r.partition]; r.reader == nil {
-		if r.reader, err = w.table.Partitions[r.partition].Reader(w.wake, fetchBytes, true); err != nil {
+	r.reader = l.readers[r.partition]
+	if r.reader == nil {
+		r.reader, err = w.table.Partitions[r.partition].Reader(w.wake, fetchBytes, true)
+		if err != nil {
 			return nil, false, r.failure(0, err)
 		}
 		if l.readers == nil {

@@ -108,7 +108,8 @@ func (r *partitionRead) fetchError(err error) error {
 	var next base.Offset
 	if bad, ok := errors.AsType[*store.CorruptBatchError](err); ok {
 		var nextErr error
-		if next, nextErr = r.reader.NextBatch(bad.Offset); nextErr != nil {
+		next, nextErr = r.reader.NextBatch(bad.Offset)
+		if nextErr != nil {
 			return r.failure(0, errors.Join(err, nextErr))
 		}
 	}
@@ -149,12 +150,14 @@ func (r *partitionRead) decode(f *store.Fetch, batch []byte, unpack *recordbatch
 		}
 		var headers []recordbatch.RecordHeader
 		if in.NumHeaders > 0 {
-			if headers, err = in.Headers(nil); err != nil {
+			headers, err = in.Headers(nil)
+			if err != nil {
 				return false, r.failure(in.Offset+1, err)
 			}
 		}
 		last.Row = store.Row{Key: in.Key, Value: in.Value, Headers: headers, Offset: in.Offset, Timestamp: in.Timestamp}
-		if r.Next = in.Offset + 1; !r.visit(&last) {
+		r.Next = in.Offset + 1
+		if !r.visit(&last) {
 			return false, nil
 		}
 	}

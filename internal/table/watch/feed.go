@@ -100,7 +100,8 @@ func (f *feed) readAll(ctx context.Context) (more bool) {
 	r := partitionRead{maxBytes: fetchBytes, visit: f.dispatch}
 	for n := range f.parts {
 		p := &f.parts[n]
-		if r.reader, r.partition, r.Cursor = f.readers[n], int32(n), p.Cursor; !r.ready() {
+		r.reader, r.partition, r.Cursor = f.readers[n], int32(n), p.Cursor
+		if !r.ready() {
 			continue
 		}
 		more = true
@@ -164,7 +165,8 @@ func (f *feed) fail(ctx context.Context, partition int, at base.Offset, err erro
 			w.failLocked(err)
 		}
 	}
-	if continues = len(f.watchers) > 0; continues {
+	continues = len(f.watchers) > 0
+	if continues {
 		f.parts[partition].Next = next
 	}
 	return continues

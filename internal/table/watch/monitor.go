@@ -81,7 +81,8 @@ func (t *watchedTable) monitor(ctx context.Context) {
 func (t *watchedTable) check(ctx context.Context, last []checked) error {
 	for n, p := range t.Partitions {
 		read, before := t.readOffset(n), last[n]
-		if last[n].read = read; read > before.read && before != (checked{}) {
+		last[n].read = read
+		if read > before.read && before != (checked{}) {
 			continue
 		}
 		if read >= 0 && read < before.leaderEnd {
@@ -89,7 +90,8 @@ func (t *watchedTable) check(ctx context.Context, last []checked) error {
 		}
 		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 		end, err := p.StableEnd(ctx)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return err
 		}
 		last[n].leaderEnd = end

@@ -36,7 +36,8 @@ type Cursor struct {
 
 // advance moves c forward to another cursor.
 func (c *Cursor) advance(to Cursor) {
-	if c.Next = max(c.Next, to.Next); to.Seen > c.Seen {
+	c.Next = max(c.Next, to.Next)
+	if to.Seen > c.Seen {
 		c.Seen, c.Sum = to.Seen, to.Sum
 	}
 }

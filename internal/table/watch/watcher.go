@@ -236,7 +236,8 @@ func (w *Watcher) advancedLocked() bool {
 // seekLocked makes a partition's records from an offset on follow those in the queue.
 func (w *Watcher) seekLocked(partition int32, at base.Offset) {
 	p := &w.parts[partition]
-	if p.Next = at; p.Seen > at {
+	p.Next = at
+	if p.Seen > at {
 		p.Seen, p.Sum = 0, 0
 	}
 	lagging := at < w.feed.parts[partition].Next
@@ -260,10 +261,12 @@ func (w *Watcher) pushLocked(e *entry) {
 	if w.inQueues == nil {
 		w.inQueues = h.queues.PushBack(w)
 	}
-	if p.queued++; p.queued == 1 {
+	p.queued++
+	if p.queued == 1 {
 		p.taken = e.Offset
 	}
-	if e.queues++; e.queues == 1 {
+	e.queues++
+	if e.queues == 1 {
 		h.metrics.BufferedBytes += int64(e.bytes)
 	}
 	h.metrics.BufferedBytes += slotBytes
@@ -275,12 +278,14 @@ func (w *Watcher) popLocked() *entry {
 	w.queue[0] = nil
 	w.queue, w.queueBytes = w.queue[1:], w.queueBytes-e.bytes
 	h.metrics.BufferedBytes -= slotBytes
-	if e.queues--; e.queues == 0 {
+	e.queues--
+	if e.queues == 0 {
 		h.metrics.BufferedBytes -= int64(e.bytes)
 	}
 	p := &w.parts[e.Partition]
 	p.queued, p.taken = p.queued-1, e.Offset+1
-	if w.lag.ahead--; len(w.queue) > 0 {
+	w.lag.ahead--
+	if len(w.queue) > 0 {
 		h.queues.MoveToBack(w.inQueues)
 	} else {
 		h.queues.Remove(w.inQueues)

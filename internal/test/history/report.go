@@ -85,7 +85,8 @@ func (r *Report) Err() error {
 	fmt.Fprintf(&b, "history of seed %d: %d violations", r.Seed, len(r.Violations))
 	printed := map[int]int{}
 	for _, v := range r.Violations {
-		if printed[v.Invariant]++; printed[v.Invariant] <= maxReportedViolations {
+		printed[v.Invariant]++
+		if printed[v.Invariant] <= maxReportedViolations {
 			fmt.Fprintf(&b, "\n%s", v)
 		}
 	}

@@ -92,7 +92,8 @@ func sitesOf(req kmsg.Request, resp kmsg.Response) []site {
 			f := Fault{Kind: Empty, Path: join(path, field.Name)}
 			f.Undetectable = !batches && !requested(req, f.Path)
 			add(f, func(int16) { list.SetLen(0) })
-			if f.Kind = Truncate; list.Len() > 1 {
+			f.Kind = Truncate
+			if list.Len() > 1 {
 				add(f, func(int16) { list.SetLen(list.Len() - 1) })
 			}
 		}

@@ -54,7 +54,8 @@ func WithGoodClient(t testing.TB, addr, topic string, mayHold int64, fn func()) 
 	if rounds == 0 {
 		t.Fatal("well-behaved client made no progress")
 	}
-	if held = max(held, after-before); held > mayHold {
+	held = max(held, after-before)
+	if held > mayHold {
 		t.Fatalf("heap grew by %d bytes, want at most %d", held, mayHold)
 	}
 }

@@ -162,7 +162,8 @@ func relay(from io.Reader, to io.Writer, change func(frame []byte) []byte) {
 		if _, err := io.ReadFull(from, frame); err != nil {
 			return
 		}
-		if frame = change(frame); frame == nil {
+		frame = change(frame)
+		if frame == nil {
 			return
 		}
 		if _, err := to.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...)); err != nil {
@@ -180,10 +181,12 @@ func parseRequest(frame []byte) (correlationID int32, req kmsg.Request) {
 	case kmsg.ApiVersions, kmsg.SASLHandshake, kmsg.SASLAuthenticate, kmsg.GetTelemetrySubscriptions, kmsg.PushTelemetry:
 		return correlationID, nil
 	}
-	if req = kmsg.RequestForKey(key); req == nil {
+	req = kmsg.RequestForKey(key)
+	if req == nil {
 		return correlationID, nil
 	}
-	if req.SetVersion(version); req.IsFlexible() {
+	req.SetVersion(version)
+	if req.IsFlexible() {
 		kmsg.SkipTags(&r)
 	}
 	if req.ReadFrom(r.Src) != nil {
@@ -196,7 +199,8 @@ func parseRequest(frame []byte) (correlationID int32, req kmsg.Request) {
 func (p *Proxy) respond(req kmsg.Request, frame []byte) []byte {
 	resp := req.ResponseKind()
 	r := kbin.Reader{Src: frame[4:]}
-	if resp.SetVersion(req.GetVersion()); resp.IsFlexible() {
+	resp.SetVersion(req.GetVersion())
+	if resp.IsFlexible() {
 		kmsg.SkipTags(&r)
 	}
 	if err := resp.ReadFrom(r.Src); err != nil {

@@ -112,7 +112,8 @@ func (j *job) last(o outcome) *delivery {
 // last lock at any time.
 func (j *job) heldUntil(dead bool) (tick int) {
 	for _, d := range j.deliveries {
-		if tick = max(tick, d.started.tick); d.result == confirmed || !dead && d == j.last(j.success) {
+		tick = max(tick, d.started.tick)
+		if d.result == confirmed || !dead && d == j.last(j.success) {
 			tick = max(tick, d.decided.tick)
 		}
 	}

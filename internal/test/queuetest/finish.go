@@ -70,7 +70,8 @@ func (w *Workload) check(left remains) (Report, error) {
 	r := Report{Jobs: len(w.jobs), Effects: len(left.effects), Dead: len(left.dead), ShareConsumed: w.shared, Redriven: left.redriven}
 	for _, j := range w.jobs {
 		for _, d := range j.deliveries {
-			if r.Deliveries++; d.result == confirmed {
+			r.Deliveries++
+			if d.result == confirmed {
 				r.Confirmed++
 			}
 		}
@@ -85,7 +86,8 @@ func readRemains(ctx context.Context, l *leat.Log) (remains, error) {
 	if err != nil {
 		return left, err
 	}
-	if info.Oldest = (time.Time{}); info.QueueCounts != (leat.QueueCounts{}) {
+	info.Oldest = (time.Time{})
+	if info.QueueCounts != (leat.QueueCounts{}) {
 		return left, fmt.Errorf("the queue is not empty: %+v", info.QueueCounts)
 	}
 	err = eachRecord(ctx, l, effectsTable, func(id int, r leat.Record) error {

@@ -187,7 +187,8 @@ func (w *Workload) checkChores(ctx context.Context, l *leat.Log) (canceled int, 
 	defer w.mu.Unlock()
 	for id, c := range w.chores {
 		ends := done[id] + c.canceled
-		if canceled += c.canceled; ends > 1 || ends > 0 && c.produced == failed || ends+c.perhaps == 0 && c.produced == confirmed {
+		canceled += c.canceled
+		if ends > 1 || ends > 0 && c.produced == failed || ends+c.perhaps == 0 && c.produced == confirmed {
 			return canceled, fmt.Errorf("operated job %d was done %d times: %+v", id, done[id], *c)
 		}
 	}
@@ -197,7 +198,8 @@ func (w *Workload) checkChores(ctx context.Context, l *leat.Log) (canceled int, 
 func (w *Workload) checkTicks(ctx context.Context, l *leat.Log, until time.Time) error {
 	ticks := make(map[int64]int)
 	err := eachRecord(ctx, l, ticksTopic, func(_ int, r leat.Record) error {
-		if ticks[r.Tick().Unix()]++; ticks[r.Tick().Unix()] > 1 {
+		ticks[r.Tick().Unix()]++
+		if ticks[r.Tick().Unix()] > 1 {
 			return fmt.Errorf("tick %v was produced twice", r.Tick())
 		}
 		return nil

@@ -72,7 +72,8 @@ func checkRedrives(ctx context.Context, l *leat.Log) (n int, err error) {
 	if err != nil && !errors.Is(err, leat.ErrUnknownTopic) {
 		return n, err
 	}
-	if maps.DeleteFunc(excess, func(_, n int) bool { return n == 0 }); len(excess) > 0 {
+	maps.DeleteFunc(excess, func(_, n int) bool { return n == 0 })
+	if len(excess) > 0 {
 		return n, fmt.Errorf("not redriven exactly once; redrives minus dead letters, by job: %v", excess)
 	}
 	return n, nil

@@ -42,7 +42,8 @@ func (w *Workload) Consume(ctx context.Context, opts ...kgo.Opt) error {
 		}
 		flush, cancel := context.WithTimeout(ctx, callTimeout)
 		err := client.FlushAcks(flush)
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			err = ctx.Err()
 		}
 		if failed := failure.Load(); failed != nil {

@@ -52,7 +52,8 @@ func (w *Workload) Work(ctx context.Context, l *leat.Log, point func()) error {
 		if !ok {
 			return errIgnored
 		}
-		if s.run(ctx, t); t.outcome == commit {
+		s.run(ctx, t)
+		if t.outcome == commit {
 			return s.commit(ctx, t)
 		}
 		return finishWith[t.outcome]

@@ -82,15 +82,18 @@ type runner struct {
 
 func (w *workload) run(parent string) (results [2]result, err error) {
 	r := &runner{workload: w, meter: &meter{FS: store.Disk(), durable: w.real()}}
-	if r.value, err = valueFor(w.batchBytes / int(w.values())); err != nil {
+	r.value, err = valueFor(w.batchBytes / int(w.values()))
+	if err != nil {
 		return results, err
 	}
-	if r.dir, err = os.MkdirTemp(parent, "leat-scale-"); err != nil {
+	r.dir, err = os.MkdirTemp(parent, "leat-scale-")
+	if err != nil {
 		return results, err
 	}
 	defer func() { err = errors.Join(err, r.close(), os.RemoveAll(r.dir)) }()
 	for i, size := range w.sizes {
-		if results[i], err = r.growTo(size); err != nil {
+		results[i], err = r.growTo(size)
+		if err != nil {
 			return results, err
 		}
 	}
@@ -133,7 +136,8 @@ func (r *runner) open(cacheBytes int64) (err error) {
 
 func (r *runner) close() error {
 	s := r.store
-	if r.store, r.loaded = nil, nil; s == nil {
+	r.store, r.loaded = nil, nil
+	if s == nil {
 		return nil
 	}
 	return s.Close()

@@ -145,7 +145,8 @@ func (c *Catalog) Changed() <-chan struct{} { return c.changed.Next() }
 func (c *Catalog) ChangedSince(since uint64) (topics []engine.TopicID, now uint64, ok bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if now = c.Version(); now-since > uint64(len(c.recent)) {
+	now = c.Version()
+	if now-since > uint64(len(c.recent)) {
 		return nil, now, false
 	}
 	for v := since + 1; v <= now; v++ {
@@ -182,7 +183,8 @@ func (c *Catalog) Watch(name string, wake chan<- struct{}) {
 func (c *Catalog) Unwatch(name string, wake chan<- struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if delete(c.watchers[name], wake); len(c.watchers[name]) == 0 {
+	delete(c.watchers[name], wake)
+	if len(c.watchers[name]) == 0 {
 		delete(c.watchers, name)
 	}
 }

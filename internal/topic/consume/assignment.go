@@ -130,13 +130,15 @@ func (c *Consumer) unfollowLocked() {
 // watchLocked makes the changes of a topic wake the consumer, until the matching call of unwatchLocked. A Poll
 // must notice that a topic was deleted, and that a followed topic has grown or was recreated.
 func (c *Consumer) watchLocked(topic string) {
-	if c.watched[topic]++; c.watched[topic] == 1 {
+	c.watched[topic]++
+	if c.watched[topic] == 1 {
 		c.env.Catalog.Watch(topic, c.wake)
 	}
 }
 
 func (c *Consumer) unwatchLocked(topic string) {
-	if c.watched[topic]--; c.watched[topic] == 0 {
+	c.watched[topic]--
+	if c.watched[topic] == 0 {
 		delete(c.watched, topic)
 		c.env.Catalog.Unwatch(topic, c.wake)
 	}
@@ -248,7 +250,8 @@ func (c *Consumer) removeTurnLocked(p *Cursor) {
 }
 
 func (c *Consumer) nextTurnLocked() {
-	if c.turn++; c.turn >= len(c.turns) {
+	c.turn++
+	if c.turn >= len(c.turns) {
 		c.turn = 0
 	}
 }
@@ -322,7 +325,8 @@ func (c *Consumer) selectLocked(tps []base.TopicPartition) ([]*Cursor, error) {
 	}
 	ps := make([]*Cursor, len(tps))
 	for i, tp := range tps {
-		if ps[i] = c.assigned[tp]; ps[i] == nil {
+		ps[i] = c.assigned[tp]
+		if ps[i] == nil {
 			return nil, NotAssigned(tp)
 		}
 	}
@@ -400,7 +404,8 @@ func (c *Consumer) SeekTo(ctx context.Context, tps []base.TopicPartition, start 
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if targets[i], err = start(ctx, p.part, !c.opts.Uncommitted); err != nil {
+		targets[i], err = start(ctx, p.part, !c.opts.Uncommitted)
+		if err != nil {
 			return err
 		}
 	}

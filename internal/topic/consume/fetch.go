@@ -135,7 +135,8 @@ func (c *Consumer) takeFromLocked(p *Cursor, dst []engine.Record, limit int) ([]
 			}
 		}
 		var err error
-		if dst, err = c.buffered.decode(c, dst, limit); err != nil {
+		dst, err = c.buffered.decode(c, dst, limit)
+		if err != nil {
 			return dst[:n], run{}, err
 		}
 		if len(dst) > n {
@@ -323,7 +324,8 @@ func (pc *fetchBuffer) decodeBatch(c *Consumer, dst []engine.Record, limit int) 
 		out.Key, out.Value, out.Headers = in.Key, in.Value, nil
 		if in.NumHeaders > 0 {
 			var err error
-			if out.Headers, err = c.decodeHeaders(in); err != nil {
+			out.Headers, err = c.decodeHeaders(in)
+			if err != nil {
 				dst = dst[:len(dst)-1]
 				pc.open = false
 				pc.failure = c.corrupt(pc.p, in.Offset, in.Offset+1, err)

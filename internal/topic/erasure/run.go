@@ -145,7 +145,8 @@ func (r *run) matters(p *catalog.Partition) bool {
 func (r *run) each(ctx context.Context, name string, do func(context.Context, *localPartition) error) (first error) {
 	for i := range r.local {
 		p := &r.local[i]
-		if r.report(name, i, len(r.local)); ctx.Err() != nil {
+		r.report(name, i, len(r.local))
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		if err := do(ctx, p); err != nil && r.matters(p.Partition) {

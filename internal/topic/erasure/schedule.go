@@ -64,7 +64,8 @@ func (s *schedule) plan(o *Options, requested bool) (*plan, error) {
 		return nil, errors.Join(err, s.ended(o, p, false))
 	}
 	changed, all := requested, o.Catalog.All()
-	if s.Requested = s.Requested || requested; requested || s.Ends == nil {
+	s.Requested = s.Requested || requested
+	if requested || s.Ends == nil {
 		s.Ends = make(map[base.PartitionID]base.Offset)
 	}
 	lagging := make(map[string]*catalog.Topic)
@@ -166,7 +167,8 @@ func (s *schedule) ended(o *Options, p *plan, erased bool) error {
 	}
 	s.Requested, s.Ends, s.backoff = false, nil, 0
 	for id, state := range p.due {
-		if s.Topics[id].Last, s.Topics[id].erased = p.began, state; state == "" {
+		s.Topics[id].Last, s.Topics[id].erased = p.began, state
+		if state == "" {
 			delete(s.Topics, id)
 		}
 	}
@@ -184,7 +186,8 @@ func (s *schedule) load(o *Options) error {
 	if ok && (json.Unmarshal(b, s) != nil || slices.Contains(slices.Collect(maps.Values(s.Topics)), nil)) {
 		*s = schedule{Requested: true} // covers whatever was due
 	}
-	if s.loaded = true; s.Topics == nil {
+	s.loaded = true
+	if s.Topics == nil {
 		s.Topics = make(map[string]*scheduled)
 	}
 	return nil

@@ -100,7 +100,8 @@ func (s *Service) request(id, outdated string) (_ eraseapi.Status, mark string) 
 		if s.next == nil {
 			s.next = s.newRun()
 		}
-		if r = s.next; len(s.requests) < requestsMax {
+		r = s.next
+		if len(s.requests) < requestsMax {
 			s.requests[id] = r
 		}
 		s.startLocked()
@@ -120,7 +121,8 @@ func (s *Service) Check() {
 }
 
 func (s *Service) startLocked() {
-	if s.again = true; !s.working {
+	s.again = true
+	if !s.working {
 		s.working = true
 		s.o.Calls.Continue(s.work)
 	}

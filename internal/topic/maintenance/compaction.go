@@ -104,7 +104,8 @@ func (m *Manager) ResumeTo(ctx context.Context, p *catalog.Partition, end, segme
 func (m *Manager) compactNow(ctx context.Context, p *catalog.Partition, scope compactionScope) (res engine.Compacted, err error) {
 	for ran := false; !ran && err == nil; {
 		var r *store.Partition
-		if r, err = p.Local(); err != nil {
+		r, err = p.Local()
+		if err != nil {
 			break
 		}
 		lane := m.lanes.laneFor(p, r.SizeBytes())

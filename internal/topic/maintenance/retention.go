@@ -246,7 +246,8 @@ func (m *Manager) retainPartition(p *catalog.Partition, rule *retentionRule) (st
 	var trim store.TrimStats
 	var queues []store.ShareGroup
 	if to > r.LogStart() {
-		if queues, err = m.o.ShareGroups(context.Background(), p.At); err == nil {
+		queues, err = m.o.ShareGroups(context.Background(), p.At)
+		if err == nil {
 			to = m.keptForQueues(p, append(m.o.Queues.Unattached(p, queues), queues...), to)
 		}
 	}
@@ -276,7 +277,8 @@ func (m *Manager) keptForQueues(p *catalog.Partition, groups []store.ShareGroup,
 	if by != "" && !retentionOf(p).kept {
 		m.o.Logger.Warn("retention is waiting for a queue", "topic", p.Topic.Name, "partition", p.Number, "group", by, "offset", limit)
 	}
-	if retentionOf(p).kept = by != ""; retentionOf(p).kept {
+	retentionOf(p).kept = by != ""
+	if retentionOf(p).kept {
 		m.metrics.RetentionWaits.Add(1)
 	}
 	return limit

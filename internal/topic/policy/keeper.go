@@ -105,7 +105,8 @@ func (k *Keeper) Effective() *Policy { return &k.state.Load().effective }
 func (k *Keeper) Export() map[string]string {
 	r := newRecord()
 	maps.Copy(r, k.state.Load().merged)
-	if r.keepNodes(); k.inGrace() {
+	r.keepNodes()
+	if k.inGrace() {
 		r[graceKey] = grace.String()
 	}
 	r.set(keptKey, k.kept())

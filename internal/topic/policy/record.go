@@ -34,7 +34,8 @@ func nodeKey(id base.NodeID) string { return nodePrefix + strconv.FormatUint(uin
 
 // set stores a value, or removes the key for an empty one.
 func (r record) set(key, value string) {
-	if r[key] = value; value == "" {
+	r[key] = value
+	if value == "" {
 		delete(r, key)
 	}
 }

@@ -67,7 +67,8 @@ func (p *Producer) endDispatch(spawn bool) (again bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.dispatches--
-	if again = p.startLocked(); again && spawn {
+	again = p.startLocked()
+	if again && spawn {
 		p.wg.Go(p.run)
 	}
 	return again
@@ -125,7 +126,8 @@ func (p *Producer) runDispatchOrdered() {
 
 	appends := make([]*engine.Append, 0, len(batches))
 	for _, b := range batches {
-		if b.err = b.seal(&p.compressor); b.err == nil {
+		b.err = b.seal(&p.compressor)
+		if b.err == nil {
 			appends = append(appends, &b.append)
 		}
 	}
@@ -171,7 +173,8 @@ func outcome(batches []*batch, err error) []*batch {
 		if err != nil {
 			b.append.Err = err
 		}
-		if b.err = b.append.Err; b.err == nil {
+		b.err = b.append.Err
+		if b.err == nil {
 			continue
 		}
 		gap := outOfSequence(b.err) &&

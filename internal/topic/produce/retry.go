@@ -145,7 +145,8 @@ func (p *Producer) retryBatches(batches []*batch, unavailable error) error {
 		for _, a := range appends {
 			a.Finish()
 		}
-		if left = outcome(left, err); len(left) > 0 && outOfSequence(left[0].err) {
+		left = outcome(left, err)
+		if len(left) > 0 && outOfSequence(left[0].err) {
 			p.bumpEpochAfterFailure(left[:1]) // the missing earlier batch has failed permanently
 		}
 	}

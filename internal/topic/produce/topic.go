@@ -56,7 +56,8 @@ func (p *Producer) targetLocked(ctx context.Context, name string) (*Target, erro
 	if t != nil && t.Topic.Name == name && t.Topic.now.Load() == t.State {
 		return t, nil
 	}
-	if t = p.topics[name]; t.Gone() {
+	t = p.topics[name]
+	if t.Gone() {
 		p.mu.Unlock()
 		topic, err := p.Host.Topic(ctx, name)
 		p.mu.Lock()
@@ -72,7 +73,8 @@ func (p *Producer) targetLocked(ctx context.Context, name string) (*Target, erro
 		if p.closed {
 			return nil, engine.ErrClosed
 		}
-		if t = p.topics[name]; t == nil {
+		t = p.topics[name]
+		if t == nil {
 			t = NewTarget(topic)
 			p.topics[name] = t
 		}

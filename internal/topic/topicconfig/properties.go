@@ -59,7 +59,8 @@ func (c Config) Given() map[string]string {
 	for i := range fields {
 		p := &fields[i]
 		without := c
-		if p.inherit(&without, nil); without != c {
+		p.inherit(&without, nil)
+		if without != c {
 			m[p.name] = p.show(&c)
 		}
 	}

@@ -163,7 +163,8 @@ func Run(ctx context.Context, poll Poll, progress func(Progress)) (Result, error
 		if !running && ended {
 			return summarize(nodes), nil
 		}
-		if ended = !running; running {
+		ended = !running
+		if running {
 			if err := base.Sleep(ctx, base.SystemClock{}, pause); err != nil {
 				return Result{}, interrupted(nodes, err)
 			}
@@ -189,7 +190,8 @@ func summarize(nodes []Status) (res Result) {
 	for _, n := range nodes {
 		for _, t := range n.Tombstones {
 			tp := base.TopicPartition{Topic: t.Topic, Partition: t.Partition}
-			if t.Count = max(t.Count, all[tp].Count); t.Until.Before(all[tp].Until) {
+			t.Count = max(t.Count, all[tp].Count)
+			if t.Until.Before(all[tp].Until) {
 				t.Until = all[tp].Until
 			}
 			all[tp] = t

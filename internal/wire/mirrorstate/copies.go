@@ -70,7 +70,8 @@ func (c *Copies) Add(s Span) {
 	}
 	if n := len(c.Spans); n >= spansMax || n > 0 && c.Spans[n-1].AgeMax() < c.Period/SpansPerPeriod {
 		last := c.Spans[n-1]
-		if s.Oldest, s.Earlier = max(s.Oldest, last.Oldest), last.AgeMax(); last.End > 0 {
+		s.Oldest, s.Earlier = max(s.Oldest, last.Oldest), last.AgeMax()
+		if last.End > 0 {
 			s.To, s.End, s.Arrived = last.To, last.End, last.Arrived
 		}
 		c.Spans = c.Spans[:n-1]
@@ -169,7 +170,8 @@ func DecodeCopies(text string) (c Copies) {
 		ok = ok && previous < s.Next && s.Next <= c.Next && len(c.Spans) < spansMax
 		previous, c.Spans = s.Next, append(c.Spans, s)
 	}
-	if c.inherited = c.Next; !ok || c.Next == 0 {
+	c.inherited = c.Next
+	if !ok || c.Next == 0 {
 		return Copies{}
 	}
 	return c

@@ -130,7 +130,8 @@ func (p *Property) Clamp(value string) string {
 // Split returns the trimmed, non-empty elements of a comma-separated list.
 func Split(list string) (elements []string) {
 	for e := range strings.SplitSeq(list, ",") {
-		if e = strings.TrimSpace(e); e != "" {
+		e = strings.TrimSpace(e)
+		if e != "" {
 			elements = append(elements, e)
 		}
 	}

@@ -191,7 +191,8 @@ func Describe(prefix string, config any) iter.Seq2[string, string] {
 // field returns the field of v at a dotted path, or the zero Value if there is none.
 func field(v reflect.Value, path string) reflect.Value {
 	for name := range strings.SplitSeq(path, ".") {
-		if v = reflect.Indirect(v); v.IsValid() {
+		v = reflect.Indirect(v)
+		if v.IsValid() {
 			v = v.FieldByName(name)
 		}
 	}

@@ -71,7 +71,8 @@ func ChangeAll(req *Request, serve func(*Request) (Response, error), more func(T
 	for {
 		resp, err := serve(req)
 		totals.Add(resp.Totals)
-		if req.Page = resp.Next; err != nil && (len(errs) < errorsMax || resp.Totals.Uncertain || req.Page == "") &&
+		req.Page = resp.Next
+		if err != nil && (len(errs) < errorsMax || resp.Totals.Uncertain || req.Page == "") &&
 			!slices.ContainsFunc(errs, func(e error) bool { return e.Error() == err.Error() }) {
 			errs = append(errs, err)
 		}

@@ -33,7 +33,8 @@ func ParsePage(field []byte) (page Page, err error) {
 	page.More = field[0] == 1
 	for rest := field[1:]; len(rest) > 0; {
 		var row Row
-		if row, rest, err = parseRow(rest); err != nil {
+		row, rest, err = parseRow(rest)
+		if err != nil {
 			return Page{}, fmt.Errorf("row %d of a page is malformed: %w", len(page.Rows), err)
 		}
 		page.Rows = append(page.Rows, row)

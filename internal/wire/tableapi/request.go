@@ -34,7 +34,8 @@ type Range struct {
 
 // After returns the part of the range that follows key in the range's order.
 func (r Range) After(key []byte) Range {
-	if key = append([]byte{}, key...); r.Reverse {
+	key = append([]byte{}, key...)
+	if r.Reverse {
 		r.To = key
 	} else {
 		r.From = append(key, 0)

@@ -206,7 +206,8 @@ func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield f
 	bad, total := make(map[string]finding), int64(0)
 	err = each(func(o Object) {
 		h := xxhash.Sum64String(o.Name)
-		if total += o.Size; known[o.Name].err != nil {
+		total += o.Size
+		if known[o.Name].err != nil {
 			bad[o.Name] = known[o.Name]
 		}
 		if _, ok := slices.BinarySearch(listed, h); !ok && covers(o.Name) || bad[o.Name].err != nil { // it may be newer than the listing
@@ -289,7 +290,8 @@ func (a *Auditor) list(ctx context.Context, prefixes []string, all bool) (hashes
 				end = name
 				return hashes, covers, err
 			}
-			if hashes = append(hashes, xxhash.Sum64String(name)); rotates && len(hashes) == ListedMax {
+			hashes = append(hashes, xxhash.Sum64String(name))
+			if rotates && len(hashes) == ListedMax {
 				a.Listed = name
 			}
 		}
@@ -314,7 +316,8 @@ type sampled struct {
 }
 
 func (s *sample) add(hash uint64, o Object) {
-	if s.objects = append(s.objects, sampled{Object: o, hash: hash}); len(s.objects) >= 2*s.size {
+	s.objects = append(s.objects, sampled{Object: o, hash: hash})
+	if len(s.objects) >= 2*s.size {
 		s.objects = s.take()
 	}
 }

@@ -44,7 +44,8 @@ func run(config leat.Config) error {
 	}
 	// Earlier releases do not wait for the other nodes of a new cluster when they create a topic.
 	for info := (leat.ClusterInfo{}); len(info.Nodes) < len(config.Cluster.Seeds); time.Sleep(20 * time.Millisecond) {
-		if info, err = l.ClusterInfo(stopped); err != nil {
+		info, err = l.ClusterInfo(stopped)
+		if err != nil {
 			return err
 		}
 	}
@@ -59,10 +60,12 @@ func run(config leat.Config) error {
 	for tick := time.Tick(20 * time.Millisecond); stopped.Err() == nil; <-tick {
 		var n int
 		err := l.Update(ctx, func(tx *leat.Tx) (err error) {
-			if n, _, err = counters.GetTx(tx, "n"); err != nil {
+			n, _, err = counters.GetTx(tx, "n")
+			if err != nil {
 				return err
 			}
-			if n++; n%3 == 0 {
+			n++
+			if n%3 == 0 {
 				if err := increments.ProduceTx(tx, "n", n); err != nil {
 					return err
 				}

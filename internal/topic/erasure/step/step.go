@@ -34,7 +34,8 @@ func (report Reporter) Await(ctx context.Context, name string, patience time.Dur
 		}
 		total = max(total, len(items))
 		report(name, total-len(items), total)
-		if slices.Sort(items); !slices.Equal(items, last) {
+		slices.Sort(items)
+		if !slices.Equal(items, last) {
 			last, changed = items, time.Now()
 		} else if time.Since(changed) >= patience {
 			return fmt.Errorf("%s: no progress for %v: %s (%d left)", name, patience, items[0], len(items))
