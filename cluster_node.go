@@ -38,7 +38,8 @@ func checkClusterSupport() error { return nil }
 // openNode opens the cluster engine, and starts serving its client listeners.
 func (l *Log) openNode(ctx context.Context, m engine.Machine) (err error) {
 	cfg := l.cfg.clusterConfig()
-	if cfg.Held, err = standalone.Holdings(host{l}, l.store); err != nil {
+	cfg.Held, err = standalone.Holdings(host{l}, l.store)
+	if err != nil {
 		return fmt.Errorf("leat: %s: %w", l.cfg.Dir, err)
 	}
 	n, err := cluster.Open(ctx, host{l}, m, cfg)

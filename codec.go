@@ -267,7 +267,8 @@ func (t tuple) encode(v reflect.Value) []byte {
 
 func (t tuple) decode(b []byte, v reflect.Value) (err error) {
 	for i, f := range t {
-		if b, err = f.cut(b, v.Field(i)); err != nil {
+		b, err = f.cut(b, v.Field(i))
+		if err != nil {
 			return fmt.Errorf("field %s: %w", f.name, err)
 		}
 	}
@@ -329,7 +330,8 @@ const (
 
 func appendTupleString(b []byte, v reflect.Value) []byte {
 	for _, c := range []byte(v.String()) {
-		if b = append(b, c); c == 0 {
+		b = append(b, c)
+		if c == 0 {
 			b = append(b, tupleStringZero)
 		}
 	}

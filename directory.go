@@ -18,7 +18,8 @@ func (c *Config) claimDirectory(ctx context.Context) (*dirlock.Lock, error) {
 	if err != nil || !c.ReadOnly {
 		return lock, err
 	}
-	if c.Machine.FS, c.Dir, err = readonly.View(c.Machine.FS, c.Dir, memory.Resolve(c.MemoryBudget)); err != nil {
+	c.Machine.FS, c.Dir, err = readonly.View(c.Machine.FS, c.Dir, memory.Resolve(c.MemoryBudget))
+	if err != nil {
 		lock.Release(&err)
 		return nil, public(err)
 	}

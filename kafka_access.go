@@ -289,7 +289,8 @@ func (a *KafkaAccess) policy() (*access.Policy, error) {
 		rules := make([]access.Rule, len(a.Rules))
 		for i := range a.Rules {
 			var err error
-			if rules[i], err = a.Rules[i].parse(); err != nil {
+			rules[i], err = a.Rules[i].parse()
+			if err != nil {
 				return bad("Rules[%d]: %w", i, err)
 			}
 		}
@@ -325,10 +326,12 @@ func (u KafkaUser) matches(keys access.UserKeys) bool {
 
 func (r *KafkaRule) parse() (out access.Rule, err error) {
 	out = access.Rule{User: r.User, Host: cmp.Or(r.Host, access.AnyHost), Deny: r.Deny}
-	if out.Resource, err = access.ParseResource(r.Resource); err != nil {
+	out.Resource, err = access.ParseResource(r.Resource)
+	if err != nil {
 		return out, err
 	}
-	if out.Operation, err = access.ParseOperation(r.Operation); err != nil {
+	out.Operation, err = access.ParseOperation(r.Operation)
+	if err != nil {
 		return out, err
 	}
 	return out, out.Validate()

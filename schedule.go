@@ -107,7 +107,8 @@ func (l *Log) Schedules(ctx context.Context) (all []ScheduleInfo, err error) {
 	defer l.end()
 	for after, more := "", true; more; more = after != "" {
 		page, err := l.operator.OperateQueue(ctx, &queueapi.Request{Op: queueapi.ListSchedules, Page: after})
-		if after = page.Next; err != nil {
+		after = page.Next
+		if err != nil {
 			return nil, public(err)
 		}
 		for _, s := range page.Schedules {

@@ -454,7 +454,8 @@ func (t *TypedTable[K, V]) encodePrefix(leading []any) ([]byte, error) {
 // From removes the keys below key from the range.
 func (r TypedRange[K, V]) From(key K) TypedRange[K, V] {
 	from, err := r.table.encodeKey(key)
-	if r.err = cmp.Or(r.err, err); bytes.Compare(from, r.keys.From) > 0 {
+	r.err = cmp.Or(r.err, err)
+	if bytes.Compare(from, r.keys.From) > 0 {
 		r.keys.From = bytes.Clone(from)
 	}
 	return r
@@ -463,7 +464,8 @@ func (r TypedRange[K, V]) From(key K) TypedRange[K, V] {
 // To removes key and the keys above it from the range.
 func (r TypedRange[K, V]) To(key K) TypedRange[K, V] {
 	to, err := r.table.encodeKey(key)
-	if r.err = cmp.Or(r.err, err); r.keys.To == nil || bytes.Compare(to, r.keys.To) < 0 {
+	r.err = cmp.Or(r.err, err)
+	if r.keys.To == nil || bytes.Compare(to, r.keys.To) < 0 {
 		r.keys.To = bytes.Clone(to)
 	}
 	return r

@@ -101,7 +101,8 @@ func (in *leatClusterInstance) openAll(ctx context.Context, nodes []leat.Config)
 	var wg sync.WaitGroup
 	for i := range nodes {
 		wg.Go(func() {
-			if in.logs[i], errs[i] = leat.Open(ctx, nodes[i]); errs[i] != nil {
+			in.logs[i], errs[i] = leat.Open(ctx, nodes[i])
+			if errs[i] != nil {
 				cancel()
 			}
 		})

@@ -247,7 +247,8 @@ func (p *jetStreamBatchProducer) Send(_ context.Context, key, value []byte) (err
 	i := p.choose(key)
 	if p.batches[i] == nil {
 		flow := jetstreamext.FastPublishFlowControl{Flow: jetStreamFlow, MaxOutstandingAcks: 2}
-		if p.batches[i], err = jetstreamext.NewFastPublisher(p.js, flow); err != nil {
+		p.batches[i], err = jetstreamext.NewFastPublisher(p.js, flow)
+		if err != nil {
 			return err
 		}
 	}

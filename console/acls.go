@@ -68,10 +68,12 @@ func parseRuleKey(key string) (access.Rule, error) {
 func (l ruleLine) rule() (r access.Rule, err error) {
 	r = access.Rule{User: strings.TrimPrefix(strings.TrimSpace(l.User), access.Principal("")), Host: strings.TrimSpace(l.Host), Deny: l.Deny}
 	r.Host = cmp.Or(r.Host, access.AnyHost)
-	if r.Resource, err = access.ParseResource(l.Resource); err != nil {
+	r.Resource, err = access.ParseResource(l.Resource)
+	if err != nil {
 		return r, invalid("name", "Invalid ACL: %v.", err)
 	}
-	if r.Operation, err = access.ParseOperation(l.Operation); err != nil {
+	r.Operation, err = access.ParseOperation(l.Operation)
+	if err != nil {
 		return r, invalid("operation", "Invalid ACL: %v.", err)
 	}
 	anywhere := r
@@ -123,7 +125,8 @@ func (c *Console) acls(ctx context.Context, client *kgo.Client, w http.ResponseW
 	q := r.URL.Query()
 	d := aclsData{Search: strings.TrimSpace(q.Get("search")), Operations: ruleOperations, Kinds: ruleKinds}
 	rules, err := storedRules(ctx, client)
-	if d.Err, err = c.listError(err, access.OnCluster(kmsg.ACLOperationDescribe)); err != nil {
+	d.Err, err = c.listError(err, access.OnCluster(kmsg.ACLOperationDescribe))
+	if err != nil {
 		return err
 	}
 	if d.Err == "" {
@@ -145,7 +148,8 @@ func (c *Console) acls(ctx context.Context, client *kgo.Client, w http.ResponseW
 		d.Change = newRuleLine(&rule)
 	}
 	var failed *form
-	if d.Question, err = checkAccess(q, rules); err != nil {
+	d.Question, err = checkAccess(q, rules)
+	if err != nil {
 		failed = &form{name: "check", err: asPageError(err)}
 	}
 	notice := map[string]string{"added": "The ACL was added.", "changed": "The ACL was changed.", "deleted": "The ACL was deleted."}[q.Get("did")]

@@ -120,12 +120,14 @@ func groupAlerts(s *snapshot, samples []sample) (out []alert) {
 		switch {
 		case g.Lag <= 0, g.Mirror() != "":
 		case g.Idle():
-			if idle++; idle <= alertsMax {
+			idle++
+			if idle <= alertsMax {
 				out = append(out, alert{false, fmt.Sprintf("Group %s has no active members; its lag is %s.", g.Name, plural(g.Lag, "record", "records")),
 					"Start its consumers, or delete the group if it is no longer needed.", link("group", "name", g.Name)})
 			}
 		case fallsBehind(samples, g.Name):
-			if slow++; slow <= alertsMax {
+			slow++
+			if slow <= alertsMax {
 				out = append(out, alert{false, fmt.Sprintf("Group %s is falling behind: its lag is %s and growing.", g.Name, plural(g.Lag, "record", "records")),
 					"Add consumers, up to one per partition, or find out why they are slow.", link("group", "name", g.Name)})
 			}

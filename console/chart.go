@@ -70,7 +70,8 @@ func newChart(title string, now time.Time, thousand float64, format func(float64
 			y := chartHeight * (1 - p.value/top)
 			b.WriteString(map[bool]string{true: "M", false: "L"}[j == 0 || l[j-1].value < 0])
 			b.WriteString(strconv.FormatFloat(max(x, 0), 'f', 1, 64) + " " + strconv.FormatFloat(y, 'f', 1, 64))
-			if last = max(x, 0); j == 0 {
+			last = max(x, 0)
+			if j == 0 {
 				first = last
 			}
 		}

@@ -50,10 +50,12 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 	nodeCtx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	for i, n := range d.Nodes {
-		if errs[i] = n.unreachable; errs[i] == nil && !n.Down && n.Drains {
+		errs[i] = n.unreachable
+		if errs[i] == nil && !n.Down && n.Drains {
 			wg.Go(func() {
 				var values map[string]string
-				if values, errs[i] = admin.OwnProperties(nodeCtx, client, n.ID, properties.Transfers); errs[i] == nil {
+				values, errs[i] = admin.OwnProperties(nodeCtx, client, n.ID, properties.Transfers)
+				if errs[i] == nil {
 					found[i], errs[i] = admin.TransfersTo(n.ID, values)
 				}
 			})
@@ -97,7 +99,8 @@ func askNodes(ctx context.Context, client *kgo.Client, nodes []*node, req kmsg.R
 		if n.Down || n.unreachable != nil {
 			continue
 		}
-		if resp, err = client.Broker(int(n.ID)).Request(ctx, req); err == nil || ctx.Err() != nil {
+		resp, err = client.Broker(int(n.ID)).Request(ctx, req)
+		if err == nil || ctx.Err() != nil {
 			return resp, err
 		}
 	}

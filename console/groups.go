@@ -145,7 +145,8 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 			l.Committed = at
 		}
 		if p := s.find(tp); p != nil {
-			if l.End = p.End; l.Committed >= 0 || g.Err == nil {
+			l.End = p.End
+			if l.Committed >= 0 || g.Err == nil {
 				l.Lag = p.lag(max(l.Committed, 0))
 			}
 		}
@@ -270,7 +271,8 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 	case !known:
 		return invalid("to", "Choose a position to reset to.")
 	case kind == admin.ToOffset, kind == admin.ShiftBy:
-		if reset.N, err = strconv.ParseInt(strings.TrimSpace(f.Get("number")), 10, 64); err != nil {
+		reset.N, err = strconv.ParseInt(strings.TrimSpace(f.Get("number")), 10, 64)
+		if err != nil {
 			return invalid("number", "%q is not an integer.", f.Get("number"))
 		}
 	case kind == admin.ToTime:
@@ -297,7 +299,8 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 				m.From = at
 			}
 			var ok bool
-			if m.To, ok = reset.Offset(m.From, p.Start, p.End, times.Of(t.Name, p.Number).Offset()); !ok {
+			m.To, ok = reset.Offset(m.From, p.Start, p.End, times.Of(t.Name, p.Number).Offset())
+			if !ok {
 				continue
 			}
 			m.Left = p.End - m.To

@@ -58,7 +58,8 @@ func (c *Console) changeSelection(w http.ResponseWriter, r *http.Request) error 
 		return requestContext(r.WithContext(ctx))
 	}, func(queueapi.Totals) bool { return time.Since(began) < cmp.Or(c.selectionTime, selectionTime) })
 	c.invalidate()
-	if totals.Add(now); err != nil && totals.Examined == 0 && !totals.Uncertain && req.Page == "" {
+	totals.Add(now)
+	if err != nil && totals.Examined == 0 && !totals.Uncertain && req.Page == "" {
 		return queueChangeError("Changing the jobs", err)
 	}
 	if req.State == queue.Dead {

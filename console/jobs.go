@@ -118,10 +118,12 @@ func (c *Console) changeJob(w http.ResponseWriter, r *http.Request) (err error) 
 		return badRequest("The form names no action.")
 	}
 	req := queueapi.Request{Op: action.op, Group: f.Get("name")}
-	if req.Job, err = admin.ParseJobID(strings.TrimSpace(f.Get("job"))); err != nil {
+	req.Job, err = admin.ParseJobID(strings.TrimSpace(f.Get("job")))
+	if err != nil {
 		return invalid("job", "The %v.", err)
 	}
-	if req.Job.Dead = f.Has("dead"); req.Op == queueapi.RescheduleJob {
+	req.Job.Dead = f.Has("dead")
+	if req.Op == queueapi.RescheduleJob {
 		at, err := parseTime(f.Get("time"))
 		if d, notDuration := time.ParseDuration(strings.TrimSpace(f.Get("time"))); notDuration == nil {
 			at = time.Now().Add(d)

@@ -22,11 +22,13 @@ const (
 // jsonAt returns the value at a path in the object or array that b begins with, or nil if there is none or
 // the JSON is invalid. Of duplicate keys the last one counts.
 func jsonAt(b []byte, path []string) []byte {
-	if b, _ = cutJSON(b); !json.Valid(b) {
+	b, _ = cutJSON(b)
+	if !json.Valid(b) {
 		return nil
 	}
 	for _, part := range path {
-		if b = jsonChild(b, part); b == nil {
+		b = jsonChild(b, part)
+		if b == nil {
 			return nil
 		}
 	}
@@ -45,7 +47,8 @@ func jsonChild(b []byte, name string) (child []byte) {
 		if object {
 			key, rest = cutJSON(bytes.TrimLeft(rest, ","+jsonSpace))
 		}
-		if value, rest = cutJSON(bytes.TrimLeft(rest, ",:"+jsonSpace)); len(value) == 0 {
+		value, rest = cutJSON(bytes.TrimLeft(rest, ",:"+jsonSpace))
+		if len(value) == 0 {
 			return child
 		}
 		if object && equalUnescaped(key[1:len(key)-1], name) || !object && i == index {
@@ -106,7 +109,8 @@ func containsUnescaped(b, text []byte) bool {
 	window := make([]byte, 0, size+utf8.UTFMax)
 	for len(b) > 0 {
 		r, n := nextJSONRune(b)
-		if window, b = utf8.AppendRune(window, r), b[n:]; len(window) < searchWindowBytes+2*len(text) {
+		window, b = utf8.AppendRune(window, r), b[n:]
+		if len(window) < searchWindowBytes+2*len(text) {
 			continue
 		}
 		if bytes.Contains(window, text) {
@@ -125,10 +129,12 @@ func nextJSONRune(b []byte) (r rune, size int) {
 	if i := strings.IndexByte(`"\/bfnrt`, b[1]); i >= 0 {
 		return rune("\"\\/\b\f\n\r\t"[i]), 2
 	}
-	if r = utf16Escape(b); !utf16.IsSurrogate(r) {
+	r = utf16Escape(b)
+	if !utf16.IsSurrogate(r) {
 		return r, 6
 	}
-	if r = utf16.DecodeRune(r, utf16Escape(b[6:])); r != utf8.RuneError {
+	r = utf16.DecodeRune(r, utf16Escape(b[6:]))
+	if r != utf8.RuneError {
 		return r, 12
 	}
 	return r, 6

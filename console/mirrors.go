@@ -64,7 +64,8 @@ func mirrorAlerts(s *snapshot, samples []sample) (out []alert) {
 		if len(found) == 0 {
 			continue
 		}
-		if affected++; affected <= alertsMax {
+		affected++
+		if affected <= alertsMax {
 			out = append(out, found...)
 		} else {
 			bad = bad || slices.ContainsFunc(found, func(a alert) bool { return a.Bad })

@@ -103,7 +103,8 @@ func (c *Console) quotas(ctx context.Context, client *kgo.Client, w http.Respons
 	q := r.URL.Query()
 	d := quotasData{Change: quotaLine{User: q.Get("user"), Client: q.Get("client"), Address: q.Get("address"), Limits: quotaLimits}}
 	all, err := accessadmin.Quotas(ctx, client)
-	if d.Err, err = c.listError(err, access.OnCluster(kmsg.ACLOperationDescribeConfigs)); err != nil {
+	d.Err, err = c.listError(err, access.OnCluster(kmsg.ACLOperationDescribeConfigs))
+	if err != nil {
 		return err
 	}
 	for i := range all {

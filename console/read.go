@@ -169,7 +169,8 @@ func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leade
 			end = rp.HighWatermark
 		}
 		if end >= 0 && s.from >= end {
-			if finished++; s.to < forever { // the partition ends before the span does
+			finished++
+			if s.to < forever { // the partition ends before the span does
 				s.from = s.to
 			}
 		}

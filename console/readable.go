@@ -124,7 +124,8 @@ func originOf(d recordjson.Decoded) origin {
 
 // decoded replaces the bytes of a preview with their JSON, if they have any.
 func (p *preview) decoded(d recordjson.Decoded) {
-	if p.origin = originOf(d); p.Decoded {
+	p.origin = originOf(d)
+	if p.Decoded {
 		text := newPreview(d.JSON)
 		p.Text, p.Cut = text.Text, text.Cut
 	}

@@ -241,7 +241,8 @@ func newTree(b []byte) (*jsonNode, error) {
 }
 
 func readNode(dec *json.Decoder, left *int, depth int) (*jsonNode, error) {
-	if *left--; *left < 0 || depth > treeDepthMax {
+	*left--
+	if *left < 0 || depth > treeDepthMax {
 		return nil, errTree
 	}
 	token, err := dec.Token()

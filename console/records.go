@@ -95,18 +95,21 @@ func (q *recordsQuery) resolve(t *topic) (err error) {
 	}
 	switch q.From {
 	case "offset":
-		if q.offset, err = strconv.ParseInt(q.Offset, 10, 64); err != nil || q.offset < 0 {
+		q.offset, err = strconv.ParseInt(q.Offset, 10, 64)
+		if err != nil || q.offset < 0 {
 			return invalid("offset", "%q is not a valid offset. Enter a non-negative integer.", q.Offset)
 		}
 	case "time":
-		if q.since, err = parseTime(q.Time); err != nil {
+		q.since, err = parseTime(q.Time)
+		if err != nil {
 			return err
 		}
 	}
 	if q.At == "" || q.Follow || q.Empty() {
 		return nil
 	}
-	if q.after, err = parsePosition(q.At); err != nil {
+	q.after, err = parsePosition(q.At)
+	if err != nil {
 		return err
 	}
 	if q.From != "newest" && q.after.ms > max(q.since.UnixMilli(), 0) { // earlier records were on earlier pages
@@ -245,7 +248,8 @@ func (c *Console) records(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
-		if d.Rows, err = s.page(ctx, rowsMax); err != nil && len(d.Rows) == 0 {
+		d.Rows, err = s.page(ctx, rowsMax)
+		if err != nil && len(d.Rows) == 0 {
 			return err
 		}
 		if err != nil { // the scan has moved past records that it did not read
@@ -420,7 +424,8 @@ func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) er
 		}
 		if len(rows) > 0 || time.Since(took) > followWait {
 			slices.SortStableFunc(rows, func(a, b row) int { return b.Time.Compare(a.Time) })
-			if took = time.Now(); !each(rows) {
+			took = time.Now()
+			if !each(rows) {
 				return nil
 			}
 			rows = nil
@@ -488,7 +493,8 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 		rec.Partition = int32(n)
 	}
 	for line := range strings.Lines(text("headers")) {
-		if line = strings.TrimRight(line, "\n"); strings.TrimSpace(line) == "" {
+		line = strings.TrimRight(line, "\n")
+		if strings.TrimSpace(line) == "" {
 			continue
 		}
 		name, value, ok := strings.Cut(line, "=")
@@ -531,7 +537,8 @@ func (c *Console) producerFor(t *topic) (client *kgo.Client, release func(), err
 		client, err = c.connect()
 		return client, func() {}, err
 	}
-	if client, err = newClient(c.clientOptions()); err != nil {
+	client, err = newClient(c.clientOptions())
+	if err != nil {
 		return nil, nil, err
 	}
 	return client, client.Close, nil

@@ -131,10 +131,12 @@ func (s *scan) locate(ctx context.Context, places []*cursor) error {
 		if began != nil {
 			from = began.Of(s.topic.Name, p.partition.Number)
 		}
-		if p.located, p.err = true, cmp.Or(end.Err, from.Err); p.err != nil {
+		p.located, p.err = true, cmp.Or(end.Err, from.Err)
+		if p.err != nil {
 			continue
 		}
-		if p.high = min(p.high, end.At); from.At >= 0 {
+		p.high = min(p.high, end.At)
+		if from.At >= 0 {
 			p.low = max(p.low, from.At)
 		} else {
 			p.low = forever // no record at or after that time
@@ -172,7 +174,8 @@ func (s *scan) unread() string {
 func (s *scan) match(ctx context.Context, partition int32, record *recordbatch.Record) (row, bool) {
 	r := s.console.formats.read(ctx, s.topic.Name, record)
 	if err := s.filter.undecoded(&r); err != nil {
-		if s.undecoded++; s.undecoded == 1 {
+		s.undecoded++
+		if s.undecoded == 1 {
 			s.reason = fmt.Sprintf("%.500s", err)
 		}
 	}
@@ -296,7 +299,8 @@ func (s *scan) rest() string {
 			at = p.high
 		}
 		if n := len(p.rows); n > 0 {
-			if at = p.rows[n-1].Offset; s.back {
+			at = p.rows[n-1].Offset
+			if s.back {
 				at++
 			}
 		}

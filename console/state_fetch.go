@@ -55,7 +55,8 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 		})
 	}
 	for _, n := range s.Nodes {
-		if n.HealthErr = n.unreachable; n.HealthErr == nil {
+		n.HealthErr = n.unreachable
+		if n.HealthErr == nil {
 			wg.Go(func() { n.Health, n.HealthErr = askHealth(ctx, client, n.ID) })
 		}
 	}
@@ -110,7 +111,8 @@ func (s *snapshot) askAll(ctx context.Context, client *kgo.Client, request func(
 	var wg sync.WaitGroup
 	for i, n := range s.Nodes {
 		shard := &shards[i]
-		if shard.Meta.NodeID, shard.Err = n.ID, n.unreachable; shard.Err == nil {
+		shard.Meta.NodeID, shard.Err = n.ID, n.unreachable
+		if shard.Err == nil {
 			wg.Go(func() { shard.Resp, shard.Err = client.Broker(int(n.ID)).RetriableRequest(ctx, request()) })
 		}
 	}
@@ -241,7 +243,8 @@ func (s *snapshot) addDirs(shards []kgo.ResponseShard) {
 }
 
 func (s *snapshot) addDirsOf(n *node, resp *kmsg.DescribeLogDirsResponse) {
-	if n.DirsErr = kerr.ErrorForCode(resp.ErrorCode); len(resp.Dirs) == 0 {
+	n.DirsErr = kerr.ErrorForCode(resp.ErrorCode)
+	if len(resp.Dirs) == 0 {
 		n.DirsErr = cmp.Or(n.DirsErr, errIncomplete)
 		return
 	}

@@ -126,12 +126,14 @@ func (c *Console) createTopic(ctx context.Context, w http.ResponseWriter, r *htt
 	name := strings.TrimSpace(f.Get("name"))
 	partitions, replicas := int64(-1), int64(-1)
 	if v := f.Get("partitions"); v != "" {
-		if partitions, err = strconv.ParseInt(v, 10, 32); err != nil || partitions < 1 {
+		partitions, err = strconv.ParseInt(v, 10, 32)
+		if err != nil || partitions < 1 {
 			return invalid("partitions", "%q is not a valid number of partitions.", v)
 		}
 	}
 	if v := f.Get("replicas"); v != "" {
-		if replicas, err = strconv.ParseInt(v, 10, 16); err != nil || replicas < 1 {
+		replicas, err = strconv.ParseInt(v, 10, 16)
+		if err != nil || replicas < 1 {
 			return invalid("replicas", "%q is not a valid replication factor.", v)
 		}
 	}

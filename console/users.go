@@ -58,7 +58,8 @@ func (c *Console) users(ctx context.Context, client *kgo.Client, w http.Response
 	q := r.URL.Query()
 	d := usersData{Search: strings.TrimSpace(q.Get("search")), Set: q.Get("set")}
 	all, err := accessadmin.Users(ctx, client)
-	if d.Err, err = c.listError(err, access.OnCluster(kmsg.ACLOperationDescribe)); err != nil {
+	d.Err, err = c.listError(err, access.OnCluster(kmsg.ACLOperationDescribe))
+	if err != nil {
 		return err
 	}
 	for _, u := range all {

@@ -74,7 +74,8 @@ func open(rawURL string, opts []Option) (*Bucket, error) {
 	b := &Bucket{location: l, region: region}
 	transport := o.transport
 	if transport == nil {
-		if b.owned, err = newTransport(p); err != nil {
+		b.owned, err = newTransport(p)
+		if err != nil {
 			return nil, err
 		}
 		transport = b.owned
@@ -256,7 +257,8 @@ func (b *Bucket) list(ctx context.Context, prefix string, yield func(string, err
 			} else if name < previous {
 				return fmt.Errorf("%w: the store listed %q after %q, but leat needs sorted listings", errors.ErrUnsupported, name, previous)
 			}
-			if previous = name; !yield(name, nil) {
+			previous = name
+			if !yield(name, nil) {
 				return nil
 			}
 		}

@@ -150,7 +150,8 @@ func roleKeys(origin string, iam credentials.IAM, transport http.RoundTripper) s
 			rejected = isDenial(sts.STSError.Code)
 		}
 		// The cause is not wrapped: a missing token file must not look like a missing object.
-		if err = fmt.Errorf("get credentials from %s: %s", origin, text); rejected {
+		err = fmt.Errorf("get credentials from %s: %s", origin, text)
+		if rejected {
 			err = denied{err}
 		}
 		return credentials.Value{}, err

@@ -23,7 +23,8 @@ func (d *download) seek(contentRange string, contentLength, offset, length int64
 			return fmt.Errorf("the store returned the range %q for offset %d", contentRange, offset)
 		}
 	}
-	if d.left, d.exactly = length, size >= 0; d.exactly {
+	d.left, d.exactly = length, size >= 0
+	if d.exactly {
 		d.left = bucket.Clip(size, offset, length)
 	}
 	if d.left == 0 {

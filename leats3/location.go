@@ -70,7 +70,8 @@ func (l *location) parseQuery(rawQuery string) error {
 		case "path-style":
 			var pathStyle bool
 			l.lookup = minio.BucketLookupDNS
-			if pathStyle, err = strconv.ParseBool(value); pathStyle {
+			pathStyle, err = strconv.ParseBool(value)
+			if pathStyle {
 				l.lookup = minio.BucketLookupPath
 			}
 		case "instance-metadata":

@@ -33,7 +33,8 @@ func (u *upload) Read(p []byte) (int, error) {
 		return 0, fs.ErrClosed
 	}
 	p = p[:min(int64(len(p)), u.size-u.offset)]
-	if u.err = bucket.ReadSource(u.source, p, u.offset); u.err != nil {
+	u.err = bucket.ReadSource(u.source, p, u.offset)
+	if u.err != nil {
 		return 0, u.err
 	}
 	u.offset += int64(len(p))

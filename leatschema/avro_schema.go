@@ -134,7 +134,8 @@ func (p *avroParser) parseObject(node map[string]any, namespace string) (*avroTy
 		}
 	case kind == "fixed" && node["size"] != nil:
 		size, err := strconv.ParseFloat(fmt.Sprint(node["size"]), 64) // it may be quoted
-		if t.size = int64(size); err != nil || t.size < 0 || float64(t.size) != size {
+		t.size = int64(size)
+		if err != nil || t.size < 0 || float64(t.size) != size {
 			return nil, fmt.Errorf("fixed %v has an invalid size", node["name"])
 		}
 	default: // a nested type, or a reference, even to a type that is named "error" or "map"

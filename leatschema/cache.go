@@ -116,7 +116,8 @@ func (c *cache) fail(id int32, err error) {
 			delete(c.failures, other)
 		}
 	}
-	if c.failures[id] = (failure{err, until}); len(c.failures) >= failuresMax {
+	c.failures[id] = (failure{err, until})
+	if len(c.failures) >= failuresMax {
 		c.outage = failure{fmt.Errorf("schema lookups are paused after %d failures", failuresMax), until}
 	}
 }

@@ -75,14 +75,16 @@ func (c *client) addReferences(ctx context.Context, s *schema, of document, form
 		if seen[ref.Name] {
 			continue
 		}
-		if seen[ref.Name] = true; len(seen) > referencesMax {
+		seen[ref.Name] = true
+		if len(seen) > referencesMax {
 			return fmt.Errorf("schema has more than %d references", referencesMax)
 		}
 		d, err := c.version(ctx, ref.Subject, ref.Version, format)
 		if err != nil {
 			return fmt.Errorf("reference %.100q: %w", ref.Name, err)
 		}
-		if s.size += len(d.Text); s.size > schemaBytesMax {
+		s.size += len(d.Text)
+		if s.size > schemaBytesMax {
 			return fmt.Errorf("schema and its references are larger than %d MiB", schemaBytesMax>>20)
 		}
 		if err := c.addReferences(ctx, s, d, format, seen); err != nil {

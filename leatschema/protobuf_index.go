@@ -19,13 +19,15 @@ func (f *protobufFile) message(payload []byte) (m protoreflect.MessageDescriptor
 	for range max(count, 1) {
 		var index int64
 		if count > 0 {
-			if index, n = binary.Varint(rest); n <= 0 {
+			index, n = binary.Varint(rest)
+			if n <= 0 {
 				return nil, nil, false, errors.New("message indexes are malformed")
 			}
 			rest = rest[n:]
 		}
 		var ambiguous bool
-		if m, ambiguous, err = messageAt(messages, index); err != nil {
+		m, ambiguous, err = messageAt(messages, index)
+		if err != nil {
 			return nil, nil, false, err
 		}
 		messages, guessed = m.Messages(), guessed || ambiguous && !f.ordered
@@ -53,7 +55,8 @@ func messageAt(messages protoreflect.MessageDescriptors, index int64) (m protore
 	if candidates := declared[max(at-entries, 0):min(at+1, len(declared))]; len(candidates) == 1 {
 		return candidates[0], false, nil
 	}
-	if m = messages.Get(at); m.IsMapEntry() {
+	m = messages.Get(at)
+	if m.IsMapEntry() {
 		return nil, false, fmt.Errorf("message index %d is that of a map's entry", index)
 	}
 	return m, true, nil

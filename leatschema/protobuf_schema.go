@@ -111,7 +111,8 @@ func (l *protobufLinker) link(ctx context.Context, path string) (file linker.Fil
 	}
 	imports := make(linker.Files, len(parsed.Dependency))
 	for i, path := range parsed.Dependency {
-		if imports[i], err = l.link(ctx, path); err != nil {
+		imports[i], err = l.link(ctx, path)
+		if err != nil {
 			return nil, err
 		}
 	}

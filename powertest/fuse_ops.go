@@ -53,7 +53,8 @@ func (s *session) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out 
 func (s *session) Forget(id, times uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.lookups[id] -= times; s.lookups[id] == 0 && id != fuse.FUSE_ROOT_ID {
+	s.lookups[id] -= times
+	if s.lookups[id] == 0 && id != fuse.FUSE_ROOT_ID {
 		delete(s.lookups, id)
 		delete(s.inodes, id)
 	}

@@ -198,7 +198,8 @@ func (o *shardOrder) add(id ShardID, load placement.Load) {
 
 // start chooses the topic's first shard. A topic whose existing partitions do not follow the policy is spread.
 func (o *shardOrder) start(existing []Partition) {
-	if o.first = placement.First(o.loads, o.limit); len(existing) > 0 {
+	o.first = placement.First(o.loads, o.limit)
+	if len(existing) > 0 {
 		o.first = slices.Index(o.ids, existing[0].Shard)
 	}
 	for n, p := range existing {
@@ -261,7 +262,8 @@ func assign(img *Image, what string, topic TopicID, configs map[string]string, p
 			order.add(s.ID, placement.Load{Partitions: s.Partitions, Bytes: img.usage.ShardBytes(s.ID), Unusable: c.crowded || img.quorum(s) != quorumLive})
 		}
 	}
-	if order.start(existing); dedicated {
+	order.start(existing)
+	if dedicated {
 		order.policy = placement.Spread
 	}
 	var made []NewShard

@@ -251,7 +251,8 @@ func (s *snapshotReader) put(img *Image, kind byte, d *decoder) {
 			img.putConfigured(c)
 		}
 	case recordDeleted:
-		if img.deleted = takeList(d, 16, func(d *decoder) TopicID { return d.id() }); len(img.deleted) > deletedMax {
+		img.deleted = takeList(d, 16, func(d *decoder) TopicID { return d.id() })
+		if len(img.deleted) > deletedMax {
 			d.fail("too many deleted topics: %d", len(img.deleted))
 		}
 	}

@@ -62,7 +62,8 @@ type peak struct {
 func (p peak) value() int64 { return max(p.Current, p.Previous) }
 
 func (p peak) with(value int64, elapsed, period time.Duration) peak {
-	if p.Age += elapsed; p.Age >= period {
+	p.Age += elapsed
+	if p.Age >= period {
 		p = peak{Previous: p.Current}
 	}
 	p.Current = max(p.Current, value)
@@ -120,7 +121,8 @@ func (u shardUsage) next(s *Shard, bytes int64, elapsed time.Duration) shardUsag
 		u.Peak.Current -= deleted
 		u.Peak.Previous -= deleted
 	}
-	if u.Moved = max(0, u.Moved-elapsed); s.NextReplica != u.NextReplica {
+	u.Moved = max(0, u.Moved-elapsed)
+	if s.NextReplica != u.NextReplica {
 		u.Moved = sizePeriod
 	}
 	u.Bytes, u.Peak = bytes, u.Peak.with(bytes, elapsed, sizePeriod)

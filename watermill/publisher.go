@@ -68,7 +68,8 @@ func (p *Publisher) records(topic string, messages []*message.Message) ([]leat.R
 			key = p.key(topic, m)
 		}
 		var err error
-		if records[i], err = newRecord(topic, m, key); err != nil {
+		records[i], err = newRecord(topic, m, key)
+		if err != nil {
 			return nil, err
 		}
 	}

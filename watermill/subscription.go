@@ -149,7 +149,8 @@ func (s *subscription) runLane(l *lane, records []leat.Record) {
 	defer l.end()
 	finished := true
 	for i := range records {
-		if finished = s.deliverUntilAcked(l, &records[i]); !finished {
+		finished = s.deliverUntilAcked(l, &records[i])
+		if !finished {
 			break
 		}
 	}

@@ -94,7 +94,8 @@ func run(ctx context.Context, only string, rounds int) (err error) {
 func (m measurement) run(ctx context.Context, dir string) (err error) {
 	data, result := filepath.Join(dir, "data"), ""
 	for _, step := range m.steps {
-		if result, err = output(ctx, filepath.Join(dir, m.program), "-dir", data, "-budget", strconv.Itoa(m.budget), step); err != nil {
+		result, err = output(ctx, filepath.Join(dir, m.program), "-dir", data, "-budget", strconv.Itoa(m.budget), step)
+		if err != nil {
 			return err
 		}
 	}

@@ -52,11 +52,13 @@ func measure(ctx context.Context, r runner, only string, timeout time.Duration) 
 	if len(selected) == 0 {
 		return fmt.Errorf("-only: no workload matches %q; see results/workloads.go", only)
 	}
-	if r.scratch, err = os.MkdirTemp(os.Getenv("LEAT_BENCH_DIR"), "leat-results-"); err != nil {
+	r.scratch, err = os.MkdirTemp(os.Getenv("LEAT_BENCH_DIR"), "leat-results-")
+	if err != nil {
 		return err
 	}
 	defer func(dir string) { err = errors.Join(err, os.RemoveAll(dir)) }(r.scratch)
-	if r.scratch, err = filepath.Abs(r.scratch); err != nil {
+	r.scratch, err = filepath.Abs(r.scratch)
+	if err != nil {
 		return err
 	}
 	if err := r.build(ctx); err != nil {
@@ -122,7 +124,8 @@ func publish(dir string, short bool) error {
 		if err != nil {
 			return err
 		}
-		if files[path], err = replaceBlocks(string(page), blocks); err != nil {
+		files[path], err = replaceBlocks(string(page), blocks)
+		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 	}

@@ -134,7 +134,8 @@ func (r runner) execute(ctx context.Context, args []string, timeout time.Duratio
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	var files [2]*os.File
 	for i, path := range []string{stdout, stderr} {
-		if files[i], err = os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0); err != nil {
+		files[i], err = os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
+		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, files[i].Close()) }()

@@ -34,7 +34,8 @@ func (w *workspace) launch(ctx context.Context, s system, nodes int) (c *cluster
 	}()
 	for i := range nodes {
 		cfg := nodeConfig{port: ports[i], node: i + 1, raft: ports[nodes:]}
-		if cfg.dir, err = os.MkdirTemp(w.data, s.name+"-"); err != nil {
+		cfg.dir, err = os.MkdirTemp(w.data, s.name+"-")
+		if err != nil {
 			return c, err
 		}
 		if s.prepare != nil {

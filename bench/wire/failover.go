@@ -51,7 +51,8 @@ func (l failover) run(ctx context.Context, on *cluster, topic string, r *reporte
 		return err
 	}
 	writers, stop := make([]*writer, l.partitions), func() error { return nil }
-	if stop, err = on.write(ctx, topic, writers); err != nil {
+	stop, err = on.write(ctx, topic, writers)
+	if err != nil {
 		return err
 	}
 	defer func() {

@@ -67,7 +67,8 @@ func (l kafkaStreamsLoad) run(ctx context.Context, on *cluster, topic string, r 
 		done += fetches.NumRecords()
 		if first == 0 && done > 0 {
 			first = done
-			if m, err = on.measure(); err != nil {
+			m, err = on.measure()
+			if err != nil {
 				return err
 			}
 		}

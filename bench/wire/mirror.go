@@ -34,14 +34,16 @@ type copier struct {
 func (s *settings) runMirror(ctx context.Context, w *workspace, sys system, r *reporter, progress func(string)) (err error) {
 	progress("starting " + sys.name)
 	l := &mirrorLoad{settings: s, reporter: r, progress: progress}
-	if l.on, err = w.launch(ctx, sys, 1); err != nil {
+	l.on, err = w.launch(ctx, sys, 1)
+	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, l.on.nodes[0].kill()) }()
 	if _, err := l.on.firstAck(ctx, true); err != nil {
 		return err
 	}
-	if l.admin, err = l.on.client(); err != nil {
+	l.admin, err = l.on.client()
+	if err != nil {
 		return err
 	}
 	defer l.admin.Close()

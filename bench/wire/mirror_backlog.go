@@ -23,13 +23,15 @@ type backlog struct {
 func (l *mirrorLoad) withBacklog(ctx context.Context, partitions, records int, f func(*backlog) error) (err error) {
 	cfg := embedded.Config{Logger: warnings()}
 	cfg.Groups.InitialRebalanceDelay = -1 // no delay, which shortens only the part that is not timed
-	if cfg.Dir, err = os.MkdirTemp(l.on.workspace.data, "backlog-"); err != nil {
+	cfg.Dir, err = os.MkdirTemp(l.on.workspace.data, "backlog-")
+	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(cfg.Dir)) }()
 	b := &backlog{partitions: partitions, records: records}
 	for _, step := range []func(*backlog) error{func(b *backlog) error { return b.fill(ctx) }, f} {
-		if b.log, err = embedded.Open(ctx, cfg); err != nil {
+		b.log, err = embedded.Open(ctx, cfg)
+		if err != nil {
 			return err
 		}
 		if err := errors.Join(step(b), b.log.Close()); err != nil {

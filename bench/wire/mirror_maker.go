@@ -63,7 +63,8 @@ type mirrorMaker struct {
 func (l *mirrorLoad) startMirrorMaker(ctx context.Context, records int) (_ *mirrorMaker, err error) {
 	l.progress("starting MirrorMaker 2")
 	m := &mirrorMaker{mirrorLoad: l, records: records}
-	if m.source, err = l.on.workspace.launch(ctx, leat(), 1); err != nil {
+	m.source, err = l.on.workspace.launch(ctx, leat(), 1)
+	if err != nil {
 		return nil, err
 	}
 	if err := m.start(ctx); err != nil {

@@ -96,7 +96,8 @@ func acceptAll(ctx context.Context, c *kgo.Client, n int) error {
 			return err
 		}
 		for rec := range fetches.RecordsAll() {
-			if n--; len(rec.Value) != shareRecordBytes || rec.DeliveryCount() != 1 {
+			n--
+			if len(rec.Value) != shareRecordBytes || rec.DeliveryCount() != 1 {
 				return fmt.Errorf("offset %d has %d bytes and delivery count %d", rec.Offset, len(rec.Value), rec.DeliveryCount())
 			}
 		}

@@ -50,7 +50,8 @@ func (l syncLoad) run(ctx context.Context, on *cluster, topic string, r *reporte
 		if l.pinned {
 			opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		}
-		if clients[i], err = on.client(opts...); err != nil {
+		clients[i], err = on.client(opts...)
+		if err != nil {
 			return err
 		}
 		defer clients[i].Close()

@@ -35,10 +35,12 @@ func source() (string, error) {
 func newWorkspace(ctx context.Context, parent, leat string, needKafka bool) (*workspace, error) {
 	w := &workspace{leat: leat}
 	var err error
-	if w.self, err = os.Executable(); err != nil {
+	w.self, err = os.Executable()
+	if err != nil {
 		return nil, err
 	}
-	if w.data, err = os.MkdirTemp(parent, "leat-wire-"); err != nil {
+	w.data, err = os.MkdirTemp(parent, "leat-wire-")
+	if err != nil {
 		return nil, err
 	}
 	if err := w.build(ctx, needKafka); err != nil {

@@ -43,7 +43,8 @@ func (c *client) Share(ctx context.Context, group, topic string, handle func(sce
 		}
 		for k := range fetches.RecordsAll() {
 			outcome, done := handle(fromKgo(k), int(k.DeliveryCount()))
-			if k.Ack(kgo.AckStatus(outcome)); done {
+			k.Ack(kgo.AckStatus(outcome))
+			if done {
 				return cl.FlushAcks(ctx)
 			}
 		}

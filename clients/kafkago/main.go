@@ -165,7 +165,8 @@ func (c *client) Read(ctx context.Context, topic string, partition int, from sce
 	}
 	for err == nil && len(recs) < n {
 		var m kafka.Message
-		if m, err = r.ReadMessage(ctx); err == nil {
+		m, err = r.ReadMessage(ctx)
+		if err == nil {
 			recs = append(recs, record(m))
 		}
 	}

@@ -72,7 +72,8 @@ func (t *trial) requireOnce(what string, records []consumed, writers ...*sequenc
 func rowsOf(records []consumed) map[string]string {
 	rows := make(map[string]string)
 	for _, r := range records {
-		if rows[r.key] = r.value; r.value == tombstone {
+		rows[r.key] = r.value
+		if r.value == tombstone {
 			delete(rows, r.key)
 		}
 	}

@@ -17,7 +17,8 @@ func failovers(ctx context.Context, w *workspace, o options, selected []*client,
 	var out *outage
 	outageErr := make(chan error, 1)
 	if len(t.nodes) > 1 {
-		if out, err = newOutage(ctx, t, selected, w.out); err != nil {
+		out, err = newOutage(ctx, t, selected, w.out)
+		if err != nil {
 			return nil, fmt.Errorf("failover: %w", err)
 		}
 		defer out.admin.Close()

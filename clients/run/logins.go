@@ -71,7 +71,8 @@ func (d *credentials) create() (err error) {
 	if err := os.Mkdir(d.dir, 0o755); err != nil {
 		return err
 	}
-	if d.key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
+	d.key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
 		return err
 	}
 	self := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "leat"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},

@@ -100,7 +100,8 @@ func run(ctx context.Context, o options, out io.Writer) (failures int, err error
 	for _, name := range o.targets {
 		var filtered []*client
 		for _, c := range selected {
-			if c = c.on(name); c != nil {
+			c = c.on(name)
+			if c != nil {
 				filtered = append(filtered, c)
 			}
 		}
@@ -142,7 +143,8 @@ func runTarget(ctx context.Context, w *workspace, o options, selected []*client,
 			return nil, err
 		}
 	}
-	if results, err = matrix(ctx, w, o, selected, t); err != nil {
+	results, err = matrix(ctx, w, o, selected, t)
+	if err != nil {
 		return nil, err
 	}
 	for _, c := range selected {

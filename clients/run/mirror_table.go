@@ -37,7 +37,8 @@ func (w *rowWriter) write() {
 		w.writes++
 		key, value := fmt.Sprint("row-", w.writes/4+rand.IntN(20)), fmt.Sprint(w.writes)
 		r := &kgo.Record{Topic: w.topic, Key: []byte(key), Value: []byte(value)}
-		if w.rows[key] = value; rand.IntN(4) == 0 {
+		w.rows[key] = value
+		if rand.IntN(4) == 0 {
 			r.Value = nil
 			delete(w.rows, key)
 		}

@@ -46,7 +46,8 @@ func (n *node) start() error {
 	n.cmd = exec.Command(n.args[0], n.args[1:]...)
 	n.cmd.Stderr = log
 	n.cmd.SysProcAttr = newProcessGroup()
-	if n.stdout, err = n.cmd.StdoutPipe(); err != nil {
+	n.stdout, err = n.cmd.StdoutPipe()
+	if err != nil {
 		return err
 	}
 	return n.cmd.Start()

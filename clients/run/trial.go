@@ -76,7 +76,8 @@ func runTrial(ctx context.Context, w *workspace, target *target, scenario func(*
 	t := &trial{w: w, target: target}
 	t.ctx, t.cancel = context.WithTimeout(ctx, trialTimeout)
 	defer t.cancel()
-	if t.dir, err = os.MkdirTemp("", "leat-trial-"); err != nil {
+	t.dir, err = os.MkdirTemp("", "leat-trial-")
+	if err != nil {
 		return "", err
 	}
 	t.background.Go(func() {

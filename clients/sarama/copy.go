@@ -42,7 +42,8 @@ func (c *client) Copy(ctx context.Context, group, from, to string, end func() bo
 	h := &copier{group: group, to: to, end: end, fail: cancel}
 	// Create the producer before fetching offsets, as it aborts any transaction left open by its
 	// predecessor.
-	if h.producer, err = sarama.NewSyncProducer(c.env.Brokers(), cfg); err != nil {
+	h.producer, err = sarama.NewSyncProducer(c.env.Brokers(), cfg)
+	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, h.producer.Close()) }()
@@ -74,7 +75,8 @@ func (h *copier) ConsumeClaim(s sarama.ConsumerGroupSession, claim sarama.Consum
 		for more := true; more && len(batch) < 100; {
 			select {
 			case m, ok := <-claim.Messages():
-				if more = ok; ok {
+				more = ok
+				if ok {
 					batch = append(batch, m)
 				}
 			default:
@@ -110,7 +112,8 @@ func (h *copier) copy(s sarama.ConsumerGroupSession, batch []*sarama.ConsumerMes
 			return err
 		}
 		end := h.producer.AbortTxn
-		if committed = h.end(); committed {
+		committed = h.end()
+		if committed {
 			end = h.producer.CommitTxn
 		}
 		if err := end(); err != nil {

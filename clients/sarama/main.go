@@ -150,7 +150,8 @@ func (c *client) Read(ctx context.Context, topic string, partition int, from sce
 	defer func() { err = errors.Join(err, cl.Close()) }()
 	offset := from.Offset
 	if from.Millis != 0 {
-		if offset, err = cl.GetOffset(topic, int32(partition), from.Millis); err != nil {
+		offset, err = cl.GetOffset(topic, int32(partition), from.Millis)
+		if err != nil {
 			return nil, err
 		}
 	} else if offset == 0 {

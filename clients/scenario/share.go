@@ -46,17 +46,20 @@ func (r *runner) share(ctx context.Context, topic string) error {
 	left := n - start
 	err := c.Share(ctx, group, topic, func(got Record, deliveries int) (Outcome, bool) {
 		i := int(got.Offset)
-		if wrong = Same(got, r.env.Sample(i)); wrong != nil {
+		wrong = Same(got, r.env.Sample(i))
+		if wrong != nil {
 			return Release, true
 		}
-		if seen[i]++; i < start || deliveries != seen[i] || deliveries > 1 && i%3 != 0 {
+		seen[i]++
+		if i < start || deliveries != seen[i] || deliveries > 1 && i%3 != 0 {
 			wrong = fmt.Errorf("offset %d arrived %d times, with delivery count %d", i, seen[i], deliveries)
 			return Release, true
 		}
 		if i%3 == 0 && deliveries == 1 {
 			return Release, false
 		}
-		if left--; i == rejected {
+		left--
+		if i == rejected {
 			return Reject, left == 0
 		}
 		return Accept, left == 0

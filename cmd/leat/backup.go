@@ -143,7 +143,8 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 			out.Time = p.Time.UTC()
 			showRestore(bars, archive.Progress(p))
 		}))
-		if bars.end(); err != nil {
+		bars.end()
+		if err != nil {
 			return err
 		}
 		return a.print(out, func(w io.Writer) {
@@ -235,7 +236,8 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		bars := a.stages()
 		out, err := remote.Verify(ctx, b, archive.Target{FS: store.Disk(), Dir: dir, Retrying: a.warnOfRetry, Progress: func(p archive.Progress) { showRestore(bars, p) }},
 			at, func(bytes int64) { bars.add("tiered bytes", bytes, -1) })
-		if bars.end(); err != nil {
+		bars.end()
+		if err != nil {
 			return err
 		}
 		switch age := time.Since(out.Time); {
@@ -285,7 +287,8 @@ func (a *app) backupCopyCommand() *cobra.Command {
 		defer release()
 		bar := a.progress(-1, "bytes")
 		out, err := archive.Copy(ctx, remote.Guard(from), remote.Guard(to), *scratch, func(bytes int64) { bar.add(int(bytes)) })
-		if bar.end(); err != nil {
+		bar.end()
+		if err != nil {
 			return err
 		}
 		for _, damage := range out.Damage {

@@ -28,7 +28,8 @@ type keyFile string
 var _ pflag.Value = (*keyFile)(nil)
 
 func (k *keyFile) Set(s string) error {
-	if *k = keyFile(s); s == "" {
+	*k = keyFile(s)
+	if s == "" {
 		return errors.New("must name a file")
 	}
 	return nil
@@ -52,7 +53,8 @@ func openBucket(argument, rawURL string, keys keyFile) (b leat.Bucket, release f
 		if err != nil {
 			return nil, nil, fmt.Errorf("key file: %w", err)
 		}
-		if secrets, err = bucket.ParseKeys(text); err != nil {
+		secrets, err = bucket.ParseKeys(text)
+		if err != nil {
 			return nil, nil, usagef("key file %s: %w", keys, err)
 		}
 	}

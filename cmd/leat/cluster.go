@@ -78,7 +78,8 @@ func askAny(ctx context.Context, client *kgo.Client, last int32, req kmsg.Reques
 		if err == nil {
 			return resp, nil
 		}
-		if errs = append(errs, fmt.Errorf("broker %d: %w", id, err)); ctx.Err() != nil {
+		errs = append(errs, fmt.Errorf("broker %d: %w", id, err))
+		if ctx.Err() != nil {
 			break
 		}
 	}

@@ -72,7 +72,8 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 				return err
 			}
 			defer finish()
-			if to = &upload; to.every > 0 {
+			to = &upload
+			if to.every > 0 {
 				return to.repeat(ctx, a, logger, once)
 			}
 		}

@@ -52,7 +52,8 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 			return err
 		}
 		if !cancel && wait {
-			if s, err = a.awaitDrained(ctx, client, node, s); err != nil {
+			s, err = a.awaitDrained(ctx, client, node, s)
+			if err != nil {
 				return err
 			}
 		}
@@ -97,7 +98,8 @@ func (a *app) awaitDrained(ctx context.Context, client *kgo.Client, node int32, 
 		if err != nil {
 			return s, fmt.Errorf("node %d still has replicas of %d shards; the drain continues: %w", node, s.Shards, err)
 		}
-		if s, err = a.nodeStateOf(ctx, client, node); err != nil {
+		s, err = a.nodeStateOf(ctx, client, node)
+		if err != nil {
 			return s, fmt.Errorf("node %d is draining, but checking its progress failed: %w", node, err)
 		}
 		if !s.Draining {

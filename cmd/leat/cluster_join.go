@@ -86,7 +86,8 @@ func (a *app) openOrJoin(ctx context.Context, c *serveConfig, cfg leat.Config, c
 	}
 	node := *cfg.Cluster
 	node.ClusterID = c.cluster.clusterID
-	if node.Seeds, err = parseSeeds(c.cluster.seeds); err != nil {
+	node.Seeds, err = parseSeeds(c.cluster.seeds)
+	if err != nil {
 		return nil, err
 	}
 	cfg.Cluster = &node

@@ -53,7 +53,8 @@ func (a *app) clusterReassignCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&wait, "wait", true, "with --execute, wait for the reassignment to complete")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		slices.Sort(to)
-		if to = slices.Compact(to); len(to) == 0 {
+		to = slices.Compact(to)
+		if len(to) == 0 {
 			return usagef("--to must list the target brokers; see \"leat cluster status\"")
 		}
 		return nil
@@ -124,7 +125,8 @@ func (a *app) planReassignment(ctx context.Context, client *kgo.Client, topics [
 		if err != nil {
 			return nil, err
 		}
-		if shards, err = askPartitionShards(ctx, client, all.Names()); err != nil {
+		shards, err = askPartitionShards(ctx, client, all.Names())
+		if err != nil {
 			return nil, err
 		}
 		others = slices.DeleteFunc(all.Sorted(), func(d kadm.TopicDetail) bool { return slices.Contains(topics, d.Topic) })
@@ -228,7 +230,8 @@ func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moves []reassign
 		if n < left {
 			progressed = time.Now()
 		}
-		if left = n; left == 0 {
+		left = n
+		if left == 0 {
 			break
 		}
 		if time.Since(progressed) > a.client.timeout {

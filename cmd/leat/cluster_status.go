@@ -202,10 +202,12 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 		if value, ok := values[properties.Draining]; ok {
 			b.Draining = new(value == "true")
 		}
-		if transfers[i], err = admin.TransfersTo(b.ID, values); err != nil {
+		transfers[i], err = admin.TransfersTo(b.ID, values)
+		if err != nil {
 			return err
 		}
-		if health[i], err = admin.ParseHealth(values); err != nil {
+		health[i], err = admin.ParseHealth(values)
+		if err != nil {
 			return err
 		}
 		decode := func(name string, to any) error { return json.Unmarshal([]byte(cmp.Or(values[name], "null")), to) }

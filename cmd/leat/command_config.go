@@ -89,7 +89,8 @@ func (c *connection) readFile() (err error) {
 		return err
 	}
 	// A comment that is joined to one of clientProperties is always an error, and never a doubt.
-	if f.settings, _, err = parseProperties(c.file, text, newSettingNames(clientProperties)); err != nil {
+	f.settings, _, err = parseProperties(c.file, text, newSettingNames(clientProperties))
+	if err != nil {
 		return err
 	}
 	if len(f.settings) == 0 && !c.flags.Changed("brokers") { // a failed export must not select the default brokers
@@ -102,7 +103,8 @@ func (c *connection) readFile() (err error) {
 		return err
 	}
 	if servers, ok := f.get("bootstrap.servers"); ok && !c.flags.Changed("brokers") {
-		if c.brokers = splitList(servers); len(c.brokers) == 0 {
+		c.brokers = splitList(servers)
+		if len(c.brokers) == 0 {
 			return f.problem("bootstrap.servers", "must name at least one broker")
 		}
 	}

@@ -41,7 +41,8 @@ func (b *kafkaBroker) readAccess(a *serveAccess, certificates bool) (on bool, er
 	}
 	anonymousSuperUser := false
 	for user := range strings.SplitSeq(superUsers.value, ";") {
-		if user = strings.TrimPrefix(strings.TrimSpace(user), "User:"); user != "" {
+		user = strings.TrimPrefix(strings.TrimSpace(user), "User:")
+		if user != "" {
 			b.setFlag(superUsers.setting, "super-user", user)
 			anonymousSuperUser = anonymousSuperUser || user == "ANONYMOUS"
 		}
@@ -201,7 +202,8 @@ func parseJAAS(text string) (module string, options []loginOption, err error) {
 	var tokens []jaasToken
 	for {
 		var t jaasToken
-		if t, text, err = nextJAASToken(text); err != nil {
+		t, text, err = nextJAASToken(text)
+		if err != nil {
 			return "", nil, err
 		}
 		if t == (jaasToken{}) {
@@ -236,7 +238,8 @@ type jaasToken struct {
 func nextJAASToken(s string) (t jaasToken, rest string, err error) {
 	const blanks = " \t\r\n\f"
 	for {
-		if s = strings.TrimLeft(s, blanks); strings.HasPrefix(s, "/*") {
+		s = strings.TrimLeft(s, blanks)
+		if strings.HasPrefix(s, "/*") {
 			_, s, _ = strings.Cut(s[2:], "*/")
 		} else if strings.HasPrefix(s, "//") {
 			_, s, _ = strings.Cut(s, "\n")

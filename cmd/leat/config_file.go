@@ -193,10 +193,12 @@ func (c *serveConfig) readFile(names settingNames, getenv func(string) string) (
 	if line := firstLine(text, func(l []byte) bool { return !utf8.Valid(l) }); line > 0 {
 		return nil, usagef("%s:%d: is not UTF-8: save the file as UTF-8", file, line)
 	}
-	if settings, err = parseYAML(file, text, names); err != nil {
+	settings, err = parseYAML(file, text, names)
+	if err != nil {
 		return nil, err
 	}
-	if c.commented, err = names.checkYAMLComments(file, text); err != nil {
+	c.commented, err = names.checkYAMLComments(file, text)
+	if err != nil {
 		return nil, err
 	}
 	return settings, expandEnv(file, settings, getenv)
@@ -218,7 +220,8 @@ func readConfigText(file string) ([]byte, error) {
 func firstLine(text []byte, match func(line []byte) bool) int {
 	n := 0
 	for line := range bytes.Lines(text) {
-		if n++; match(line) {
+		n++
+		if match(line) {
 			return n
 		}
 	}
@@ -407,7 +410,8 @@ func splitLines(text []byte) []string {
 // a line to which another setting is joined.
 func parseProperties(file string, text []byte, names settingNames) (out []setting, commented []commentedSetting, err error) {
 	if !utf8.Valid(text) {
-		if text, err = charmap.ISO8859_1.NewDecoder().Bytes(text); err != nil {
+		text, err = charmap.ISO8859_1.NewDecoder().Bytes(text)
+		if err != nil {
 			return nil, nil, usagef("%s: %w", file, err)
 		}
 	}
@@ -430,7 +434,8 @@ func parseProperties(file string, text []byte, names settingNames) (out []settin
 		var joined strings.Builder
 		for isContinued(line) {
 			joined.WriteString(line[:len(line)-1])
-			if line, i = "", i+1; i < len(lines) {
+			line, i = "", i+1
+			if i < len(lines) {
 				line = strings.TrimLeft(lines[i], blanks)
 			}
 		}

@@ -62,7 +62,8 @@ func fromKafka(c *serveConfig, in []setting, flags *pflag.FlagSet, getenv func(s
 	b := newKafkaBroker(c.file, in, flags)
 	b.listenerNames = append(b.listenerNames, listenerNames(c.listeners)...)
 	if b.isNode {
-		if b.nodeID, err = c.cluster.resolveNodeID(flags, in, getenv); err != nil {
+		b.nodeID, err = c.cluster.resolveNodeID(flags, in, getenv)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -136,7 +137,8 @@ func (c *kafkaConfig) inProperty(value string) (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("%q must be an integer", value)
 		}
-		if value = "-1"; n >= 0 {
+		value = "-1"
+		if n >= 0 {
 			value = strconv.FormatInt(n*c.millis, 10)
 		}
 	}
@@ -312,7 +314,8 @@ func (b *kafkaBroker) secure(c *serveConfig) (err error) {
 	if err != nil {
 		return err
 	}
-	if c.kafkaListeners, err = b.translateOthers(); err != nil {
+	c.kafkaListeners, err = b.translateOthers()
+	if err != nil {
 		return err
 	}
 	return b.accountForUnread(usesTLS, authenticates)
@@ -325,7 +328,8 @@ func (b *kafkaBroker) secureListener(usesTLS bool, t *serveTLS, a *serveAccess) 
 	}
 	certificates := false
 	if usesTLS {
-		if certificates, err = b.readTLS(t); err != nil {
+		certificates, err = b.readTLS(t)
+		if err != nil {
 			return false, err
 		}
 	}

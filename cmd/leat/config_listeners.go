@@ -258,7 +258,8 @@ func (b *kafkaBroker) listen() error {
 		if host == "" {
 			host, _, _ = net.SplitHostPort(b.clients.addr)
 			if isWildcard(host) {
-				if host, err = os.Hostname(); err != nil {
+				host, err = os.Hostname()
+				if err != nil {
 					return fmt.Errorf("%s: advertised.listeners has no host: %w", b.file, err)
 				}
 			}

@@ -148,7 +148,8 @@ func (p securityProperty) isNeutral(value string) bool {
 
 // findSecurityProperty classifies a name without prefixes; ok is false if it is not about security.
 func findSecurityProperty(name string) (p securityProperty, ok bool) {
-	if p, ok = securityProperties[name]; ok {
+	p, ok = securityProperties[name]
+	if ok {
 		return p, true
 	}
 	if matchesProperty(harmlessProperties, name) {

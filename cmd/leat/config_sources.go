@@ -47,7 +47,8 @@ func (c *serveConfig) configure(flags *pflag.FlagSet, getenv func(string) string
 	}
 	credit(func(string) string { return c.file })
 	if c.cluster.nodeIDFromHost {
-		if c.cluster.nodeID, err = hostNodeID(getenv); err != nil {
+		c.cluster.nodeID, err = hostNodeID(getenv)
+		if err != nil {
 			return err
 		}
 	}
@@ -137,7 +138,8 @@ func (c *serveConfig) applyEnv(flags *pflag.FlagSet, getenv func(string) string)
 		if isRepeatable(f) { // its values may contain commas
 			s = setting{form: listSetting}
 			for v := range strings.FieldsFuncSeq(value, func(r rune) bool { return r == ';' || r == '\n' }) {
-				if v = strings.TrimSpace(v); v != "" {
+				v = strings.TrimSpace(v)
+				if v != "" {
 					s.values = append(s.values, v)
 				}
 			}
@@ -201,7 +203,8 @@ func expandEnv(file string, settings []setting, getenv func(string) string) erro
 			unset = cmp.Or(unset, m[1])
 			return reference
 		}
-		if inserted += len(value); inserted > configFileBytesMax {
+		inserted += len(value)
+		if inserted > configFileBytesMax {
 			return ""
 		}
 		return value
@@ -212,7 +215,8 @@ func expandEnv(file string, settings []setting, getenv func(string) string) erro
 			unset = ""
 			s.escaped = s.escaped || strings.Contains(s.values[i], "$${")
 			s.unexpanded = s.unexpanded || strings.Contains(envReference.ReplaceAllString(s.values[i], " "), "${")
-			if s.values[i] = envReference.ReplaceAllStringFunc(s.values[i], expand); inserted > configFileBytesMax {
+			s.values[i] = envReference.ReplaceAllStringFunc(s.values[i], expand)
+			if inserted > configFileBytesMax {
 				return s.problem(file, "environment variables add more than %s to the file", bytesize.Format(configFileBytesMax))
 			}
 			if unset != "" {

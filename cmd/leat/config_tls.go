@@ -43,7 +43,8 @@ func (b *kafkaBroker) keystore(t *serveTLS) error {
 		}
 		b.take("", "ssl.keystore.type")
 		var err error
-		if t.keyText, err = b.inlinePEM(key, "tls-key"); err == nil {
+		t.keyText, err = b.inlinePEM(key, "tls-key")
+		if err == nil {
 			t.certText, err = b.inlinePEM(chain, "tls-cert")
 		}
 		return err

@@ -278,7 +278,8 @@ func (l *login) options() ([]kgo.Opt, error) {
 	password := l.password
 	if l.passwordFile != "" {
 		var err error
-		if password, err = readSecret("--password-file", l.passwordFile, nil); err != nil {
+		password, err = readSecret("--password-file", l.passwordFile, nil)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -240,7 +240,8 @@ func (c *consoleConfig) start(ctx context.Context, flag string, pages http.Handl
 // prepare reads the shared password, if there is one, and checks that c.listen is safe to serve.
 func (c *consoleConfig) prepare(flag string, files *serveTLS, insecure bool) (at *net.TCPAddr, password string, err error) {
 	if c.passwordFile != "" {
-		if password, err = readSecret("--console-password-file", c.passwordFile, nil); err != nil {
+		password, err = readSecret("--console-password-file", c.passwordFile, nil)
+		if err != nil {
 			return nil, "", err
 		}
 	}

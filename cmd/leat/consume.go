@@ -180,7 +180,8 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	if c.exitAtEnd {
-		if p.left, err = begin.resolve(within, client, chosen, c.committed); err != nil {
+		p.left, err = begin.resolve(within, client, chosen, c.committed)
+		if err != nil {
 			return nil, err
 		}
 		if c.group != "" {

@@ -130,7 +130,8 @@ func (s start) resolve(ctx context.Context, client *kgo.Client, partitions map[s
 	}
 	var times admin.Offsets
 	if s.kind == fromTime {
-		if times, err = listOffsets(ctx, client, partitions, s.at.UnixMilli(), false); err != nil {
+		times, err = listOffsets(ctx, client, partitions, s.at.UnixMilli(), false)
+		if err != nil {
 			err = fmt.Errorf("listing offsets by time: %w", err)
 			if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kerr.RequestTimedOut) || errors.Is(err, kerr.KafkaStorageError) {
 				err = hintf(err, tieredHint)
@@ -152,7 +153,8 @@ func (s start) resolve(ctx context.Context, client *kgo.Client, partitions map[s
 			case fromTail:
 				sp.from = sp.to - s.offset
 			case fromTime:
-				if sp.from = times.Of(topic, n).At; sp.from < 0 { // all records are older
+				sp.from = times.Of(topic, n).At
+				if sp.from < 0 { // all records are older
 					sp.from = sp.to
 				}
 			}

@@ -144,11 +144,13 @@ func (d *directory) open(ctx context.Context, logger *slog.Logger) (_ *inprocess
 	cfg, releaseBucket := leat.Config{Dir: d.path, ReadOnly: true, Logger: logger}, func() {}
 	if d.bucket != "" {
 		cfg.Remote = new(leat.RemoteConfig)
-		if cfg.Remote.Bucket, releaseBucket, err = openBucket("--dir-bucket", d.bucket, keyFile(d.keyFile)); err != nil {
+		cfg.Remote.Bucket, releaseBucket, err = openBucket("--dir-bucket", d.bucket, keyFile(d.keyFile))
+		if err != nil {
 			return nil, err
 		}
 	}
-	if d.stopped, err = leat.Open(ctx, cfg); err != nil {
+	d.stopped, err = leat.Open(ctx, cfg)
+	if err != nil {
 		releaseBucket()
 		return nil, err
 	}

@@ -50,7 +50,8 @@ func (a *app) eraseCommand() *cobra.Command {
 				fmt.Fprintln(a.stderr, name)
 			}
 		})
-		if bars.end(); err != nil {
+		bars.end()
+		if err != nil {
 			return err
 		}
 		errs := []error{a.print(erasure{len(left.Failed) == 0, nonNil(left.Tombstones), nonNil(left.Postponed)}, func(w io.Writer) {
@@ -100,8 +101,10 @@ func (a *app) pollErasure(client *kgo.Client) eraseapi.Poll {
 		defer cancel()
 		for {
 			var resp kmsg.Response
-			if resp, err = ask(ctx, eraseapi.Request(id)); err == nil {
-				if nodes, err = parseErasure(resp.(*kmsg.DescribeProducersResponse)); !kerr.IsRetriable(err) {
+			resp, err = ask(ctx, eraseapi.Request(id))
+			if err == nil {
+				nodes, err = parseErasure(resp.(*kmsg.DescribeProducersResponse))
+				if !kerr.IsRetriable(err) {
 					return nodes, err
 				}
 			}

@@ -97,7 +97,8 @@ func (v decimalValue) Set(s string) error {
 func splitList(s string) []string {
 	var out []string
 	for e := range strings.SplitSeq(s, ",") {
-		if e = strings.TrimSpace(e); e != "" {
+		e = strings.TrimSpace(e)
+		if e != "" {
 			out = append(out, e)
 		}
 	}

@@ -253,7 +253,8 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 			})
 		}
 		_ = all.Wait() // the errors are in errs
-		if groups = slices.DeleteFunc(groups, func(g *describedGroup) bool { return g == nil }); len(groups) == 0 {
+		groups = slices.DeleteFunc(groups, func(g *describedGroup) bool { return g == nil })
+		if len(groups) == 0 {
 			return errors.Join(errs...)
 		}
 		err := a.print(groups, func(w io.Writer) {

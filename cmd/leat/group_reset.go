@@ -88,7 +88,8 @@ func (a *app) groupResetCommand() *cobra.Command {
 			c.reset = admin.Reset{Kind: admin.ShiftBy, N: c.shift}
 		}
 		if c.time != "" {
-			if c.at, err = parseTime(c.time, time.Now()); err != nil {
+			c.at, err = parseTime(c.time, time.Now())
+			if err != nil {
 				return usagef("--to-time: %w", err)
 			}
 		}
@@ -145,7 +146,8 @@ func (a *app) groupReset(ctx context.Context, client *kgo.Client, group string, 
 	}
 	r := resetGroup{Group: group, Executed: c.execute, Partitions: []resetPartition{}}
 	if len(chosen) > 0 {
-		if r.Partitions, err = c.resolve(ctx, client, chosen, commits); err != nil {
+		r.Partitions, err = c.resolve(ctx, client, chosen, commits)
+		if err != nil {
 			return err
 		}
 	}
@@ -198,7 +200,8 @@ func (c *resetConfig) resolve(ctx context.Context, client *kgo.Client, chosen ma
 	}
 	times := all
 	if !c.at.IsZero() {
-		if times, err = (start{kind: fromTime, at: c.at}).resolve(ctx, client, chosen, false); err != nil {
+		times, err = (start{kind: fromTime, at: c.at}).resolve(ctx, client, chosen, false)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -210,7 +213,8 @@ func (c *resetConfig) resolve(ctx context.Context, client *kgo.Client, chosen ma
 				p.Before, before = &o.At, o.At
 			}
 			var ok bool
-			if p.After, ok = c.reset.Offset(before, all[topic][n].from, all[topic][n].to, times[topic][n].from); !ok {
+			p.After, ok = c.reset.Offset(before, all[topic][n].from, all[topic][n].to, times[topic][n].from)
+			if !ok {
 				return nil, hintf(fmt.Errorf("topic %q partition %d: no committed offset to shift", topic, n),
 					"specify only partitions with a committed offset, or use --to-offset")
 			}

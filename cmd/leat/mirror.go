@@ -187,7 +187,8 @@ func (a *app) mirrorRunCommand() *cobra.Command {
 		}
 		if metrics != "" {
 			var server *webServer
-			if server, err = serveMirrorMetrics(ctx, m, metrics, insecure, logger); err != nil {
+			server, err = serveMirrorMetrics(ctx, m, metrics, insecure, logger)
+			if err != nil {
 				return err
 			}
 			defer func() { err = errors.Join(err, server.close()) }()

@@ -132,7 +132,8 @@ func (c *produceConfig) reader(r io.Reader) (*recordReader, error) {
 	if !c.hasDelimiter && c.encoding != encodingBinary {
 		delimiter = "" // any line ending
 	}
-	if r, err = decodeInput(r, c.encoding); err != nil {
+	r, err = decodeInput(r, c.encoding)
+	if err != nil {
 		return nil, usagef("--encoding %w", err)
 	}
 	rr := newRecordReader(r, delimiter, int(c.maxRecordBytes))
@@ -541,7 +542,8 @@ func (a *app) stallLimit() time.Duration {
 func (p *production) sending() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.pending++; p.pending == 1 {
+	p.pending++
+	if p.pending == 1 {
 		p.progress = time.Now()
 	}
 }

@@ -134,7 +134,8 @@ func writeQueue(w io.Writer, q *admin.Queue) {
 	if q.Dead > 0 {
 		fmt.Fprintf(w, ", %d dead and not yet moved", q.Dead)
 	}
-	if fmt.Fprintf(w, ", workers %s", knownCount(q.Workers)); q.Paused {
+	fmt.Fprintf(w, ", workers %s", knownCount(q.Workers))
+	if q.Paused {
 		fmt.Fprint(w, ", paused")
 	}
 	fmt.Fprintln(w)

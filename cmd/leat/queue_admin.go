@@ -88,7 +88,8 @@ func (a *app) changeEach(kind string, names []string, verb string, change func(n
 	done, errs := []map[string]any{}, []error{}
 	for _, name := range names {
 		err := change(name)
-		if errs = append(errs, err); err == nil {
+		errs = append(errs, err)
+		if err == nil {
 			done = append(done, map[string]any{kind: name, verb: true})
 		}
 	}

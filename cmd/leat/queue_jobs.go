@@ -83,7 +83,8 @@ func (a *app) queueJobsCommand() *cobra.Command {
 	f.IntVarP(&req.Limit, "limit", "n", 50, "list up to this `number` of jobs, at most 1000")
 	f.StringVar(&req.Page, "page", "", "continue at the `token` that the previous page has printed")
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
-		if req.State, err = parseState(state); err != nil {
+		req.State, err = parseState(state)
+		if err != nil {
 			return err
 		} else if req.Limit < 1 || req.Limit > queueapi.LimitMax {
 			return usagef("--limit %d must be from 1 to %d", req.Limit, queueapi.LimitMax)
@@ -93,7 +94,8 @@ func (a *app) queueJobsCommand() *cobra.Command {
 	cmd.RunE = a.withPatientClient(func(ctx context.Context, client *kgo.Client, args []string) error {
 		req.Group = args[0]
 		page, failed := admin.Jobs(ctx, client, req)
-		if failed = annotate(withQueueHint(failed, req.Group), "", "queue %q", req.Group); failed != nil && len(page.Jobs) == 0 && page.Next == "" {
+		failed = annotate(withQueueHint(failed, req.Group), "", "queue %q", req.Group)
+		if failed != nil && len(page.Jobs) == 0 && page.Next == "" {
 			return failed
 		}
 		out := listedJobs{[]listedJob{}, page.Next}
@@ -175,7 +177,8 @@ func (a *app) queueRescheduleCommand() *cobra.Command {
 		if d, notDuration := time.ParseDuration(at); notDuration == nil {
 			t, err = time.Now().Add(d), nil
 		}
-		if req.At = t.UnixMilli(); err != nil {
+		req.At = t.UnixMilli()
+		if err != nil {
 			return usagef("--at %w", err)
 		}
 		return nil
@@ -208,7 +211,8 @@ func (a *app) jobAction(cmd *cobra.Command, req *queueapi.Request, verb, deadVer
 		for _, req.Job = range ids {
 			req.Job.Dead = dead || cmd.CalledAs() == "discard"
 			result, err := a.change(ctx, client, req)
-			if errs = append(errs, annotate(err, "", "queue %q", req.Group)); result.State != "" {
+			errs = append(errs, annotate(err, "", "queue %q", req.Group))
+			if result.State != "" {
 				done = append(done, changedJob{req.Job.String(), result.State, err == nil})
 			}
 		}

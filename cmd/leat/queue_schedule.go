@@ -53,7 +53,8 @@ func (a *app) scheduleListCommand() *cobra.Command {
 		out := []listedSchedule{}
 		for _, s := range all {
 			l := listedSchedule{s.Name, "", s.Cron, s.TimeZone, s.CatchUp, admin.FormatMillis(s.Last), admin.FormatMillis(s.Next), s.Error, jsonRecord(s.Key, s.Value, s.Headers)}
-			if l.Topic = s.Topic; s.Every != 0 {
+			l.Topic = s.Topic
+			if s.Every != 0 {
 				l.Every = s.Every.String()
 			}
 			out = append(out, l)
@@ -92,7 +93,8 @@ func (a *app) scheduleSetCommand() *cobra.Command {
 		if s.Topic == "" || (s.Every == 0) == (s.Cron == "") {
 			return usagef("a schedule needs --topic, and either --every or --cron")
 		}
-		if s.Name, s.Value = args[0], []byte(value); f.Changed("key") {
+		s.Name, s.Value = args[0], []byte(value)
+		if f.Changed("key") {
 			s.Key = []byte(key)
 		}
 		for _, h := range headers {

@@ -61,7 +61,8 @@ func (a *app) withSelection(cmd *cobra.Command, op queueapi.Op, verb, deadVerb s
 		if !selects() {
 			return namedArgs(cmd, args)
 		}
-		if req.State, err = parseState(state); f.Changed("key") {
+		req.State, err = parseState(state)
+		if f.Changed("key") {
 			req.Key = []byte(key)
 		}
 		dead, _ := f.GetBool("dead") // jobAction has defined it
@@ -83,7 +84,8 @@ func (a *app) withSelection(cmd *cobra.Command, op queueapi.Op, verb, deadVerb s
 		return nil
 	}
 	runSelected := a.withPatientConnection(func(ctx context.Context, client *kgo.Client, args []string) error {
-		if req.Group = args[0]; req.State == queue.Dead {
+		req.Group = args[0]
+		if req.State == queue.Dead {
 			verb = deadVerb
 		}
 		return a.changeJobs(ctx, client, req, verb)

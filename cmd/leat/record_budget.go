@@ -96,7 +96,8 @@ func (b *decodeBudget) release(fetches kgo.Fetches) {
 	})
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.held -= size; b.held < 0 || time.Since(b.admitted) > decodeIdle {
+	b.held -= size
+	if b.held < 0 || time.Since(b.admitted) > decodeIdle {
 		b.held = 0
 	}
 }

@@ -183,11 +183,13 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	}
 	r := ready{Listen: c.listen, Advertise: c.advertise, Dir: c.dir}
 	var serveClients func(ctx context.Context, log *leat.Log, ready func()) error
-	if cfg.Cluster, err = c.cluster.config(c); err != nil {
+	cfg.Cluster, err = c.cluster.config(c)
+	if err != nil {
 		return err
 	}
 	var releaseBucket func()
-	if cfg.Remote, releaseBucket, err = c.remoteConfig(); err != nil {
+	cfg.Remote, releaseBucket, err = c.remoteConfig()
+	if err != nil {
 		return err
 	}
 	defer releaseBucket()

@@ -105,7 +105,8 @@ func (a *serveAccess) password() (string, error) {
 	password := a.adminPassword
 	if a.adminPasswordFile != "" {
 		var err error
-		if password, err = readSecret("--admin-password-file", a.adminPasswordFile, nil); err != nil {
+		password, err = readSecret("--admin-password-file", a.adminPasswordFile, nil)
+		if err != nil {
 			return "", err
 		}
 	}

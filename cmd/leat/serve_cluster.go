@@ -179,7 +179,8 @@ type nodeIDFlag struct {
 }
 
 func (f nodeIDFlag) Set(s string) error {
-	if *f.fromHost = s == nodeIDFromHost; *f.fromHost {
+	*f.fromHost = s == nodeIDFromHost
+	if *f.fromHost {
 		return nil
 	}
 	return f.Value.Set(s)
@@ -215,7 +216,8 @@ func (c *serveCluster) resolveNodeID(flags *pflag.FlagSet, file []setting, geten
 func hostNodeID(getenv func(string) string) (id uint64, err error) {
 	host := getenv("HOSTNAME")
 	if host == "" {
-		if host, err = os.Hostname(); err != nil {
+		host, err = os.Hostname()
+		if err != nil {
 			return 0, fmt.Errorf("--node-id %s: %w", nodeIDFromHost, err)
 		}
 	}

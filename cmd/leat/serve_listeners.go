@@ -180,7 +180,8 @@ func (l *serveListener) load(adminPassword string) (err error) {
 	if l.listen == "" {
 		return usagef("no address: set --listener %s.listen=host:port", abridge(l.name, nameRunesMax))
 	}
-	if l.tlsConfig, err = l.tls.load(); err != nil {
+	l.tlsConfig, err = l.tls.load()
+	if err != nil {
 		return err
 	}
 	l.access.adminPassword, l.access.option, l.access.listenerOption = adminPassword, nil, nil
@@ -202,7 +203,8 @@ func (c *serveConfig) clusterListeners() (all []leat.KafkaListener) {
 // closeListeners, also after an error.
 func (c *serveConfig) bindListeners() (err error) {
 	for _, l := range c.extra {
-		if l.ln, err = l.tls.listen(l.listenFlag(), l.listen, l.insecure); err != nil {
+		l.ln, err = l.tls.listen(l.listenFlag(), l.listen, l.insecure)
+		if err != nil {
 			return err
 		}
 	}

@@ -65,7 +65,8 @@ func (a *app) rowPrinter(topic, format string, d *recordDecoder, text func(*kgo.
 	}
 	if a.json || format != "" {
 		var err error
-		if write, err = a.recordWriter(&consumeConfig{output: "raw", format: format}, d); err != nil {
+		write, err = a.recordWriter(&consumeConfig{output: "raw", format: format}, d)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -244,7 +244,8 @@ func (t *describedTopic) write(w io.Writer, allConfigs bool) {
 		if c.IsDefault && !allConfigs {
 			continue
 		}
-		if shown++; shown == 1 {
+		shown++
+		if shown == 1 {
 			fmt.Fprintln(w)
 			row(w, "CONFIG", "VALUE", "SOURCE")
 		}
@@ -420,7 +421,8 @@ func (a *app) topicAlterCommand() *cobra.Command {
 	cmd.RunE = a.withAdmin(func(ctx context.Context, adm *kadm.Client, topics []string) error {
 		var failed error
 		if len(changes) > 0 {
-			if topics, failed = alterConfigs(ctx, adm, changes, dryRun, topics); len(topics) == 0 {
+			topics, failed = alterConfigs(ctx, adm, changes, dryRun, topics)
+			if len(topics) == 0 {
 				return failed
 			}
 		}

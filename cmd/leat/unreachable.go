@@ -88,7 +88,8 @@ func (c *connection) diagnose(ctx context.Context) (causes, hints []string) {
 	var config *tls.Config
 	if c.usesTLS() {
 		var err error
-		if config, err = c.tlsFiles.Client(); err != nil {
+		config, err = c.tlsFiles.Client()
+		if err != nil {
 			return nil, nil // the files have changed since the client read them, and its own error is reported
 		}
 	}

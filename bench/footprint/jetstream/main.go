@@ -34,13 +34,16 @@ type log struct {
 func start(o *server.Options) (l *log, err error) {
 	o.JetStream, o.NoLog, o.NoSigs = true, true, true
 	l = &log{failed: make(chan error, 1)}
-	if l.server, err = server.NewServer(o); err != nil {
+	l.server, err = server.NewServer(o)
+	if err != nil {
 		return nil, err
 	}
-	if l.server.Start(); !l.server.ReadyForConnections(time.Minute) {
+	l.server.Start()
+	if !l.server.ReadyForConnections(time.Minute) {
 		return nil, errors.New("the server did not start")
 	}
-	if l.conn, err = nats.Connect("", nats.InProcessServer(l.server)); err != nil {
+	l.conn, err = nats.Connect("", nats.InProcessServer(l.server))
+	if err != nil {
 		return nil, err
 	}
 	l.js, err = jetstream.New(l.conn, jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, _ *nats.Msg, err error) {
@@ -146,7 +149,8 @@ func cluster(ctx context.Context, dirs, addrs []string) error {
 	for i := 0; i < load.Partitions; i++ {
 		attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
 		_, err := l.js.CreateOrUpdateStream(attempt, jetstream.StreamConfig{Name: fmt.Sprint("t", i), Storage: jetstream.FileStorage, Replicas: len(dirs)})
-		if cancel(); err != nil && ctx.Err() != nil {
+		cancel()
+		if err != nil && ctx.Err() != nil {
 			return err
 		}
 		if err != nil { // the cluster is still forming

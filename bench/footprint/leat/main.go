@@ -38,7 +38,8 @@ func open(ctx context.Context, o load.Options) (load.Log, error) {
 		return nil, err
 	}
 	l := &log{Log: opened, o: o}
-	if l.topic, err = openTopic(ctx, opened, topic); err == nil {
+	l.topic, err = openTopic(ctx, opened, topic)
+	if err == nil {
 		l.producer, err = l.NewProducer()
 	}
 	if err != nil {
@@ -53,7 +54,8 @@ func (l *log) Produce(ctx context.Context, records load.Records) error {
 		r.Headers = []leat.Header{leat.NotBefore(time.Now().Add(24 * time.Hour))}
 	}
 	for i := range records.Count {
-		if r.Value = records.Value(i); records.Keys > 0 {
+		r.Value = records.Value(i)
+		if records.Keys > 0 {
 			r.Key = strconv.AppendInt(r.Key[:0], int64(i%records.Keys), 10)
 		}
 		if !records.Sync {
