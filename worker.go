@@ -171,7 +171,7 @@ func WithShutdownTimeout(d time.Duration) WorkOption {
 }
 
 // WithPriority acquires records from a topic only while the topics listed before it have none available.
-// Jobs that were already acquired run first. By default all partitions take turns.
+// Jobs that were already acquired run first. By default all partitions are served round-robin.
 func WithPriority() WorkOption { return func(c *workConfig) { c.Priority = true } }
 
 // WithRateLimit limits this worker to perSecond jobs per second on average, by the Log's clock, and to burst jobs at once.

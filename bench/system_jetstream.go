@@ -190,15 +190,15 @@ type jetStreamProducer struct {
 	conn     *nats.Conn
 	js       jetstream.JetStream
 	subjects []string
-	turn     int
+	rotation int
 	failed   atomic.Pointer[error]
 }
 
 // choose returns the stream of a record.
 func (p *jetStreamProducer) choose(key []byte) int {
 	if key == nil {
-		p.turn++
-		return p.turn % len(p.subjects)
+		p.rotation++
+		return p.rotation % len(p.subjects)
 	}
 	h := fnv.New32a()
 	h.Write(key) // a hash never fails

@@ -104,7 +104,7 @@
 //
 //   - Failed logins are throttled. A SCRAM client that keeps retrying an old password therefore
 //     slows the same user's other clients at that address.
-//   - Logins over the limit wait their turn. If the wait would exceed 10 s, leat closes the
+//   - Logins over the limit are queued. If the wait would exceed 10 s, leat closes the
 //     connection.
 //   - If the same password is set again, the user's connections stay open.
 //

@@ -28,7 +28,7 @@ const (
 // shareCall is what ShareFetch and ShareAcknowledge have in common: a request in a share session.
 type shareCall struct {
 	conn       *conn
-	turn       *shareTurn // set by open, like session
+	use        *sessionUse // set by open, like session
 	session    *shareSession
 	key        shareKey
 	lockMillis int32
@@ -85,14 +85,14 @@ func (s *shareCall) name(place sharePlace, batches []ackBatch) {
 	p.batches = append(p.batches, batches...)
 }
 
-// open waits for the request's turn in its session. Unless it fails, the caller must call close.
+// open waits until the request may use its session. Unless it fails, the caller must call close.
 func (s *shareCall) open(epoch int32) (err error) {
-	s.turn, err = s.conn.server.shareSessions.take(s.conn, s.key, epoch)
+	s.use, err = s.conn.server.shareSessions.take(s.conn, s.key, epoch)
 	if err != nil {
 		return err
 	}
-	s.turn.begin()
-	s.session = s.turn.session
+	s.use.begin()
+	s.session = s.use.session
 	for _, p := range s.parts {
 		if known := s.session.parts[p.sharePlace]; known != nil {
 			p.sharePartition = known
@@ -101,9 +101,9 @@ func (s *shareCall) open(epoch int32) (err error) {
 	return nil
 }
 
-// close ends the request's turn and, with the final epoch, the session.
+// close ends the request's use of its session and, with the final epoch, the session.
 func (s *shareCall) close(epoch int32) {
-	defer s.turn.end()
+	defer s.use.end()
 	if epoch == sessionEpochNone {
 		s.session.release(s.conn, queue.Release)
 	} else {

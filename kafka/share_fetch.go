@@ -154,7 +154,7 @@ func (f *shareFetcher) await(ctx context.Context, poll *longPoll) error {
 		} else if slices.ContainsFunc(f.parts, func(p *sharePart) bool { return p.downloading }) {
 			poll.extend(downloadWait)
 		}
-		if !poll.wait(f.session.wake, f.turn.superseded) {
+		if !poll.wait(f.session.wake, f.use.superseded) {
 			return nil
 		}
 		if f.authz != nil && f.authz != c.currentAuthz() {

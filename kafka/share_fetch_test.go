@@ -61,7 +61,7 @@ func TestShareFetchLimits(t *testing.T) {
 		require.Equal(x, "a#1", m.fetch(m.request(1, 0, 1, 2)))
 		req := m.request(10)
 		req.MaxBytes, req.MaxWaitMillis = 2500, 0
-		require.Equal(x, "w       #1 x       #1", m.fetch(req), "the partitions take turns, and an empty one is skipped")
+		require.Equal(x, "w       #1 x       #1", m.fetch(req), "the partitions alternate, and an empty one is skipped")
 		require.Equal(x, "b#1 y       #1 z       #1", m.fetch(m.request(3)))
 
 		req = m.request(10)

@@ -29,11 +29,11 @@ type shareSession struct {
 
 	// Guarded by shareSessions.mu:
 	owner       *conn
-	epoch       int32      // expected in the next request
-	last        *shareTurn // nil before the first request
-	lockedUntil time.Time  // the latest of its partitions
+	epoch       int32       // expected in the next request
+	last        *sessionUse // nil before the first request
+	lockedUntil time.Time   // the latest of its partitions
 
-	// Owned by the request whose turn it is:
+	// Owned by the request that is using the session:
 	parts    map[sharePlace]*sharePartition // includes forgotten partitions that may have locks
 	fetched  []*sharePartition
 	next     int  // the index in fetched at which the next search for records begins
@@ -62,17 +62,17 @@ type sharePartition struct {
 	lockedUntil time.Time
 }
 
-// shareTurn is one request's exclusive use of a session. Requests take their turns in epoch order,
+// sessionUse is one request's exclusive use of a session. Requests use the session in epoch order,
 // even if they arrive on different connections.
-type shareTurn struct {
+type sessionUse struct {
 	session    *shareSession
-	before     <-chan struct{} // done of the previous turn, or nil
-	superseded chan struct{}   // closed when the next turn is taken, which ends a long poll
+	before     <-chan struct{} // done of the previous use, or nil
+	superseded chan struct{}   // closed when the next use is queued, which ends a long poll
 	done       chan struct{}   // closed by end
 }
 
-func (s *shareSession) takeTurnLocked() *shareTurn {
-	t := &shareTurn{session: s, superseded: make(chan struct{}), done: make(chan struct{})}
+func (s *shareSession) queueUseLocked() *sessionUse {
+	t := &sessionUse{session: s, superseded: make(chan struct{}), done: make(chan struct{})}
 	if s.last != nil {
 		t.before = s.last.done
 		close(s.last.superseded)
@@ -81,14 +81,14 @@ func (s *shareSession) takeTurnLocked() *shareTurn {
 	return t
 }
 
-// begin waits for the previous turn. The caller must call end.
-func (t *shareTurn) begin() {
+// begin waits for the previous use. The caller must call end.
+func (t *sessionUse) begin() {
 	if t.before != nil {
 		<-t.before
 	}
 }
 
-func (t *shareTurn) end() { close(t.done) }
+func (t *sessionUse) end() { close(t.done) }
 
 // shareSessions is a server's share session cache (group.share.max.share.sessions).
 type shareSessions struct {
@@ -101,9 +101,9 @@ type shareSessions struct {
 
 var errShareSessionNotFound = &Error{ShareSessionNotFound, "The share session was not found."}
 
-// take checks a request's epoch, and returns its turn in the session. The first epoch opens a session,
+// take checks a request's epoch, and queues its use of the session. The first epoch opens a session,
 // or restarts it with its locks. With the final epoch, the caller must call release.
-func (ss *shareSessions) take(c *conn, key shareKey, epoch int32) (*shareTurn, error) {
+func (ss *shareSessions) take(c *conn, key shareKey, epoch int32) (*sessionUse, error) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	s := ss.byKey[key]
@@ -132,7 +132,7 @@ func (ss *shareSessions) take(c *conn, key shareKey, epoch int32) (*shareTurn, e
 		return nil, errorf(InvalidShareSessionEpoch, "the share session expects epoch %d, not %d", s.epoch, epoch)
 	}
 	s.epoch = max(epoch+1, 1) // wraps around
-	return s.takeTurnLocked(), nil
+	return s.queueUseLocked(), nil
 }
 
 func (ss *shareSessions) removeLocked(s *shareSession) {
@@ -140,7 +140,7 @@ func (ss *shareSessions) removeLocked(s *shareSession) {
 	delete(s.owner.shareSessions, s)
 }
 
-// noteLocks records how long a session's locks last. It must be the caller's turn.
+// noteLocks records how long a session's locks last. The caller must be using the session.
 func (ss *shareSessions) noteLocks(s *shareSession) {
 	var until time.Time
 	for _, p := range s.parts {
@@ -253,14 +253,14 @@ func (s *shareSession) update(c *conn, named []*sharePart, forgotten []kmsg.Shar
 
 // drop ends the sessions that a closed connection has opened.
 func (ss *shareSessions) drop(c *conn) {
-	var turns []*shareTurn
+	var uses []*sessionUse
 	ss.mu.Lock()
 	for s := range c.shareSessions {
 		ss.removeLocked(s)
-		turns = append(turns, s.takeTurnLocked())
+		uses = append(uses, s.queueUseLocked())
 	}
 	ss.mu.Unlock()
-	for _, t := range turns {
+	for _, t := range uses {
 		t.begin()
 		t.session.release(c, t.session.outcomeOnDisconnect(c.server))
 		t.end()

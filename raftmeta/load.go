@@ -103,8 +103,8 @@ func (l *load) pick(replica size, nodes []NodeID) (NodeID, bool) {
 }
 
 // place chooses the nodes of a new shard, in order of leader preference, and adds them to the load.
-// turn varies by shard, so that the shards led by one node do not all fail over to the same node.
-func (l *load) place(replica size, factor, turn int) ([]NodeID, bool) {
+// rotation varies by shard, so that the shards led by one node do not all fail over to the same node.
+func (l *load) place(replica size, factor, rotation int) ([]NodeID, bool) {
 	var nodes []NodeID
 	for range factor {
 		node, ok := l.pick(replica, nodes)
@@ -113,13 +113,13 @@ func (l *load) place(replica size, factor, turn int) ([]NodeID, bool) {
 		}
 		nodes = append(nodes, node)
 	}
-	nodes = l.order(nodes, turn)
+	nodes = l.order(nodes, rotation)
 	l.add(replica, nodes, nodes)
 	return nodes, true
 }
 
-// order puts the node that leads the fewest shards first, followed by the rest rotated by turn.
-func (l *load) order(nodes []NodeID, turn int) []NodeID {
+// order puts the node that leads the fewest shards first, followed by the rest, shifted by rotation.
+func (l *load) order(nodes []NodeID, rotation int) []NodeID {
 	nodes = slices.Sorted(slices.Values(nodes))
 	first := slices.MinFunc(nodes, func(a, b NodeID) int {
 		return cmp.Or(cmp.Compare(l.leaders[a], l.leaders[b]), cmp.Compare(a, b))
@@ -127,7 +127,7 @@ func (l *load) order(nodes []NodeID, turn int) []NodeID {
 	rest := slices.DeleteFunc(nodes, func(n NodeID) bool { return n == first })
 	ordered := []NodeID{first}
 	for i := range rest {
-		ordered = append(ordered, rest[(i+turn)%len(rest)])
+		ordered = append(ordered, rest[(i+rotation)%len(rest)])
 	}
 	return ordered
 }

@@ -340,21 +340,21 @@ func (c *catchUp) wake() {
 // The connection stays open between catchUps, until the peer closes it as idle or the node closes. Both nodes take a
 // connection that ends for a sign of a poor link, so closing it after each of many short backlogs would make them sick.
 type lane struct {
-	turn chan struct{} // capacity 1; held for a burst
-	conn *messageConn  // guarded by turn; nil until needed
+	lock chan struct{} // capacity 1; held for a burst
+	conn *messageConn  // guarded by lock; nil until needed
 }
 
-// acquire waits for the turn, in order of arrival.
+// acquire waits for the lane, in order of arrival.
 func (l *lane) acquire(ctx context.Context) error {
 	select {
-	case l.turn <- struct{}{}:
+	case l.lock <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (l *lane) release() { <-l.turn }
+func (l *lane) release() { <-l.lock }
 
 func (l *lane) close() {
 	if l.conn != nil {

@@ -225,7 +225,7 @@ func (f *followers) laneTo(addr string) *lane {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.lanes[addr] == nil {
-		f.lanes[addr] = &lane{turn: make(chan struct{}, 1)}
+		f.lanes[addr] = &lane{lock: make(chan struct{}, 1)}
 	}
 	return f.lanes[addr]
 }

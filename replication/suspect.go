@@ -14,8 +14,8 @@ import (
 // not block, and does nothing while that node has a connection for Raft messages to this one.
 //
 // The replica forgets its leader, so that it grants pre-votes. The successors, which should be
-// listed in the same order on all replicas, then take turns to campaign, half a tick apart. The
-// turns end when the term changes, the node reconnects, or two election timeouts have passed.
+// listed in the same order on all replicas, then campaign one after another, half a tick apart.
+// They stop when the term changes, the node reconnects, or two election timeouts have passed.
 //
 // A campaign is Raft's ordinary pre-vote, so a wrong suspicion deposes the leader only if a quorum
 // shares it.
@@ -31,25 +31,26 @@ func (s *Shard) Suspect(leader base.ReplicaID, node base.NodeID, successors []ba
 	}
 	s.forgotten.Store(&leader)
 	s.forgetLeader(term)
-	turn, turns := slices.Index(successors, s.replica), len(successors)
+	own, slots := slices.Index(successors, s.replica), len(successors)
 	n.wg.Go(func() {
 		defer s.suspected.CompareAndSwap(term, 0)
-		if turn >= 0 {
-			s.takeTurns(node, term, turn, turns)
+		if own >= 0 {
+			s.campaignInSlots(node, term, own, slots)
 		}
 	})
 }
 
-// takeTurns campaigns in one of every turns time slots, while term has no reachable leader.
-func (s *Shard) takeTurns(node base.NodeID, term uint64, turn, turns int) {
+// campaignInSlots campaigns in one of every slots time slots, while term has no reachable leader. own is the number
+// of that slot.
+func (s *Shard) campaignInSlots(node base.NodeID, term uint64, own, slots int) {
 	n := s.node
 	// A tick is at least a round trip. A pre-vote therefore reaches the next successor before its
-	// turn, and the two do not split the vote.
-	slot := n.cfg.Tick / 2
+	// slot, and the two do not split the vote.
+	slotTime := n.cfg.Tick / 2
 	// A replica that does not suspect the leader grants pre-votes after one election timeout.
 	end := time.Now().Add(2 * time.Duration(n.cfg.ElectionTicks) * n.cfg.Tick)
 	// The first half slot lets the other replicas forget the leader.
-	timer := time.NewTimer(slot/2 + time.Duration(turn)*slot)
+	timer := time.NewTimer(slotTime/2 + time.Duration(own)*slotTime)
 	defer timer.Stop()
 	for {
 		select {
@@ -61,7 +62,7 @@ func (s *Shard) takeTurns(node base.NodeID, term uint64, turn, turns int) {
 			return
 		}
 		s.expireElectionTimer()
-		timer.Reset(time.Duration(turns) * slot)
+		timer.Reset(time.Duration(slots) * slotTime)
 	}
 }
 

@@ -58,7 +58,7 @@ func TestSuspectElectsSuccessor(t *testing.T) {
 					followers[i].intercept(func(m *pb.Message) bool { return m.Type != pb.Replicate || m.Term > term })
 				}
 				c.produce(100, 0, 1, 10)
-				time.Sleep(time.Microsecond) // so that no turn coincides with a tick
+				time.Sleep(time.Microsecond) // so that no slot coincides with a tick
 				leader.close()
 				synctest.Wait()
 
@@ -132,7 +132,7 @@ func TestSuspectKeepsLiveLeader(t *testing.T) {
 		c.net.Reset(a, b)
 		synctest.Wait()
 		suspect()
-		// Each of the 20 turns yields one pre-vote, and the ticks that are left over may yield another.
+		// Each of the 20 slots yields one pre-vote, and the ticks that are left over may yield another.
 		require.InDelta(t, 30, preVotesIn(21), 10)
 		require.LessOrEqual(t, preVotesIn(40), 5, "only the election timeout is left")
 

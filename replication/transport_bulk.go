@@ -19,8 +19,8 @@ const (
 	controlIdle = time.Minute
 	// queuedBytesMax is the size from which an entryQueue drops messages. Raft resends them.
 	queuedBytesMax = 128 << 20
-	// turnBytes is the size of the entries after which a shard yields the connection to the next.
-	turnBytes = 1 << 20
+	// sliceBytes is the size of the entries after which a shard yields the connection to the next.
+	sliceBytes = 1 << 20
 )
 
 // peerConn sends the messages of one of dragonboat's queues to a peer. It is not safe for concurrent use.
@@ -103,8 +103,8 @@ func entryBytes(messages ...pb.Message) (n int) {
 	return n
 }
 
-// entryQueue holds Replicate messages, in order for each follower. The followers take turns, so that a busy shard
-// does not delay the others.
+// entryQueue holds Replicate messages, in order for each follower. It serves the followers round-robin, so that a
+// busy shard does not delay the others.
 type entryQueue struct {
 	limit int // queuedBytesMax, scaled
 
@@ -178,28 +178,28 @@ func (q *entryQueue) drain(write func([]pb.Message) error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for len(q.streams) > 0 && q.err == nil {
-		turn := q.takeLocked()
+		slice := q.takeLocked()
 		q.mu.Unlock()
-		err := write(turn)
+		err := write(slice)
 		q.mu.Lock()
 		q.err = err
-		if entryBytes(turn...) >= bulkBytes {
+		if entryBytes(slice...) >= bulkBytes {
 			q.lastBulk = time.Now()
 		}
 		q.streams = slices.DeleteFunc(q.streams, func(s *entryStream) bool { return len(s.messages) == 0 })
 	}
 }
 
-// takeLocked removes about turnBytes of entries from the first streams, and moves those to the end.
-func (q *entryQueue) takeLocked() (turn []pb.Message) {
+// takeLocked removes about sliceBytes of entries from the first streams, and moves those to the end.
+func (q *entryQueue) takeLocked() (slice []pb.Message) {
 	size := 0
-	for left := len(q.streams); left > 0 && size < turnBytes; left-- {
+	for left := len(q.streams); left > 0 && size < sliceBytes; left-- {
 		s := q.streams[0]
 		q.streams = append(slices.Delete(q.streams, 0, 1), s)
-		for len(s.messages) > 0 && size < turnBytes {
+		for len(s.messages) > 0 && size < sliceBytes {
 			rest := &s.messages[0]
 			m, n := *rest, 0
-			for ; n < len(m.Entries) && size < turnBytes; n++ {
+			for ; n < len(m.Entries) && size < sliceBytes; n++ {
 				size += len(m.Entries[n].Cmd)
 			}
 			if n < len(m.Entries) {
@@ -209,9 +209,9 @@ func (q *entryQueue) takeLocked() (turn []pb.Message) {
 				q.bytes -= entryOverheadBytes
 			}
 			m.Entries = m.Entries[:n]
-			turn = append(turn, m)
+			slice = append(slice, m)
 		}
 	}
 	q.bytes -= size
-	return turn
+	return slice
 }

@@ -18,15 +18,15 @@ func entriesAfter(shard, index, n uint64, cmd []byte) pb.Message {
 	return m
 }
 
-func TestEntryQueueShardsTakeTurns(t *testing.T) {
+func TestEntryQueueAlternatesBetweenShards(t *testing.T) {
 	q := entryQueue{limit: queuedBytesMax}
 	heartbeat := pb.Message{Type: pb.Heartbeat, ShardID: 1}
-	others, idle := q.push([]pb.Message{entriesAfter(1, 10, 5, make([]byte, turnBytes/2)), heartbeat, entriesAfter(1, 15, 0, nil), entriesAfter(2, 7, 1, nil)})
+	others, idle := q.push([]pb.Message{entriesAfter(1, 10, 5, make([]byte, sliceBytes/2)), heartbeat, entriesAfter(1, 15, 0, nil), entriesAfter(2, 7, 1, nil)})
 	require.True(t, idle)
 	require.Equal(t, []pb.Message{heartbeat}, others)
 	var written []string
-	q.drain(func(turn []pb.Message) error {
-		for _, m := range turn {
+	q.drain(func(slice []pb.Message) error {
+		for _, m := range slice {
 			written = append(written, fmt.Sprintf("%d: %d@%d+%d", m.ShardID, m.LogIndex, m.LogTerm, len(m.Entries)))
 		}
 		return nil
@@ -42,7 +42,7 @@ func TestEntryQueueAdmits(t *testing.T) {
 		require.NoError(t, err)
 		return len(kept) == 1
 	}
-	large := make([]byte, turnBytes)
+	large := make([]byte, sliceBytes)
 	q.push([]pb.Message{entriesAfter(1, 10, 2, large)})
 	repeated := entriesAfter(1, 10, 3, large)
 	require.False(t, admits(repeated))
@@ -50,7 +50,7 @@ func TestEntryQueueAdmits(t *testing.T) {
 	require.True(t, admits(repeated))
 	require.True(t, admits(entriesAfter(1, 12, 1, large)))
 
-	q.push([]pb.Message{entriesAfter(2, 0, queuedBytesMax/turnBytes, large)})
+	q.push([]pb.Message{entriesAfter(2, 0, queuedBytesMax/sliceBytes, large)})
 	require.False(t, admits(entriesAfter(1, 12, 1, large)))
 	require.False(t, admits(entriesAfter(3, 0, 1, large)))
 	require.True(t, admits(entriesAfter(3, 0, 1, nil)))

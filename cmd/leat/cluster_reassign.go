@@ -180,7 +180,7 @@ func planMoves(topics, others []kadm.TopicDetail, shards partitionShards, broker
 	shared := make(map[string][]int32) // target replicas by shard
 	for i, d := range slices.Concat(topics, others) {
 		along := i >= len(topics)
-		turn := 0
+		rotation := 0
 		for _, p := range d.Partitions.Sorted() {
 			shard := shards.of(d.Topic, p.Partition)
 			after := shared[shard]
@@ -193,9 +193,9 @@ func planMoves(topics, others []kadm.TopicDetail, shards partitionShards, broker
 				}
 				after = make([]int32, len(p.Replicas))
 				for j := range after {
-					after[j] = to[(turn+j)%len(to)]
+					after[j] = to[(rotation+j)%len(to)]
 				}
-				turn++
+				rotation++
 				if shard != "" {
 					shared[shard] = after
 				}

@@ -66,7 +66,7 @@
 //     transaction acknowledges is finished if and only if the backup has that transaction.
 //   - Every batch, and every page of queue state, is verified against its checksum.
 //   - A partition of the previous backup is reused if its last batch still matches the source. Successive
-//     Runs also read the reused batches in turns, and copy everything again if one is corrupt.
+//     Runs also read the reused batches in rotation, and copy everything again if one is corrupt.
 //
 // # Caveats
 //

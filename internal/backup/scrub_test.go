@@ -29,7 +29,7 @@ func TestRunReplacesCorruptBackup(t *testing.T) {
 		runs       int
 	}{
 		"small backup": {runs: 1},
-		"in turns":     {scrubBytes: 1, runs: 3},
+		"in rotation":  {scrubBytes: 1, runs: 3},
 		"after a week": {scrubBytes: 1, pause: 7 * 24 * time.Hour, runs: 2},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -117,8 +117,8 @@ func List(list func() ([]*Topic, error), ask, pin func([]*Topic) error, marks fu
 	rest := slices.DeleteFunc(slices.Clone(topics), func(t *Topic) bool {
 		return t.Name == engine.OffsetsTopic || t.Name == engine.TransactionsTopic
 	})
-	for _, turn := range [][]*Topic{offsets, rest, states} {
-		if err := ask(turn); err != nil {
+	for _, stage := range [][]*Topic{offsets, rest, states} {
+		if err := ask(stage); err != nil {
 			return nil, err
 		}
 	}

@@ -51,7 +51,7 @@ type acquisition struct {
 	refused int // see Queue.Refused
 }
 
-// The sources of records, which take turns.
+// The sources of records, which Acquire serves round-robin.
 const (
 	availableSource = iota
 	dueSource
@@ -62,8 +62,8 @@ const (
 // Acquire appends the records that a member acquires to dst. They are not sorted by offset. If Full is true
 // afterwards, the next step may find more. So may the next request if Refused is positive.
 //
-// Available, due and unread records take turns, also from one request to the next, so none of the three
-// starves another.
+// Available, due and unread records are served round-robin, also from one request to the next, so none of the
+// three starves another.
 func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
 	q.refused = 0
 	if !q.exists || q.config.Paused {
@@ -72,18 +72,18 @@ func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
 	a := acquisition{Request: r, q: q, out: dst}
 	more := func() bool { return a.wantsMore() && q.acquired < q.config.MaxLocks }
 	a.take(suspectList, Never-1, func() bool { return a.Suspect && more() }, func(it item) { a.offer(it, true) })
-	for exhausted := 0; more(); q.turn = (q.turn + 1) % sources {
+	for exhausted := 0; more(); q.nextSource = (q.nextSource + 1) % sources {
 		work, limit := q.work, a.records+max(1, r.MaxRecords/sources)
 		if exhausted >= sources-1 { // the others have no records
 			limit = r.MaxRecords
 		}
-		a.takeTurn(func() bool { return a.records < limit && more() })
+		a.takeFromNextSource(func() bool { return a.records < limit && more() })
 		if a.refused > 0 {
-			break // the source keeps its turn, so that the record is the first of a request
+			break // the source stays next, so that the record is the first of a request
 		} else if q.work > work {
 			exhausted = 0
-		} else if exhausted++; exhausted > sources { // one more, as orderedEnd depends on the due records' turn
-			q.turn = availableSource // no record is left to be owed a turn
+		} else if exhausted++; exhausted > sources { // one more, as orderedEnd depends on the visit to the due records
+			q.nextSource = availableSource // all sources are empty, so none needs to stay next
 			break
 		}
 	}
@@ -94,11 +94,11 @@ func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
 // Refused returns the size of the record before which the last Acquire has ended for Request.Strict, or 0.
 func (q *Queue) Refused() int { return q.refused }
 
-// takeTurn offers the records of the source whose turn it is, for as long as more returns true.
-func (a *acquisition) takeTurn(more func() bool) {
+// takeFromNextSource offers the records of the source that is next, for as long as more returns true.
+func (a *acquisition) takeFromNextSource(more func() bool) {
 	q := a.q
 	offer := func(it item) { a.offer(it, false) }
-	switch q.turn {
+	switch q.nextSource {
 	case availableSource:
 		a.take(availableList, Never-1, more, offer)
 		for len(q.ready) > 0 && more() && a.copyFits(q.ready[0]) {

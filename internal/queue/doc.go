@@ -28,7 +28,7 @@
 //
 // # Fairness
 //
-// Available, due and unread records take turns, and each of the three is served oldest first. Timestamps
+// Available, due and unread records are served round-robin, and each of the three is served oldest first. Timestamps
 // play no part, because producers choose them.
 //
 // # Order by key

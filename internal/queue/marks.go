@@ -27,7 +27,7 @@ type mark struct {
 const (
 	markDue      = iota // replaces the NotBeforeHeader of an unread record
 	markSkip            // the cursor passes over the record
-	markCanceled        // the item is finished when its turn in the line comes, or it leaves its lock
+	markCanceled        // the item is finished when it is next in the line, or it leaves its lock
 )
 
 // unreadMarks describes the marks of unread records, of which there may be any number.

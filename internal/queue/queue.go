@@ -46,10 +46,10 @@ type Queue struct {
 	marks    unreadMarks
 	canceled map[base.Offset]bool // the items with markCanceled
 
-	turn    int         // the source of records that is next
-	refused int         // see Refused
-	seenEnd base.Offset // the end of the log at seenAt; see orderedEnd
-	seenAt  int64       // a Time.Wall
+	nextSource int         // the source of records that is next
+	refused    int         // see Refused
+	seenEnd    base.Offset // the end of the log at seenAt; see orderedEnd
+	seenAt     int64       // a Time.Wall
 
 	// The current step.
 	config      Config

@@ -130,7 +130,7 @@ type logObject struct {
 	commits []byte
 	spooled bool
 	err     error
-	turn    chan struct{} // closed when the object may take more memory than smallBytes
+	mayGrow chan struct{} // closed when the object may take more memory than smallBytes
 	done    chan struct{} // closed when the other fields are set
 }
 
@@ -138,7 +138,7 @@ func (d *download) fetch(ctx context.Context, o *logObject) {
 	defer close(o.done)
 	name := o.at.logName()
 	o.err = objectError(name, bucket.Retry(ctx, func() error {
-		data, err := readLogObject(ctx, d.b, name, o.turn)
+		data, err := readLogObject(ctx, d.b, name, o.mayGrow)
 		if err != nil {
 			return err
 		}
@@ -156,7 +156,7 @@ func (o *logObject) decode(data []byte) (err error) {
 }
 
 // readLogObject returns a whole log object, in a buffer of the size that its header states.
-func readLogObject(ctx context.Context, b bucket.Bucket, name string, turn <-chan struct{}) (_ []byte, err error) {
+func readLogObject(ctx context.Context, b bucket.Bucket, name string, mayGrow <-chan struct{}) (_ []byte, err error) {
 	body, err := bucket.ReadResuming(ctx, b, name, 0, bucket.ToEnd)
 	if err != nil {
 		return nil, err
@@ -169,7 +169,7 @@ func readLogObject(ctx context.Context, b bucket.Bucket, name string, turn <-cha
 	}
 	if h.Size >= smallBytes {
 		select {
-		case <-turn:
+		case <-mayGrow:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -199,7 +199,7 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64, f
 	defer d.advance(func(p *Progress) { p.Time = good })
 	// The checkpoint alone is consistent, and so is the state after the commits that it may have.
 	consistent := func() bool { return applied >= d.m.Through || applied == 0 && d.m.After == d.m.Through }
-	window, turns := downloadsAtOnce, 0 // the first turns objects of ahead have their turn
+	window, growing := downloadsAtOnce, 0 // mayGrow is closed for this many objects at the start of ahead
 	for next := d.m.From; ; ahead = ahead[1:] {
 		if next > last && len(ahead) == 0 {
 			last, err = final()
@@ -210,7 +210,7 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64, f
 			}
 		}
 		for ; next <= last && len(ahead) < window; next++ {
-			o := &logObject{header: header{at: position{d.m.at.Epoch, next}}, turn: make(chan struct{}), done: make(chan struct{})}
+			o := &logObject{header: header{at: position{d.m.at.Epoch, next}}, mayGrow: make(chan struct{}), done: make(chan struct{})}
 			ahead = append(ahead, o)
 			if kept.load(o, d.m.Nonce) {
 				o.err = context.Cause(ctx)
@@ -219,11 +219,11 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64, f
 				fetching.Go(func() { d.fetch(ctx, o) })
 			}
 		}
-		for ; turns < min(len(ahead), downloadsAtOnce); turns++ {
-			close(ahead[turns].turn)
+		for ; growing < min(len(ahead), downloadsAtOnce); growing++ {
+			close(ahead[growing].mayGrow)
 		}
 		o := ahead[0]
-		ahead[0], turns = nil, turns-1
+		ahead[0], growing = nil, growing-1
 		<-o.done
 		if o.err == nil {
 			o.err = trail.admit(&o.header, last)

@@ -23,9 +23,9 @@ const (
 	cacheBytesMin = 3 * store.SegmentBytes
 	// entryBytesMin is the least that a segment counts for, which bounds the concurrent downloads.
 	entryBytesMin = 1 << 20
-	// holdTime is how long an unfinished segment stays without progress, although a reader is blocked. turnTime is
+	// holdTime is how long an unfinished segment stays without progress, although a reader is blocked. stayTime is
 	// how long it stays after its download even with progress.
-	holdTime, turnTime = 2 * time.Second, 10 * time.Second
+	holdTime, stayTime = 2 * time.Second, 10 * time.Second
 	// abandonTime is how long an unfinished segment stays without progress, although it prevents a prefetch.
 	abandonTime = time.Minute
 	// blockedMisses is the number of requests for a segment, with no progress in between, that show a blocked reader.
@@ -45,10 +45,10 @@ const (
 // A consumer asks for segments of all its partitions, which may not fit, and then works on those that it gets. Evicting
 // these for the others would download each many times. So a segment that is not read to its end makes room only for a
 // reader that is blocked. The Cache finds those by waking the readers: a blocked one asks again at once, and gets nothing.
-// The partitions of a slow queue look like separate blocked readers, so refetchInterval limits how often they take turns.
+// The partitions of a slow queue look like separate blocked readers, so refetchInterval limits how often one displaces another.
 //
 // A read is progress if it starts further into the segment than all reads before it. A consumer that fetches a failed
-// record again and again makes none, so its segment is the first to make room, and the last to get a turn.
+// record again and again makes none, so its segment is the first to make room, and the last to get room again.
 type Cache struct {
 	b      bucket.Bucket
 	limit  int // CacheBytes, scaled
@@ -120,7 +120,7 @@ func abandoned(e *entry, now time.Time) bool {
 
 // overdue reports whether e makes room for a blocked reader.
 func overdue(e *entry, now time.Time) bool {
-	return spent(e, now) || e.ended && (now.Sub(e.used) >= holdTime || now.Sub(e.loaded) >= turnTime)
+	return spent(e, now) || e.ended && (now.Sub(e.used) >= holdTime || now.Sub(e.loaded) >= stayTime)
 }
 
 func (e *entry) size() int { return max(int(e.segment.Size), entryBytesMin) }
@@ -183,7 +183,7 @@ func (c *Cache) missLocked(e *entry) {
 	switch {
 	case c.victimLocked(overdue) == nil, wasEvicted && time.Since(c.refetched) < refetchInterval:
 	case e.misses >= blockedMisses && wasEvicted:
-		// The turn goes to the first segment whose reader was making progress, or else to the first.
+		// The room goes to the first segment whose reader was making progress, or else to the first.
 		c.refetched = time.Now()
 		first := slices.IndexFunc(c.waiting, func(o *entry) bool { return !c.evicted[o.key] })
 		c.displaceLocked(c.waiting[max(first, 0)])

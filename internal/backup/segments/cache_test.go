@@ -112,7 +112,7 @@ func TestCacheServesReaderBesideOccupants(t *testing.T) {
 		"retry each second":          {slots, time.Second, retries, false, holdTime},
 		"retry at once":              {slots, 20 * time.Millisecond, retries, false, holdTime},
 		"retry several batches":      {slots, 100 * time.Millisecond, func(read uint32) uint32 { return read % 3 }, false, holdTime},
-		"skip a batch each second":   {slots, time.Second, func(read uint32) uint32 { return read }, false, turnTime},
+		"skip a batch each second":   {slots, time.Second, func(read uint32) uint32 { return read }, false, stayTime},
 		"more retries than slots":    {4 * slots, time.Second, retries, false, holdTime},
 		"reader returns after pause": {4 * slots, time.Second, retries, true, refetchInterval},
 	} {
@@ -156,7 +156,7 @@ func TestCacheServesReaderBesideOccupants(t *testing.T) {
 						}
 					})
 				}
-				time.Sleep(settle + time.Duration(tt.occupants/slots-1)*2*holdTime) // all of them have had a turn
+				time.Sleep(settle + time.Duration(tt.occupants/slots-1)*2*holdTime) // all of them have been cached once
 				wait, cancel := context.WithTimeout(ctx, tt.within+2*probeInterval)
 				defer cancel()
 				require.NoError(t, read(wait, 0, 1))

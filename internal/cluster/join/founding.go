@@ -56,7 +56,7 @@ func (j *Joiner) newFounding(h *engine.StandaloneState) (*founding, error) {
 	shared := cmp.Or(j.core.Config.ShardsPerFactor, raftmeta.DefaultSettings().ShardsPerFactor)
 	var common []int           // indexes of the shared shards
 	var loads []placement.Load // of the same
-	turn := 0
+	rotation := 0
 	for _, t := range h.Topics {
 		if n, err := strconv.Atoi(t.Properties["max.message.bytes"]); err == nil && n > core.MaxBatchBytes {
 			return nil, reject("and max.message.bytes of topic %q is %d, above the cluster limit of %d: open the directory without "+
@@ -80,7 +80,7 @@ func (j *Joiner) newFounding(h *engine.StandaloneState) (*founding, error) {
 			} else {
 				n := policy.Shard(start, i, shared) // some shard is at or below the mean, so there is a start
 				if n < 0 {
-					n, turn = turn%shared, turn+1
+					n, rotation = rotation%shared, rotation+1
 				}
 				if n == len(common) {
 					common, loads = append(common, len(f.shards)), append(loads, placement.Load{})

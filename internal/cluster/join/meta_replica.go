@@ -36,7 +36,7 @@ const metaCheckBeats = 32
 func (j *Joiner) watchMetaReplica() {
 	timer := j.core.Clock.NewTimer(j.core.Config.HeartbeatInterval)
 	defer timer.Stop()
-	for beat, turn := 1, 0; ; beat++ {
+	for beat, rotation := 1, 0; ; beat++ {
 		select {
 		case <-timer.C():
 		case <-j.core.Failing.Done():
@@ -46,8 +46,8 @@ func (j *Joiner) watchMetaReplica() {
 		}
 		if _, _, led := j.core.MetaShard().Leader(); !led || beat%metaCheckBeats == 0 || j.core.MetaShard().Replica() != j.MetaReplica() {
 			if peers := j.OtherSeeds(); len(peers) > 0 {
-				turn++
-				if err := j.checkMetaReplica(peers[turn%len(peers)]); j.core.Ctx.Err() == nil {
+				rotation++
+				if err := j.checkMetaReplica(peers[rotation%len(peers)]); j.core.Ctx.Err() == nil {
 					j.core.ReportBlocked("cannot replace the metadata replica", err)
 				}
 			}

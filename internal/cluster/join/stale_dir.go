@@ -70,8 +70,8 @@ type ageTable struct {
 	mu     sync.Mutex
 	by     map[base.NodeID]age // latest directory of each node, including this one
 	// heard is the highest age that peers have reported for this node.
-	heard uint64
-	turn  int // round-robin position for announcements
+	heard    uint64
+	rotation int // round-robin position for announcements
 	// contacts holds the addresses of nodes that contacted this node before it started Raft,
 	// because all peers that it knows may have been replaced. It is nil once Raft has started.
 	contacts map[base.NodeID]string
@@ -208,8 +208,8 @@ func (t *ageTable) announce(ctx context.Context, req ageRequest) {
 	}
 	var wg sync.WaitGroup
 	for range n {
-		t.turn++
-		m := others[t.turn%len(others)]
+		t.rotation++
+		m := others[t.rotation%len(others)]
 		wg.Go(func() {
 			known, err := rpc.Call[age](ctx, t.core.Transport, m.RaftAddr, rpc.KindAge, req)
 			if err != nil {

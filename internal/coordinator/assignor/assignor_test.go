@@ -37,7 +37,7 @@ func TestAssignors(t *testing.T) {
 		{"round robin passes over", RoundRobin, []Member{member("a", "t"), member("b", "t", "u"), member("c", "t", "u", "v")},
 			map[string]int32{"t": 1, "u": 2, "v": 3},
 			Assignment{"a": {"t": {0}}, "b": {"u": {0}}, "c": {"u": {1}, "v": {0, 1, 2}}}},
-		{"uniform deals in turns", Uniform, []Member{member("a", "t"), member("b", "t")},
+		{"uniform deals round-robin", Uniform, []Member{member("a", "t"), member("b", "t")},
 			map[string]int32{"t": 3}, Assignment{"a": {"t": {0, 2}}, "b": {"t": {1}}}},
 		{"uniform keeps", Uniform, []Member{
 			{ID: "a", Topics: []string{"t"}, Owned: Partitions{"t": {1}}},

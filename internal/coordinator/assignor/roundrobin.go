@@ -8,11 +8,11 @@ func RoundRobin(members []Member, partitions map[string]int32) Assignment {
 	out := newAssignment(members)
 	ordered := inAssignmentOrder(members)
 	byTopic, topics := subscribers(ordered, partitions)
-	turn := int32(0) // index in ordered of the next member
+	nextMember := int32(0) // index in ordered of the next member
 	for _, topic := range topics {
 		subs := byTopic[topic]
 		at := 0 // index in subs of the next subscriber
-		for at < len(subs) && subs[at] < turn {
+		for at < len(subs) && subs[at] < nextMember {
 			at++
 		}
 		for p := range partitions[topic] {
@@ -21,11 +21,11 @@ func RoundRobin(members []Member, partitions map[string]int32) Assignment {
 			}
 			m := out[ordered[subs[at]].ID]
 			m[topic] = append(m[topic], p)
-			turn = subs[at] + 1
+			nextMember = subs[at] + 1
 			at++
 		}
-		if turn == int32(len(ordered)) {
-			turn = 0
+		if nextMember == int32(len(ordered)) {
+			nextMember = 0
 		}
 	}
 	return out

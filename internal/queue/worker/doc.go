@@ -9,8 +9,8 @@
 // Delivery is at least once: an attempt is durable before its job is taken, and an outcome is stored afterwards,
 // unless a transaction commits it; see update.Job.
 //
-// A [Set] holds the workers of a Log. They share one budget for the jobs that they acquire ahead, and take turns
-// with jobs that may have crashed the process (suspect.go).
+// A [Set] holds the workers of a Log. They share one budget for the jobs that they acquire ahead, and stagger
+// the jobs that may have crashed the process (suspect.go).
 //
 // A worker has one goroutine for its timers, one for each topic, one for each source with something to send, and
 // those that call its function. Close waits for all of them. Worker.mu guards the state of the worker, its sources

@@ -49,7 +49,7 @@ type demand struct {
 	granted   int   // the sum of all quotas
 	released  int   // the part of granted that has been held for quotaHoldMax
 	acquiring []int // the number of sources with a quota, by rank
-	// candidates may have records and have no quota. They are sorted by rank, and then take turns.
+	// candidates may have records and have no quota. They are sorted by rank, and then served round-robin.
 	candidates []*source
 }
 

@@ -61,8 +61,8 @@ func (fs slowCompactionFS) Create(name string, category vfs.DiskWriteCategory) (
 	return fs.FS.Create(name, category)
 }
 
-// openWithTurns opens a database that has one key of one byte per table. The key determines how long a compaction takes.
-func openWithTurns(t *testing.T, compactL0, stopL0 int, delay func(key byte) time.Duration) (*Scheduler, *pebble.DB) {
+// openWithAlternator opens a database that has one key of one byte per table. The key determines how long a compaction takes.
+func openWithAlternator(t *testing.T, compactL0, stopL0 int, delay func(key byte) time.Duration) (*Scheduler, *pebble.DB) {
 	s := NewScheduler(NewBlobMerger(BlobOptions{}), func() bool { return false })
 	var keys sync.Map // by the compaction's goroutine
 	o := &pebble.Options{L0CompactionThreshold: compactL0, L0StopWritesThreshold: stopL0, EventListener: &pebble.EventListener{
@@ -107,13 +107,13 @@ func TestPebbleRunsManualCompactionUnderLoad(t *testing.T) {
 		want           error
 	}{
 		"writes continue":                {writes: 200, delay: short, timeout: 3 * time.Minute},
-		"compactions outlast a turn":     {writes: 300, delay: (2*turnFlushes)*time.Second + 10*time.Millisecond, timeout: 4 * time.Minute},
-		"writes end":                     {writes: turnFlushes + 4, delay: short, timeout: time.Minute},
-		"canceled above the limit of L0": {writes: turnFlushes + 10, stopL0: turnFlushes + 8, delay: time.Minute, timeout: 50 * time.Second, want: context.DeadlineExceeded},
+		"compactions outlast a period":   {writes: 300, delay: (2*periodFlushes)*time.Second + 10*time.Millisecond, timeout: 4 * time.Minute},
+		"writes end":                     {writes: periodFlushes + 4, delay: short, timeout: time.Minute},
+		"canceled above the limit of L0": {writes: periodFlushes + 10, stopL0: periodFlushes + 8, delay: time.Minute, timeout: 50 * time.Second, want: context.DeadlineExceeded},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s, db := openWithTurns(t, 2, cmp.Or(c.stopL0, 1000), func(byte) time.Duration { return c.delay })
+				s, db := openWithAlternator(t, 2, cmp.Or(c.stopL0, 1000), func(byte) time.Duration { return c.delay })
 				flushEachSecond(t, db, 4)
 				ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
 				defer cancel()
@@ -137,7 +137,7 @@ func TestPebbleRunsAutomaticCompactionsBesideManualOnes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s, db := openWithTurns(t, 4, 1000, func(key byte) time.Duration { return delays[key] })
+				s, db := openWithAlternator(t, 4, 1000, func(key byte) time.Duration { return delays[key] })
 				ctx, cancel := context.WithCancel(t.Context())
 				var manual errgroup.Group
 				for key := range delays {
@@ -198,7 +198,7 @@ func TestPebbleReturnsErrorOfManualCompaction(t *testing.T) {
 		require.True(t, pebble.IsCorruptionError(err), "got %v", err)
 
 		flushEachSecond(t, db, 1)
-		require.Equal(t, o.Experimental.MultiLevelCompactionHeuristic, s.turns.live.Experimental.MultiLevelCompactionHeuristic,
+		require.Equal(t, o.Experimental.MultiLevelCompactionHeuristic, s.alternator.live.Experimental.MultiLevelCompactionHeuristic,
 			"automatic compactions write less with three levels")
 	})
 }

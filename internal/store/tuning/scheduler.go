@@ -16,10 +16,10 @@ import (
 type Scheduler struct {
 	*granter
 	passes
-	turns   turns
-	backoff backoff
-	blobs   *BlobMerger
-	held    func() bool
+	alternator alternator
+	backoff    backoff
+	blobs      *BlobMerger
+	held       func() bool
 }
 
 var _ pebble.CompactionScheduler = (*Scheduler)(nil)
@@ -42,14 +42,14 @@ func NewScheduler(blobs *BlobMerger, held func() bool) *Scheduler {
 // Register starts scheduling for a database.
 func (s *Scheduler) Register(n int, db pebble.DBForCompaction) {
 	if db, ok := db.(*pebble.DB); ok {
-		s.turns.attach(db)
+		s.alternator.attach(db)
 	}
 	s.granter.Register(n, heldDB{db, s})
 }
 
 // FlushEnded counts a flush. Only Pebble's FlushEnd event may call it, which holds the mutex of the database.
 func (s *Scheduler) FlushEnded() {
-	s.turns.flushEnded()
+	s.alternator.flushEnded()
 	s.Flushed()
 }
 
@@ -82,7 +82,7 @@ func (s *Scheduler) Compact(ctx context.Context, db DB, from, to []byte) error {
 	if err := s.failure(); err != nil {
 		return err
 	}
-	flush, err := s.turns.run(func() error { return db.Compact(waiting, from, to, false) })
+	flush, err := s.alternator.run(func() error { return db.Compact(waiting, from, to, false) })
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
 		err = context.Cause(waiting)
 	}
@@ -146,5 +146,5 @@ func (d heldDB) GetWaitingCompaction() (bool, pebble.WaitingCompaction) {
 
 // Schedule starts the waiting compaction, and reports whether there was one.
 func (d heldDB) Schedule(h pebble.CompactionGrantHandle) bool {
-	return d.s.turns.schedule(d.DBForCompaction, h)
+	return d.s.alternator.schedule(d.DBForCompaction, h)
 }

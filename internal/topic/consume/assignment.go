@@ -103,7 +103,7 @@ func (c *Consumer) followTopicLocked(f *followedTopic) error {
 func (c *Consumer) replaceLocked(f *followedTopic, t *catalog.Topic) {
 	reported := false
 	var old []base.TopicPartition
-	for _, p := range c.turns {
+	for _, p := range c.rotation {
 		if p.part.Topic == f.topic {
 			old = append(old, p.tp)
 			reported = reported || p.failure != nil && errors.Is(p.failure.Err(), engine.ErrTopicDeleted)
@@ -119,7 +119,7 @@ func (c *Consumer) replaceLocked(f *followedTopic, t *catalog.Topic) {
 // unfollowLocked stops following topics that have no assigned partitions left.
 func (c *Consumer) unfollowLocked() {
 	c.follows = slices.DeleteFunc(c.follows, func(f *followedTopic) bool {
-		if slices.ContainsFunc(c.turns, func(p *Cursor) bool { return p.part.Topic == f.topic }) {
+		if slices.ContainsFunc(c.rotation, func(p *Cursor) bool { return p.part.Topic == f.topic }) {
 			return false
 		}
 		c.unwatchLocked(f.topic.Name)
@@ -191,7 +191,7 @@ func (c *Consumer) assignLocked(part *catalog.Partition, at base.Offset) (_ *Cur
 	p := &Cursor{part: part, r: r, tp: tp}
 	p.position.Store(int64(at))
 	c.assigned[tp] = p
-	c.turns = append(c.turns, p)
+	c.rotation = append(c.rotation, p)
 	c.watchLocked(tp.Topic)
 	c.wakeUp()
 	return p, true, nil
@@ -222,7 +222,7 @@ func (c *Consumer) unassignLocked(tps []base.TopicPartition) {
 		p.position.Store(Unassigned)
 		delete(c.assigned, tp)
 		c.unwatchLocked(tp.Topic)
-		c.removeTurnLocked(p)
+		c.removeFromRotationLocked(p)
 		c.forgetLocked(p)
 	}
 	c.changes.Add(1)
@@ -238,21 +238,21 @@ func (c *Consumer) forgetLocked(p *Cursor) {
 	}
 }
 
-func (c *Consumer) removeTurnLocked(p *Cursor) {
-	i := slices.Index(c.turns, p)
-	c.turns = slices.Delete(c.turns, i, i+1)
-	if c.turn > i {
-		c.turn--
+func (c *Consumer) removeFromRotationLocked(p *Cursor) {
+	i := slices.Index(c.rotation, p)
+	c.rotation = slices.Delete(c.rotation, i, i+1)
+	if c.rotationAt > i {
+		c.rotationAt--
 	}
-	if c.turn >= len(c.turns) {
-		c.turn = 0
+	if c.rotationAt >= len(c.rotation) {
+		c.rotationAt = 0
 	}
 }
 
-func (c *Consumer) nextTurnLocked() {
-	c.turn++
-	if c.turn >= len(c.turns) {
-		c.turn = 0
+func (c *Consumer) rotateLocked() {
+	c.rotationAt++
+	if c.rotationAt >= len(c.rotation) {
+		c.rotationAt = 0
 	}
 }
 
@@ -304,8 +304,8 @@ func (c *Consumer) partitionsWhere(pred func(*Cursor) bool) []base.TopicPartitio
 	if !c.closed {
 		c.followLocked()
 	}
-	tps := make([]base.TopicPartition, 0, len(c.turns))
-	for _, p := range c.turns {
+	tps := make([]base.TopicPartition, 0, len(c.rotation))
+	for _, p := range c.rotation {
 		if pred(p) {
 			tps = append(tps, p.tp)
 		}
@@ -321,7 +321,7 @@ func (c *Consumer) selectLocked(tps []base.TopicPartition) ([]*Cursor, error) {
 	}
 	c.followLocked()
 	if len(tps) == 0 {
-		return slices.Clone(c.turns), nil
+		return slices.Clone(c.rotation), nil
 	}
 	ps := make([]*Cursor, len(tps))
 	for i, tp := range tps {
@@ -442,8 +442,8 @@ func (c *Consumer) Lag() map[base.TopicPartition]int64 {
 	if !c.closed {
 		c.followLocked()
 	}
-	lag := make(map[base.TopicPartition]int64, len(c.turns))
-	for _, p := range c.turns {
+	lag := make(map[base.TopicPartition]int64, len(c.rotation))
+	for _, p := range c.rotation {
 		end := p.r.HighWatermark()
 		if first, open := p.r.Unstable(); open && !c.opts.Uncommitted {
 			end = min(end, first)

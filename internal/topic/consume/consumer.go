@@ -31,8 +31,8 @@ type Consumer struct {
 	mu           sync.Mutex
 	closed       bool
 	assigned     map[base.TopicPartition]*Cursor
-	turns        []*Cursor        // round-robin order, by time of assignment
-	turn         int              // index in turns of the partition to read; 0 when empty
+	rotation     []*Cursor        // round-robin order, by time of assignment
+	rotationAt   int              // index in rotation of the partition to read; 0 when empty
 	follows      []*followedTopic // topics assigned as a whole
 	followed     uint64           // catalog version that follows was last checked against
 	watched      map[string]int   // number of cursors and follows, by topic name
@@ -199,7 +199,7 @@ func (c *Consumer) Close() {
 	for name := range c.watched {
 		c.env.Catalog.Unwatch(name, c.wake)
 	}
-	for _, p := range c.turns {
+	for _, p := range c.rotation {
 		p.r.Close()
 	}
 	c.buffered, c.left = fetchBuffer{}, run{}

@@ -78,10 +78,10 @@ func (c *Consumer) takeLocked(dst []engine.Record, limit int) ([]engine.Record, 
 		c.pendingErrs = c.pendingErrs[1:]
 		return dst, run{}, err
 	}
-	for range c.turns {
-		p := c.turns[c.turn]
+	for range c.rotation {
+		p := c.rotation[c.rotationAt]
 		if p.failure != nil && !p.paused && c.inBackoffLocked(p.failure) {
-			c.nextTurnLocked()
+			c.rotateLocked()
 			continue
 		}
 		out, r, err := c.takeFromLocked(p, dst, limit)
@@ -89,7 +89,7 @@ func (c *Consumer) takeLocked(dst []engine.Record, limit int) ([]engine.Record, 
 			if len(dst) > 0 {
 				return dst, run{}, nil // the next call starts with this partition
 			}
-			c.nextTurnLocked()
+			c.rotateLocked()
 			if c.noteErrorLocked(p, err) {
 				return dst, run{}, err
 			}
@@ -102,7 +102,7 @@ func (c *Consumer) takeLocked(dst []engine.Record, limit int) ([]engine.Record, 
 			c.buffered.reset()
 		}
 		if c.buffered.p != p {
-			c.nextTurnLocked()
+			c.rotateLocked()
 		}
 		if len(out) > len(dst) {
 			return out, r, nil
@@ -295,7 +295,7 @@ func (pc *fetchBuffer) decodeBatch(c *Consumer, dst []engine.Record, limit int) 
 	topic, number, epoch, next := pc.p.tp.Topic, pc.p.tp.Partition, h.LeaderEpoch, pc.next
 	ms, at := int64(-1), time.Time{} // cached: records of a batch often share a timestamp
 	// Call Next once more after the last record, so that the buffer is seen as exhausted and the
-	// next partition gets its turn.
+	// next partition is read.
 	for len(dst) < limit || next > h.LastOffset() {
 		if !it.Next() {
 			pc.open = false
@@ -371,7 +371,7 @@ func (c *Consumer) noteErrorLocked(p *Cursor, err error) bool {
 		p.failure = &statelog.Pace{}
 	}
 	if errors.Is(err, engine.ErrTopicDeleted) {
-		for _, q := range c.turns {
+		for _, q := range c.rotation {
 			if q.part.Topic == p.part.Topic {
 				q.failure = p.failure
 			}

@@ -32,7 +32,7 @@ func (c *Consumer) RecordsToEnd(ctx context.Context) iter.Seq2[*engine.Record, e
 			return
 		}
 		c.records(ctx, func() bool {
-			for _, p := range c.turns {
+			for _, p := range c.rotation {
 				if end, ok := ends[p]; ok && !p.paused && p.Position() < end {
 					return false
 				}

@@ -54,7 +54,7 @@ func (m *Manager) CompactLocal(ctx context.Context, id engine.TopicID, numbers [
 	if err != nil {
 		return res, err
 	}
-	ctx, end, err := m.beginWork(ctx, make(chan struct{}, 1)) // each partition takes its own turn
+	ctx, end, err := m.beginWork(ctx, make(chan struct{}, 1)) // no shared lock: each partition waits for its lane
 	if err != nil {
 		return res, err
 	}
@@ -100,7 +100,7 @@ func (m *Manager) ResumeTo(ctx context.Context, p *catalog.Partition, end, segme
 	return err
 }
 
-// compactNow compacts the partition when it has its turn.
+// compactNow compacts the partition once its lane is free.
 func (m *Manager) compactNow(ctx context.Context, p *catalog.Partition, scope compactionScope) (res engine.Compacted, err error) {
 	for ran := false; !ran && err == nil; {
 		var r *store.Partition
@@ -117,9 +117,9 @@ func (m *Manager) compactNow(ctx context.Context, p *catalog.Partition, scope co
 	return res, err
 }
 
-// inLane waits for its turn in a lane and then calls fn, unless another lane is compacting the partition.
+// inLane waits until the lane is free and then calls fn, unless another lane is compacting the partition.
 func (m *Manager) inLane(ctx context.Context, p *catalog.Partition, lane *compactionLane, fn func(context.Context) error) (ran bool, err error) {
-	work, end, err := m.beginWork(ctx, lane.turn)
+	work, end, err := m.beginWork(ctx, lane.lock)
 	if err != nil {
 		return false, workError(ctx, err) // Close may have canceled ctx
 	}
@@ -202,8 +202,8 @@ func (m *Manager) compact(ctx context.Context, p *catalog.Partition, lane *compa
 	res.RecordsRemoved, res.BytesRemoved = stats.RecordsRemoved, max(0, stats.BytesRemoved)
 	counters.done(res.RecordsRemoved, res.BytesRemoved)
 	if stats.RecordsRemoved > 0 || stats.BytesRemoved != 0 {
-		m.hookTurn <- struct{}{}
-		defer func() { <-m.hookTurn }()
+		m.hookLock <- struct{}{}
+		defer func() { <-m.hookLock }()
 		m.o.OnCompacted(p.Name(), res.RecordsRemoved, res.BytesRemoved)
 	}
 	if stopped != nil {

@@ -15,7 +15,7 @@ const (
 	// largePartitionBytes on in the large lane.
 	smallPartitionBytes = 256 << 20
 	largePartitionBytes = 16 << 30
-	// compactionSlices is the number of turns per second in which lanes share the I/O rate.
+	// compactionSlices is the number of time slices per second in which lanes share the I/O rate.
 	compactionSlices = 200
 	// compactionCatchUp keeps the rate although timers fire late.
 	compactionCatchUp = 50 * time.Millisecond
@@ -34,8 +34,8 @@ type compactionLanes struct {
 }
 
 type compactionLane struct {
-	// turn is held during a compaction; see beginWork.
-	turn chan struct{}
+	// lock is held during a compaction; see beginWork.
+	lock chan struct{}
 	// busy is set while a background goroutine works through the lane's due partitions.
 	busy atomic.Bool
 }
@@ -47,7 +47,7 @@ func newCompactionLanes(bytesPerSecond int64, limits [2]int64) *compactionLanes 
 		rate: ratelimit.New(max(0, bytesPerSecond), o), internalRate: ratelimit.New(max(0, bytesPerSecond), o),
 	}
 	for _, lane := range c.all() {
-		lane.turn = make(chan struct{}, 1)
+		lane.lock = make(chan struct{}, 1)
 	}
 	return c
 }

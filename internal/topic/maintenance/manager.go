@@ -91,7 +91,7 @@ type Manager struct {
 
 	retaining  chan struct{} // a mutex whose waiters can give up when their context is done
 	lanes      *compactionLanes
-	hookTurn   chan struct{} // held during OnCompacted
+	hookLock   chan struct{} // held during OnCompacted
 	reclaims   atomic.Int64  // the calls of reclaimAfterCompaction that are not served yet
 	sweeping   atomic.Bool   // set during Store.Sweep
 	ttlChanges ttlChanges
@@ -100,7 +100,7 @@ type Manager struct {
 
 // New returns a Manager that works only on demand until Start is called.
 func New(o Options) *Manager {
-	m := &Manager{o: o, retaining: make(chan struct{}, 1), hookTurn: make(chan struct{}, 1),
+	m := &Manager{o: o, retaining: make(chan struct{}, 1), hookLock: make(chan struct{}, 1),
 		lanes:      newCompactionLanes(o.CompactionBytesPerSecond, o.CompactionLaneBytes),
 		ttlChanges: ttlChanges{signal: make(chan struct{}, 1)}}
 	m.backlog = newBacklog(&m.o)
@@ -184,16 +184,16 @@ func (m *Manager) awaitReady(ctx context.Context) {
 	}
 }
 
-// beginWork registers a call and acquires turn. The returned context is canceled with
+// beginWork registers a call and acquires lock, a channel of capacity 1. The returned context is canceled with
 // ctx or when the Log closes. If err is nil, the caller must call endWork.
-func (m *Manager) beginWork(ctx context.Context, turn chan struct{}) (work context.Context, endWork func(), err error) {
+func (m *Manager) beginWork(ctx context.Context, lock chan struct{}) (work context.Context, endWork func(), err error) {
 	if err := m.o.Calls.Begin(ctx); err != nil {
 		return nil, nil, err
 	}
 	work, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(m.o.Calls.Context(), func() { cancel(engine.ErrClosed) })
 	select {
-	case turn <- struct{}{}:
+	case lock <- struct{}{}:
 	case <-work.Done():
 		stop()
 		cancel(nil)
@@ -201,7 +201,7 @@ func (m *Manager) beginWork(ctx context.Context, turn chan struct{}) (work conte
 		return nil, nil, context.Cause(work)
 	}
 	return work, func() {
-		<-turn
+		<-lock
 		stop()
 		cancel(nil)
 		m.o.Calls.End()

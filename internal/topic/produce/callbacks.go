@@ -55,13 +55,13 @@ func (p *Producer) runCallbacks() {
 			p.recycleLocked(j.batch.completions)
 			j.batch.completions = nil
 		}
-		p.turn.Broadcast()
+		p.progressed.Broadcast()
 		p.batchDoneLocked(j.group)
 	}
 	p.callbacks = nil
 	leave() // before Close returns
 	p.callbackRunning = false
-	p.turn.Broadcast()
+	p.progressed.Broadcast()
 	p.mu.Unlock()
 	ended = true
 }

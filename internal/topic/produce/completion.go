@@ -108,7 +108,7 @@ func (p *Producer) Fail(m Metadata, w Waiter, err error) {
 		return
 	}
 	for p.backlogLocked() && p.Callouts.CheckWait(p) == nil {
-		p.turn.Wait()
+		p.progressed.Wait()
 	}
 	p.queueCallLocked(func() { w.Done(Callback, m, err) })
 }

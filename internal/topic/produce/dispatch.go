@@ -78,7 +78,7 @@ func (p *Producer) endDispatch(spawn bool) (again bool) {
 // the next dispatch and its fsync. Otherwise, that dispatch would start with the first caller, and the
 // rest would wait for two fsyncs. It gives up after a few yields without a new record.
 func (p *Producer) gather() {
-	const turnsWithoutNewsMax = 4
+	const idleYieldsMax = 4
 	p.mu.Lock()
 	expected := p.woken + p.syncWaiting
 	p.woken = 0
@@ -87,7 +87,7 @@ func (p *Producer) gather() {
 	if expected < 2 {
 		return
 	}
-	for idle := 0; idle < turnsWithoutNewsMax; {
+	for idle := 0; idle < idleYieldsMax; {
 		runtime.Gosched()
 		p.mu.Lock()
 		now := p.syncWaiting
@@ -137,7 +137,7 @@ func (p *Producer) runDispatchOrdered() {
 	}
 	err := p.Appender.Append(appends, hooks)
 
-	p.waitTurn(number)
+	p.waitUntilOldest(number)
 	done, failing := p.deferRetries(batches, outcome(batches, err))
 	p.bumpEpochAfterFailure(done)
 	p.complete(done)
@@ -147,16 +147,16 @@ func (p *Producer) runDispatchOrdered() {
 		p.wg.Go(func() { p.retry(a) })
 	}
 	p.active = p.active[1:]
-	p.turn.Broadcast()
+	p.progressed.Broadcast()
 	p.mu.Unlock()
 }
 
-// waitTurn blocks until the dispatch is the oldest incomplete dispatch. Otherwise a later dispatch could
+// waitUntilOldest blocks until the dispatch is the oldest incomplete dispatch. Otherwise a later dispatch could
 // overtake it, and a partition's callbacks would run out of order.
-func (p *Producer) waitTurn(number uint64) {
+func (p *Producer) waitUntilOldest(number uint64) {
 	p.mu.Lock()
 	for p.active[0] != number {
-		p.turn.Wait()
+		p.progressed.Wait()
 	}
 	p.mu.Unlock()
 }

@@ -11,7 +11,7 @@ import (
 // (KIP-730).
 type IDs struct {
 	reserve   func(ctx context.Context) (first int64, err error)
-	turn      chan struct{} // capacity 1; a lock that guards next and end
+	lock      chan struct{} // capacity 1; guards next and end
 	next, end int64
 }
 
@@ -20,7 +20,7 @@ const reserveTimeout = time.Minute
 
 // NewIDs returns an allocator that calls reserve for the first ID of each new block.
 func NewIDs(reserve func(ctx context.Context) (first int64, err error)) *IDs {
-	return &IDs{reserve: reserve, turn: make(chan struct{}, 1)}
+	return &IDs{reserve: reserve, lock: make(chan struct{}, 1)}
 }
 
 // Next returns a unique producer ID. If a new block must be reserved, by this or a concurrent call,
@@ -29,11 +29,11 @@ func (b *IDs) Next(ctx context.Context) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, reserveTimeout)
 	defer cancel()
 	select {
-	case b.turn <- struct{}{}:
+	case b.lock <- struct{}{}:
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
-	defer func() { <-b.turn }()
+	defer func() { <-b.lock }()
 	if b.next == b.end {
 		from, err := b.reserve(ctx)
 		if err != nil {

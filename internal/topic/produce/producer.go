@@ -84,7 +84,7 @@ type Producer struct {
 	firstEpoch   int16   // of new accumulators
 	lastEpoch    int16   // the highest of any accumulator
 	clock        millisClock
-	ready        []*accumulator // partitions with batches, in the order of their turns
+	ready        []*accumulator // partitions with batches, in the order in which they are dispatched
 	dueCount     int            // batches that no longer linger
 	buffered     int64          // bytes accepted and not yet stored
 	pending      int64          // the part of buffered that no dispatch has taken
@@ -94,7 +94,7 @@ type Producer struct {
 	active       []uint64       // numbers of the dispatches that have taken batches, oldest first
 	nextDispatch uint64
 	retrying     int       // number of partitions for which retry is running
-	turn         sync.Cond // on mu; signaled when active or the callback backlog shrinks, or the callback goroutine exits
+	progressed   sync.Cond // on mu; signaled when active or the callback backlog shrinks, or the callback goroutine exits
 	woken        int       // synchronous records that the last dispatch completed
 	syncWaiting  int       // synchronous records that no dispatch has taken
 
@@ -129,7 +129,7 @@ func New(cfg Config) *Producer {
 		groups: []*flushGroup{{done: make(chan struct{})}},
 		stop:   make(chan struct{}),
 	}
-	p.turn.L = &p.mu
+	p.progressed.L = &p.mu
 	return p
 }
 
@@ -231,7 +231,7 @@ func (p *Producer) Close() error {
 	})
 	p.mu.Lock()
 	for p.callbackRunning {
-		p.turn.Wait()
+		p.progressed.Wait()
 	}
 	p.mu.Unlock()
 	return p.closeErr

@@ -68,7 +68,7 @@ type Call struct {
 	// chunks is a ring. It has three entries because the committing chunk depends on its
 	// predecessor.
 	chunks  [3]chunk
-	turn    int
+	chunkAt int // index of chunk in chunks
 	overdue overdue
 
 	rerun  rerun

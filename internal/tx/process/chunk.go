@@ -92,8 +92,8 @@ func (p *Call) startCommit(ctx context.Context) error {
 		p.env.Member.Labels.Set(goroutine.Append)
 		r.err = p.store(r)
 	}()
-	p.turn = (p.turn + 1) % len(p.chunks)
-	p.chunk = &p.chunks[p.turn]
+	p.chunkAt = (p.chunkAt + 1) % len(p.chunks)
+	p.chunk = &p.chunks[p.chunkAt]
 	p.reset()
 	if p.ranges {
 		return p.awaitCommit(ctx)

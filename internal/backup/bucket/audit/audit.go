@@ -2,7 +2,7 @@
 //
 // Each pass looks for the objects in a listing, which finds deleted ones. It probes a sample, which finds archived objects
 // and retired keys, and downloads a smaller sample, which finds corruption. Both samples rotate in the order of a hash of
-// the names, so every object has its turn, and a fault of many objects is found in the first pass.
+// the names, so every object is checked eventually, and a fault of many objects is found in the first pass.
 package audit
 
 import (

@@ -82,7 +82,7 @@ func TestCostOfADay(t *testing.T) {
 	require.InDelta(t, 91<<20, s.read.Load(), 5<<20)
 }
 
-func TestEveryObjectHasItsTurn(t *testing.T) {
+func TestEveryObjectIsEventuallyChecked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSet(t, 4*ProbesMax, 100, false)
 		replace := func(name string, data []byte) {
@@ -105,7 +105,7 @@ func TestEveryObjectHasItsTurn(t *testing.T) {
 	})
 }
 
-func TestPassesWithoutDownloadsListInTurns(t *testing.T) {
+func TestPassesWithoutDownloadsListInRotation(t *testing.T) {
 	s := newSet(t, ListedMax+1000, 1, false)
 	pass := func(download bool) []*Unreadable {
 		found, err := s.auditor.Pass(t.Context(), []string{"o/"}, func(yield func(Object)) error {

@@ -405,15 +405,15 @@ func TestConsumerReadsPartitionsRoundRobin(t *testing.T) {
 		}
 	}
 	c := fixture.NewConsumer(t, l, leat.Assign("t"), leat.WithFetchBytes(1)) // one batch per fetch
-	var turns []int32
-	for len(turns) < 150 {
+	var visited []int32
+	for len(visited) < 150 {
 		rs, err := c.Poll(t.Context(), 4)
 		require.NoError(t, err)
 		for _, r := range rs {
-			turns = append(turns, r.Partition)
+			visited = append(visited, r.Partition)
 		}
 	}
-	for i, p := range turns {
+	for i, p := range visited {
 		require.Equal(t, int32(i%3), p)
 	}
 	// WithMaxPollBytes limits what a Poll reads.

@@ -202,7 +202,7 @@ func (b preceded) List(ctx context.Context, prefix string) iter.Seq2[string, err
 	}
 }
 
-func TestShortRunsListAllSegmentsInTurns(t *testing.T) {
+func TestShortRunsListAllSegmentsInRotation(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
 		m, _ := tiered(t, b, 10, 3000)
 		m.stop()

@@ -144,7 +144,7 @@ func TestVerificationTakesNoBreakingLinkForDamage(t *testing.T) {
 		m.start().write(1, 100)
 		link.set(8000, time.Minute)
 		time.Sleep(30 * time.Hour)
-		require.Greater(t, link.received.Load(), int64(900_000), "a large file had its turn")
+		require.Greater(t, link.received.Load(), int64(900_000), "a large file was checked")
 		require.Zero(t, m.Metrics().Remote.VerifyErrors)
 		link.set(0, 0)
 	})
