@@ -157,7 +157,7 @@ func (b *Backup) Start(source Source) {
 	b.work.Go(func() {
 		source.Label()
 		r := &reclaimer{Backup: b, next: time.Now().Add(reclaimDelay)}
-		for pause := pauseMin; b.w.Load() == nil; pause = min(2*pause, pauseMax) {
+		for pause := pauseMin; b.w.Load() == nil; pause = base.NextDelay(pause, pauseMin, pauseMax) {
 			r.reclaimIfDue()
 			if b.sleep(pause) != nil {
 				return
@@ -233,7 +233,7 @@ func (b *Backup) stopStore(cause error) {
 
 // persist repeats the creation of a log object until its outcome is known.
 func (b *Backup) persist(_ context.Context, request func() error) error {
-	for first, pause := time.Now(), pauseMin; ; pause = min(2*pause, pauseMax) {
+	for first, pause := time.Now(), pauseMin; ; pause = base.NextDelay(pause, pauseMin, pauseMax) {
 		began := time.Now()
 		err := request()
 		if errors.Is(err, errTaken) {

@@ -83,7 +83,7 @@ func (b *Backup) takeSnapshots() {
 		case last.unverified, repair, collect && last.repairPause == 0, due(last.verified, verifyPeriod):
 			failed := b.verify(&last)
 			if collect && failed == nil && last.repairPause == 0 {
-				last.collectPause = min(max(2*last.collectPause, time.Second), period)
+				last.collectPause = base.NextDelay(last.collectPause, time.Second, period)
 				failed = b.collect(&last)
 				if failed == nil {
 					last.collectPause = 0
@@ -138,7 +138,7 @@ func (b *Backup) verify(last *schedule) error {
 	case err == nil:
 		last.repairPause = 0
 	case isUnrestorable(err):
-		last.repairPause = min(max(2*last.repairPause, time.Second), repairPauseMax)
+		last.repairPause = base.NextDelay(last.repairPause, time.Second, repairPauseMax)
 	default:
 		last.unverified = true
 		return err

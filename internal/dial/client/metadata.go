@@ -213,7 +213,7 @@ func (c *Client) repeatSignals() {
 		case <-c.ctx.Done():
 		case <-due:
 			c.signals.fire(nil, true)
-			pause = min(2*pause, resignalMax)
+			pause = base.NextDelay(pause, resignalMin, resignalMax)
 			due = time.After(pause)
 		}
 	}

@@ -282,7 +282,7 @@ func (l *Link) retry(ctx context.Context, pause *base.Backoff) *connection {
 		}
 		err := errors.Join(errs...)
 		if errors.Is(err, context.DeadlineExceeded) {
-			timeout = min(2*timeout, connectMax)
+			timeout = base.NextDelay(timeout, connectMin, connectMax)
 		}
 		if len(errs) == len(l.o.Addrs) && !slices.ContainsFunc(errs, func(err error) bool { return !errors.Is(err, engine.ErrForeignDirectory) }) {
 			l.Abandon(err)

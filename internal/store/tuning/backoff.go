@@ -3,6 +3,8 @@ package tuning
 import (
 	"sync"
 	"time"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // Compactions pause after one has lacked space. The pause doubles with each further failure.
@@ -26,7 +28,7 @@ func (b *backoff) begin() time.Duration {
 	if now.Sub(b.until) > 2*maxBackoff {
 		b.pause = 0
 	}
-	b.pause = min(max(2*b.pause, minBackoff), maxBackoff)
+	b.pause = base.NextDelay(b.pause, minBackoff, maxBackoff)
 	b.until = now.Add(b.pause)
 	return b.pause
 }

@@ -179,11 +179,11 @@ func (m *Manager) compactionFailed(p *catalog.Partition, err error) {
 	if errors.Is(err, engine.ErrTopicDeleted) || errors.Is(err, engine.ErrInvalidConfig) || errors.Is(err, engine.ErrClosed) || errors.Is(err, store.ErrFailed) {
 		return
 	}
-	backoff := max(m.o.CompactionInterval, time.Second)
+	var last time.Duration
 	if f := compactionOf(p).failed.Load(); f != nil && !errors.Is(err, store.ErrDiskFull) { // the run may have freed space
-		backoff = max(backoff, 2*f.backoff)
+		last = f.backoff
 	}
-	backoff = min(backoff, compactionBackoffMax)
+	backoff := base.NextDelay(last, max(m.o.CompactionInterval, time.Second), compactionBackoffMax)
 	compactionOf(p).failed.Store(&compactionFailure{m.o.Clock.Now().Add(backoff), backoff})
 	m.o.Logger.Warn("compaction failed", "topic", p.Topic.Name, "partition", p.Number, "err", err, "retry_in", backoff)
 }
