@@ -147,11 +147,15 @@ func (p *Partition) append(b *pebble.Batch, a *Append, apart bool) error {
 		a.Err = err
 		return nil
 	}
+	// The producer has missed the response, and sent the batch again. It gets the offset of the original, and nothing
+	// is stored.
 	if duplicate {
 		a.Duplicate, a.BaseOffset = true, original
 		return nil
 	}
 	a.BaseOffset = app.Next
+	// The caller stamps a batch before it queues the batch, so two concurrent callers can arrive in the opposite order
+	// of their timestamps. The later batch then takes the timestamp of the earlier one.
 	if h.TimestampType() == recordbatch.LogAppendTime {
 		if app.appendTime == 0 { // first such batch since the partition was opened
 			app.appendTime = app.MaxTimestamp
@@ -248,8 +252,9 @@ func (p *Partition) idleBefore(now int64, d time.Duration) int64 {
 // Transaction markers (KIP-98) and transactional offset commits have a producer ID but no sequence.
 func checkNumbers(h *recordbatch.Header, epoch base.LeaderEpoch, kind layout.TxnKind) (idempotent bool, err error) {
 	idempotent = h.ProducerID >= 0 && !h.IsControl() && kind != layout.TxnPlain
-	if h.LastOffsetDelta < 0 || h.LastOffsetDelta == math.MaxInt32 || epoch < -1 ||
-		(idempotent && (h.ProducerEpoch < 0 || h.BaseSequence < 0)) {
+	badCount := h.LastOffsetDelta < 0 || h.LastOffsetDelta == math.MaxInt32 // the count, delta+1, must fit an int32
+	badProducer := idempotent && (h.ProducerEpoch < 0 || h.BaseSequence < 0)
+	if badCount || badProducer || epoch < -1 {
 		return false, fmt.Errorf("%w: last offset delta %d, leader epoch %d, producer %d with epoch %d and sequence %d",
 			recordbatch.ErrInvalidRecord, h.LastOffsetDelta, epoch, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	}

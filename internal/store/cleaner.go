@@ -86,6 +86,8 @@ func (c *cleaner) run(ctx context.Context) error {
 	if c.p.sh != nil {
 		c.imports = c.p.sh.imports.Load()
 	}
+	// A replicated batch is also the payload of its Raft entry, which a follower may still need byte for byte.
+	// Compaction therefore stops at the first batch that is in the Raft log.
 	c.limit, err = c.p.unloggedEnd()
 	if err != nil {
 		return err
@@ -99,6 +101,7 @@ func (c *cleaner) run(ctx context.Context) error {
 		return err
 	}
 	c.stats.Resumed = c.resumed
+	// One pass may not reach upTo: it may only finish the range of an interrupted run, or have no room for all keys.
 	for maySpill := true; ; c.resumed = false {
 		from, end := c.p.CompactedTo(), upTo
 		if c.resumed {
@@ -108,7 +111,8 @@ func (c *cleaner) run(ctx context.Context) error {
 		}
 		err := c.pass(ctx, from, max(from, end), maySpill)
 		c.stats.Rounds++
-		// A pass whose temporary files fail is followed by one without, which always makes progress.
+		// The keys did not fit in memory, and their temporary files have failed, for example on a full disk. The next
+		// pass uses no files. It covers only as many keys as fit in memory, but always makes progress.
 		maySpill = !errors.Is(err, keymap.ErrSpill)
 		if !maySpill {
 			c.spillFailed(err)
@@ -117,7 +121,8 @@ func (c *cleaner) run(ctx context.Context) error {
 		if err != nil || c.resumed && c.o.OnlyResume {
 			return err
 		}
-		// Tombstones may have expired in the part of the log that an earlier run has compacted.
+		// A resumed pass skips the part of the log that the interrupted run has compacted. If a tombstone there has
+		// expired since, another pass from the start removes it.
 		missedTombstones := c.resumed && c.revisit <= c.o.Now
 		if c.p.CompactedTo() >= upTo && !missedTombstones {
 			return nil
@@ -226,20 +231,25 @@ func (c *cleaner) compactChunk(from base.Offset) (next base.Offset, err error) {
 		if err != nil {
 			return false, err
 		}
-		if out != nil && len(out) == len(b.bytes) && &out[0] == &b.bytes[0] {
+		unchanged := out != nil && len(out) == len(b.bytes) && &out[0] == &b.bytes[0]
+		if unchanged {
 			next = b.header.NextOffset()
 			return read < c.chunkBytes, nil
 		}
 		var h recordbatch.Header
 		if out == nil {
 			removed++
-		} else if h, err = recordbatch.ParseHeader(out); err != nil {
-			return false, p.readError(b.at, err)
+		} else {
+			h, err = recordbatch.ParseHeader(out)
+			if err != nil {
+				return false, p.readError(b.at, err)
+			}
 		}
 		edits = append(edits, newEdit(&b, out, int(h.NumRecords)))
 		written += int64(len(out))
 		next = b.header.NextOffset()
-		return read < c.chunkBytes && written+int64(c.rows.bytes) < p.store.volume.Scaled(chunkWriteBytes, 16) && len(edits) < chunkEdits, nil
+		mayWriteMore := written+int64(c.rows.bytes) < p.store.volume.Scaled(chunkWriteBytes, 16) && len(edits) < chunkEdits
+		return read < c.chunkBytes && mayWriteMore, nil
 	})
 	c.stats.BytesRead += read
 	if err != nil {
@@ -286,6 +296,8 @@ func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A tombstone is removed in two runs. The first keeps it, and writes a delete horizon into its batch. A run after
+	// that time removes it. In between, a consumer that has read an older value of the key can still see the deletion.
 	tombstonesGo := c.o.pastHorizon(h)
 	var keysErr error
 	out, kept, err := recordbatch.Filter(b.bytes, c.unpack, func(r *recordbatch.Record) bool {
@@ -297,7 +309,8 @@ func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 			return false
 		}
 		var superseded bool
-		switch superseded, keysErr = c.keys.Superseded(r.Key, r.Offset); {
+		superseded, keysErr = c.keys.Superseded(r.Key, r.Offset)
+		switch {
 		case superseded || keysErr != nil:
 			return false
 		case r.Value == nil && tombstonesGo && c.p.expire(h.NextOffset()):
@@ -319,8 +332,10 @@ func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 	if err != nil {
 		return nil, c.p.readError(b.at, err)
 	}
+	// A marker can be removed once its transaction has no records left. This batch may have had the last ones, so
+	// another run is due even if nothing is appended.
 	if h.IsTransactional() && h.NumRecords > 0 && kept == 0 {
-		c.revisit = min(c.revisit, c.o.Now) // the next run may find that the marker has no records
+		c.revisit = min(c.revisit, c.o.Now)
 	}
 	return out, nil
 }
@@ -366,6 +381,9 @@ func (c *cleaner) commit(edits []edit, compactedTo base.Offset) error {
 		if err := c.rows.remove(b); err != nil {
 			return err
 		}
+		// A reader can take batches from the tail cache now, and look up their aborted transactions after this write
+		// has deleted some. It would take aborted records for committed ones. The counter tells that reader to read
+		// both from disk instead; see tailAborted.
 		if markers {
 			p.removing.Add(1)
 		}
@@ -373,8 +391,10 @@ func (c *cleaner) commit(edits []edit, compactedTo base.Offset) error {
 			e := &edits[i]
 			key, index := keys.Entry(keys.KindData, p.id, e.at), keys.Entry(keys.KindIndex, p.id, e.at)
 			if p.sh != nil {
+				// A Raft command does not wait for p.maintenance, so it may have trimmed the batch since the chunk read
+				// it. Writing the edit would bring the batch back.
 				if e.entry.LastOffset(e.at) < st.LogStart {
-					continue // trimmed by a Raft command since it was read
+					continue
 				}
 				key = keys.Position(p.id, e.entry.Position)
 			}

@@ -150,6 +150,8 @@ func (c *committer) takeTasksLocked() []*task {
 	n, size, updated := 0, 0, false
 	for n < len(c.queue) && (n == 0 || size < maxCommitBytes) {
 		t := c.queue[n]
+		// Two tasks each read a setting and change it. In one commit, the second would read the value from before the
+		// first, and undo its change. It therefore waits for the next commit.
 		if t.update && updated {
 			break
 		}
@@ -205,8 +207,9 @@ func (s *Store) lead() {
 	// This commit may see its fsync before the previous one has published. Publishing first would move the high
 	// watermark past batches that readers cannot find yet.
 	await(before)
-	// An earlier commit's failure also fails this commit, even if it wrote nothing or its own fsync
-	// succeeded. Also, diskfs.FailStopFS hides fsync errors from Pebble.
+	// This commit's offsets follow those of the previous commit. If that one has failed, this commit fails too, even if
+	// it wrote nothing or its own fsync succeeded. The check also finds the fsync errors that diskfs.FailStopFS hides
+	// from Pebble.
 	if err == nil {
 		err = s.diskErr()
 	}
@@ -285,7 +288,9 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, applied 
 		return began, nil, s.fail(err)
 	}
 	if b.Empty() {
-		await(previous) // a duplicate's original may be in that commit
+		// The commit may consist of a retried batch whose original is in the previous commit. If that commit fails, the
+		// retry must not be acknowledged.
+		await(previous)
 		return began, nil, s.diskErr()
 	}
 	began = time.Now() // real time, not the store's clock: this measures the disk
@@ -304,8 +309,9 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, applied 
 	}
 	// The write-ahead log must have the commits in offset order, or a crash could keep this one and leave a gap.
 	await(previous)
+	// This commit's offsets follow those of the previous commit, so it must not be applied if that one has failed.
 	if err := s.diskErr(); err != nil {
-		return began, applied, err // this commit's offsets follow those of one that may have failed
+		return began, applied, err
 	}
 	err = s.writing("writing to the database", func() error {
 		return s.applyRemoving(b, func() error { return s.applyCaptured(b, true) })
@@ -323,7 +329,10 @@ func (s *Store) build(b *pebble.Batch, tasks []*task, apart bool) error {
 			t.err = t.build(b)
 		}
 		for group, rest := nextAtomicGroup(t.appends); len(group) > 0; group, rest = nextAtomicGroup(rest) {
-			if !admitAtomicGroup(group) || !s.admitHolds(group) || !s.admitSpace(group) || !s.admitRows(group) {
+			// All checks of a group precede its first write, because a write cannot be taken out of b again. A check
+			// that fails sets the Err of the group's batches, and the other groups of the commit continue.
+			admitted := admitAtomicGroup(group) && s.admitHolds(group) && s.admitSpace(group) && s.admitRows(group)
+			if !admitted {
 				continue
 			}
 			for _, c := range group[0].Lasts {
@@ -336,6 +345,8 @@ func (s *Store) build(b *pebble.Batch, tasks []*task, apart bool) error {
 					return err
 				}
 			}
+			// A transaction's acknowledgements of jobs are in the same write as its batches, so a crash keeps both or
+			// neither. The batch of a group of one can still have been rejected by append.
 			if a := group[0]; len(a.Holds) > 0 && a.Err == nil {
 				if err := endHolds(b, a.Holds, true); err != nil {
 					return err
@@ -350,6 +361,9 @@ func (s *Store) build(b *pebble.Batch, tasks []*task, apart bool) error {
 func (s *Store) publish(tasks []*task) {
 	for _, t := range tasks {
 		for group, rest := nextAtomicGroup(t.appends); len(group) > 0; group, rest = nextAtomicGroup(rest) {
+			// The high watermarks of a group's partitions advance one at a time. A reader that saw the first batch and
+			// then looked at another partition would find only half of a transaction. publishSeq is odd until all have
+			// advanced, and HighWatermark waits meanwhile.
 			if len(group) > 1 {
 				s.publishSeq.Add(1)
 			}

@@ -52,7 +52,8 @@ func Open(opts Options) (_ *Store, err error) {
 	s.db = database{db}
 	s.committer.batches = &batchPool{db: s.db, spareMax: maxCommitsInFlight, bytesMax: opts.Memory.Scale(4 * maxCommitBytes)}
 	s.direct = &batchPool{db: s.db, spareMax: maxSpareDirect, bytesMax: opts.Memory.Scale(maxSpareDirectBytes)}
-	// Steps that delete data must follow the format check.
+	// Steps that delete data must follow the format check. In the directory of a newer version, they could take data
+	// that they do not understand for garbage.
 	steps := []func() error{s.diskErr, s.syncSettingsCopy, s.checkFormat, s.watcher.Start, s.diskErr, s.loadLostShares, s.findMissingValueFiles,
 		s.loadGarbage, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables, s.holdAllPendingRows, s.measureBlobs,
 		func() error { return s.checkValueFiles(context.Background()) }, s.salvageDue}
@@ -180,6 +181,7 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 		}
 	}()
 	verified, names, err := s.salvageAtOpen(lock)
+	// A salvage opens its copy with stand-ins for the damaged files, and so continues after that verification error.
 	if _, standIns := errors.AsType[*integrity.DamagedError](err); err != nil && !(standIns && s.opts.salvaging) {
 		return nil, fmt.Errorf("opening %s: %w", s.opts.Dir, err)
 	}

@@ -81,7 +81,9 @@ func (s *Store) BeginApply(id base.ShardID) (*Apply, error) {
 		s.endRead()
 		return nil, err
 	}
-	if !sh.importing() { // an import may hold sh.mu for a long time
+	// An import may hold sh.mu for a long time, so the first check avoids waiting for it. The second check finds an
+	// import that began in between, and has left the shard incomplete.
+	if !sh.importing() {
 		sh.mu.Lock()
 		if !sh.importing() {
 			s.volume.CommitsBegan()
@@ -191,6 +193,7 @@ func (a *Apply) write(index base.RaftIndex) error {
 func (a *Apply) publish() {
 	for i := range a.batches {
 		x := &a.batches[i]
+		// One Apply can append to a partition and then drop it. Readers never see those batches.
 		if !x.t.dropped {
 			x.t.p.setUnstable(x.unstable)
 			x.t.p.publishBatch(x.tail, &x.header)
@@ -255,6 +258,8 @@ func (a *Apply) discard() (err error) {
 			a.s.Forget(t.p)
 			continue
 		}
+		// The commands have already changed the partition's offsets and producer state in memory. There is no undo log,
+		// so that state is read from the database again.
 		if err == nil && a.s.diskErr() == nil {
 			err = t.p.reload()
 		}

@@ -95,6 +95,9 @@ func (a *Apply) Append(c AppendCommand) (at base.Offset, duplicate bool, err err
 		return base.NoOffset, false, a.lockRows(&c)
 	}
 	at, duplicate, err = a.append(&c)
+	// SaveLog stored the payload before anyone knew that the batch would be rejected, or is a duplicate. No index entry
+	// will point to it, but a lagging follower may still need the entry. The payload is therefore deleted only when the
+	// entry leaves the Raft log.
 	if a.err == nil && (duplicate || err != nil) {
 		if err := deferRemoval(a.b, a.sh.id, c.Position, c.Partition, keys.DeferredOne, int64(len(c.Batch))); err != nil {
 			return 0, false, a.broken(err)
@@ -127,6 +130,9 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 		return 0, false, err
 	}
 	kind, idempotent := is.kind, is.idempotent
+	// All replicas must agree on whether the producer has expired, or one would store a batch that another takes for a
+	// duplicate. So the time comes from the command, not from the local clock. It never goes back, even if a new
+	// leader's clock is behind.
 	now := max(app.AppendedAt, c.NowMillis)
 	if idempotent || kind != layout.TxnNone {
 		app.producers.ForgetExpired(h.ProducerID, now)
@@ -178,6 +184,7 @@ func (a *Apply) store(t *touched, c *AppendCommand, is batchKind, rows *batchRow
 	if err := a.writeRows(t, c, is.kind, at, rows); err != nil {
 		return 0, err
 	}
+	// The transaction may have acknowledged jobs of this partition. Its marker commits or aborts those holds too.
 	if is.kind.IsMarker() {
 		if err := a.resolveHolds(p, h, is.kind == layout.TxnCommit); err != nil {
 			return 0, err
@@ -282,13 +289,14 @@ func (a *Apply) Trim(id base.PartitionID, to base.Offset) (logStart base.Offset,
 func (a *Apply) trim(t *touched, to base.Offset) error {
 	p, app := t.p, &t.p.app
 	x := trimCount{to: to, cut: to, firstLogged: a.s.firstLogged(a.sh.id)}
-	// Skip batches below the log start offset. An earlier trim removed them, but they are still in
-	// the index if that trim is part of this Apply.
+	// The database does not have the writes of this Apply yet. If an earlier command of the Apply was a trim too, its
+	// batches are still in the index, so the count starts at the log start offset.
 	if !t.created { // otherwise the index on disk belongs to a dropped partition
 		if err := x.addStored(p, &app.PartitionState, app.LogStart); err != nil {
 			return err
 		}
 	}
+	// Likewise, the index lacks the batches that this Apply has appended, and the trim may remove those too.
 	for i := range a.batches {
 		if b := &a.batches[i]; b.t == t && b.tail.last >= app.LogStart {
 			x.add(b.tail.base, &layout.IndexEntry{
@@ -318,7 +326,8 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 	return errors.Join(
 		a.b.DeleteRange(keys.Entry(keys.KindIndex, p.id, 0), keys.Entry(keys.KindIndex, p.id, x.cut), nil),
 		a.removeData(p.id, x.position, x.firstLogged, int64(x.logged)),
-		// The idempotence state outlives the index entries that it was built from.
+		// A restart rebuilds the producer state from the last snapshot and the index entries after it. Without a new
+		// snapshot, this replica would forget producers that the others remember.
 		p.snapshotProducers(a.b),
 		setStateAndCopy(a.b, p.id, &app.PartitionState),
 	)
@@ -334,7 +343,8 @@ func (a *Apply) DropPartition(id base.PartitionID, position base.RaftIndex) erro
 	}
 	t.dropped = true
 	t.p.app.dropped = true
-	// Later entries may already have stored more data for the partition.
+	// SaveLog stores payloads before their entries are applied, so later entries may already have data under this id.
+	// Only the data up to position is removed.
 	size, first := t.p.app.StoredBytes(), a.s.firstLogged(a.sh.id)
 	if position < first {
 		t.garbage = uint64(max(0, size))

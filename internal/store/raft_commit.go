@@ -48,6 +48,7 @@ func (a *Apply) Update(cmd CommitCommand) (repeated bool, err error) {
 			return false, a.broken(err)
 		}
 	}
+	// The holds end whatever the outcome. Unless this copy commits, they are aborted, and their jobs stay unfinished.
 	if err := a.endCommitHolds(c.Holds, r.Outcome == Committed); err != nil {
 		return false, a.broken(err)
 	}
@@ -73,6 +74,8 @@ func (a *Apply) discardPayloads(cmd CommitCommand, result error) error {
 func (a *Apply) decide(c *ShardCommit, cmd CommitCommand) (r Receipt, repeated bool, err error) {
 	key := receiptKey(a.sh.id, c.Slot)
 	last, err := a.s.receiptFrom(a.rowsBatch(), key)
+	// A node that gets no response sends its commit again, so the log can have several copies. The first copy has
+	// stored a receipt with its sequence. A later copy finds that receipt or a newer one, and changes nothing.
 	if err != nil || slices.Compare(c.Sequence[:], last.Sequence[:]) <= 0 {
 		return Receipt{}, true, err
 	}
@@ -156,6 +159,7 @@ func (a *Apply) admitPart(x *admittedPart, conditions *UpdateConditions) (err er
 		if _, err := x.inspect(); err != nil {
 			return err
 		}
+		// The batches of a commit are stored without a look at the producer state, so none may belong to a producer.
 		if h := &x.Header; h.ProducerID != recordbatch.NoProducerID || h.IsTransactional() || h.IsControl() {
 			return recordbatch.ErrInvalidRecord
 		}
@@ -164,6 +168,7 @@ func (a *Apply) admitPart(x *admittedPart, conditions *UpdateConditions) (err er
 			return err
 		}
 	}
+	// The conditions are set only now, because admitRows rejects them on a batch that is not transactional.
 	x.Update = conditions
 	if conditions == nil {
 		return nil

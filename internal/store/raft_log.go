@@ -237,7 +237,8 @@ func (s *Store) SaveLog(updates []LogUpdate) error {
 	if err != nil {
 		return err
 	}
-	// Lock each log once, in a fixed order.
+	// Two concurrent calls may have updates for the same replicas, in different orders. Each call locks the logs in
+	// sorted order, so that they cannot deadlock.
 	locked := append(make([]*raftLog, 0, len(few)), logs...)
 	slices.SortFunc(locked, compareLogs)
 	locked = slices.Compact(locked)
@@ -245,6 +246,8 @@ func (s *Store) SaveLog(updates []LogUpdate) error {
 		l.mu.Lock()
 	}
 	if apart {
+		// Until the write below, no key references the new payloads in the value log. The lock keeps reclamation from
+		// taking them for garbage.
 		s.values.Commits.RLock()
 		defer s.values.Commits.RUnlock()
 	}
@@ -257,11 +260,14 @@ func (s *Store) SaveLog(updates []LogUpdate) error {
 		if !apart {
 			return nil
 		}
+		// Any fsync of the write-ahead log can make a reference durable, so its payload must be durable first.
 		return s.syncValues()
 	})
 	if err != nil && apart {
-		s.distrustGarbage() // payloads may have been written that nothing references
+		// The value log may now have payloads that no key references, and that no deletion will ever count as garbage.
+		s.distrustGarbage()
 	}
+	// save has advanced l.next while it built the write. After an error nothing was written, so the bounds go back.
 	for _, l := range locked {
 		if err == nil {
 			l.publishLocked()
@@ -288,6 +294,8 @@ func (l *raftLog) save(s *Store, b *pebble.Batch, u *LogUpdate, apart bool) erro
 		if err := b.Set(keys.RaftMeta(l.shard, l.replica, keys.RaftSnapshot), layout.EncodeRaftSnapshot(u.SnapshotIndex, u.Snapshot), nil); err != nil {
 			return err
 		}
+		// The leader has sent a snapshot because the local log does not reach its index. The local entries are
+		// obsolete, and the log continues after the snapshot.
 		if u.SnapshotInstalled {
 			if err := l.reset(s, b, u.SnapshotIndex+1); err != nil {
 				return err
@@ -305,14 +313,18 @@ func (l *raftLog) save(s *Store, b *pebble.Batch, u *LogUpdate, apart bool) erro
 	}
 	switch {
 	case first == l.next.last+1:
+		// The usual case: the entries continue the log.
 	case first == l.next.snapshot+1 && first > l.next.last:
-		// The Raft snapshot covers the gap.
+		// The log ends before the snapshot, and the entries follow the snapshot. The stored log must be contiguous, so
+		// its old entries are removed.
 		if err := l.reset(s, b, first); err != nil {
 			return err
 		}
 	case first < l.next.first || first > l.next.last:
 		return l.outOfRange(first)
 	default:
+		// A former leader has sent entries that were never committed, and the new leader overwrites them. All later
+		// entries go too. truncate returns an error if one of them has been applied.
 		if err := l.truncate(s, b, first); err != nil {
 			return err
 		}
@@ -379,6 +391,7 @@ func (l *raftLog) dropPayloads(s *Store, b *pebble.Batch, lo, hi base.RaftIndex,
 	if strict && lo <= applied {
 		return fmt.Errorf("%w: shard %d replica %d, entry %d, applied up to %d", ErrLogApplied, l.shard, l.replica, lo, applied)
 	}
+	// The payload of an applied entry has become a batch of its partition, and must outlive the entry.
 	return l.scan(s, max(lo, applied+1), hi, func(at base.RaftIndex, e *layout.RaftEntry) (bool, error) {
 		return true, deletePayloads(b, at, e.Payloads)
 	})

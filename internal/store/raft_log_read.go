@@ -43,6 +43,8 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 		return l.missing(lo)
 	}
 	last := min(hi-1, at.last)
+	// The iterator may see references to a value log file that is reclaimed during the read. The hold delays the
+	// deletion of that file.
 	files := s.values.Files.Hold()
 	defer s.values.Files.Release(files)
 	it, err := s.db.NewIter(l.entries(lo, last))
@@ -65,6 +67,7 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 		if err != nil {
 			return s.readError("Raft log", err)
 		}
+		// The log may have been compacted or truncated since its bounds were read. missing tells that from corruption.
 		if keys.RaftEntryIndex(it.Key()) != next {
 			return l.missing(next)
 		}
@@ -87,6 +90,9 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 				data = &dataIter{Iterator: clone, s: s}
 			}
 			failed, err := l.readPayloads(s, data, &e, &out)
+			// The payload is corrupt, but this replica has applied the entry, and needs it only to send it to others.
+			// An error would fail the whole node. Instead the replica is marked as damaged, so that the cluster
+			// replaces it, and the entry is delivered without its payload.
 			if errors.Is(err, ErrCorrupt) && s.hasApplied(shard, next) {
 				s.partitionDamaged(failed, err)
 				s.shardDamaged(shard, err)

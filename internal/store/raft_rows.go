@@ -170,6 +170,7 @@ func (a *Apply) admitRows(p *Partition, c *AppendCommand, kind layout.TxnKind) (
 			return nil, fmt.Errorf("%w: batch would write more than %d bytes of rows to a table: send smaller batches", recordbatch.ErrTooLarge, rowsBytesMax)
 		}
 	}
+	// A batch outside a transaction ignores the locks. Its rows are committed at once, and take no lock.
 	if kind == layout.TxnNone {
 		return rows, nil
 	}
@@ -189,13 +190,19 @@ func (l *rowLocks) admit(p *Partition, c *AppendCommand, kind layout.TxnKind, ro
 	if h == nil {
 		return nil
 	}
-	// A read-only transaction leaves no producer state, but is fenced by epoch like a batch.
+	// A transaction that has only read this partition has appended no batch, so the producer state does not have its
+	// epoch. The locks have it, and the rules of package producers are repeated here.
 	switch epoch := c.Header.ProducerEpoch; {
 	case h.epoch < 0:
+		// The transaction has locked no reads here. It has written, so the producer state has checked the epoch.
 	case epoch < h.epoch, kind.IsMarker() && c.NewEpoch && epoch == h.epoch:
+		// The command comes from a fenced producer, or is the late marker of an earlier transaction. Such a marker
+		// would release the locks of the transaction that is open now.
 		return &SequenceError{Partition: p.id, ProducerID: c.Header.ProducerID, Epoch: epoch, Sequence: c.Header.BaseSequence,
 			ExpectedEpoch: h.epoch, Rule: ErrInvalidProducerEpoch}
 	case epoch > h.epoch && !kind.IsMarker():
+		// The producer has begun its next transaction before the marker of the previous one has arrived. That marker
+		// would release the locks of both.
 		x := p.app.producers.Transaction(c.Header.ProducerID)
 		return &TransactionError{Partition: p.id, ProducerID: c.Header.ProducerID, Epoch: epoch,
 			First: x.First, Ended: x.Ended, Expected: c.Ended, CoordinatorEpoch: x.CoordinatorEpoch, Rule: ErrInvalidTransactionState}
@@ -210,11 +217,15 @@ func (l *rowLocks) admit(p *Partition, c *AppendCommand, kind layout.TxnKind, ro
 // the reads or writes of another open transaction.
 func (a *Apply) checkUpdate(p *Partition, c *AppendCommand, rows *batchRows) error {
 	r, u, producer, start := p.rows.Load(), c.Update, c.Header.ProducerID, p.app.LogStart
+	// For a scan, the command does not name the rows that were read. Any change of the partition since the scan is
+	// therefore a conflict, and so is any pending row of another transaction.
 	if u.Ranges && (r.Changed > u.Newest+1 || r.locks.othersWrite(producer)) {
 		return ErrRowChanged
 	}
 	contended := r.locks.heldByOthers(producer) // otherwise no key needs to be hashed
 	for _, x := range u.Rows {
+		// Another open transaction has written the row. The committed row still matches the read, but that transaction
+		// may already be decided, with only its marker missing.
 		if contended && r.locks.writtenByOthers(producer, keymap.HashKey(x.Key)) {
 			return ErrRowChanged
 		}
@@ -229,6 +240,8 @@ func (a *Apply) checkUpdate(p *Partition, c *AppendCommand, rows *batchRows) err
 	if rows == nil || !contended {
 		return nil
 	}
+	// Another open transaction has validated its reads here, and may commit at any time. Its rows stay locked until its
+	// marker arrives, so an update that writes one of them is rejected.
 	for it := rows.records; it.Next(); {
 		if k := it.Record().Key; k != nil {
 			if h := keymap.HashKey(k); r.locks.writtenByOthers(producer, h) || r.locks.readByOthers(producer, h) {
@@ -356,6 +369,8 @@ func (a *Apply) commitPendingRow(t *touched, x pendingRow, at base.Offset) error
 	if err := row.Decode(x.value); err != nil || row.Offset < t.p.app.LogStart {
 		return rowError(err)
 	}
+	// A transaction writes a key at offset 5, a plain producer writes it at offset 6, and then the marker arrives.
+	// Compaction will keep the record at offset 6, so the row must keep that value too.
 	if now, err := a.rowVersion(t.p, x.key); err != nil || now.offset > row.Offset {
 		return err
 	}
@@ -394,7 +409,9 @@ func (a *Apply) lockRows(c *AppendCommand) error {
 			return a.broken(err)
 		}
 	}
-	return a.reject(p, c.Producer, now, err) // also on success, which records the time nowhere else
+	// ForgetExpired may have removed the producer, and no index entry records the time of this command. reject stores
+	// that time, so it is also called if err is nil.
+	return a.reject(p, c.Producer, now, err)
 }
 
 const (

@@ -107,11 +107,16 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 		}
 		return nil
 	}
+	// The tail cache has the batches, but not the list of aborted transactions, which a read_committed reader then gets
+	// from the database. If compaction removes markers between the two reads, tailAborted reports the batches as not
+	// found, and both are read from disk.
 	found, err := p.readTail(f, from, maxBytes)
 	if found && f.Committed && int64(from) < p.abortedTo.Load() {
 		found, err = p.tailAborted(f, from)
+		// A trim between the two reads deletes entries of that list. The reader would take aborted records for
+		// committed ones, so it gets the error that it would get after the trim.
 		if err == nil && found && from < p.LogStart() {
-			f.LogStart = p.LogStart() // a trim may have removed aborted transaction entries
+			f.LogStart = p.LogStart()
 			f.forget()
 			return p.outOfRange(from)
 		}
@@ -123,6 +128,8 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 		return err
 	}
 	p.store.counters.tailMisses.Add(1)
+	// If a tiered batch cannot be downloaded and has been trimmed meanwhile, the reader gets the out-of-range error
+	// below instead of the error of the download.
 	if err := p.readDisk(f, from, maxBytes); err != nil && (!errors.Is(err, ErrRemote) || from >= p.LogStart()) {
 		return err
 	}
@@ -215,7 +222,8 @@ func (p *Partition) readDisk(f *Fetch, from base.Offset, maxBytes int) (err erro
 // readBatches reads batches from an iterator and verifies them.
 func (p *Partition) readBatches(f *Fetch, it *dataIter, from base.Offset, maxBytes int) error {
 
-	// A sequential consumer usually requests a base offset.
+	// A batch's key is its base offset, which is what a sequential consumer usually requests. Any other offset may lie
+	// inside the preceding batch, so the read starts there.
 	key := keys.Entry(keys.KindData, p.id, from)
 	ok := it.SeekGE(key)
 	if !ok || keys.EntryOffset(it.Key()) != from {
@@ -240,6 +248,7 @@ func (p *Partition) readBatches(f *Fetch, it *dataIter, from base.Offset, maxByt
 		if err != nil {
 			return err
 		}
+		// The preceding batch does not contain from, because compaction has removed the batch that did.
 		if h.LastOffset() < from {
 			continue
 		}

@@ -120,6 +120,8 @@ func (p *Partition) writeRows(b *pebble.Batch, a *Append, kind layout.TxnKind) e
 		before := b.Len()
 		err := p.resolveTxnRows(r, b, a, kind == layout.TxnCommit)
 		p.store.held.release(p.id, a.Header.ProducerID, b.Len()-before)
+		// The pending rows are unreadable, but the transaction's outcome is decided, and an error here would fail the
+		// store. Rows can be derived from the batches, so the marker is stored and the rows are marked for a rebuild.
 		if errors.Is(err, ErrCorrupt) {
 			return p.markRowsLost(r, b)
 		}
@@ -186,13 +188,19 @@ func (p *Partition) resolveTxnRows(r *partitionRows, b *pebble.Batch, a *Append,
 		if err := row.Decode(value); err != nil {
 			return rowError(err)
 		}
+		// One commit can contain two transactions of a producer. The first one's pending rows have been resolved in b,
+		// but are still found in the database, or earlier in b.
 		if row.Offset < first {
-			return nil // belongs to the previous transaction, which ended in this commit
+			return nil
 		}
-		if err := p.removeRow(b, key); err != nil || !commit || row.Offset < p.app.LogStart {
+		// Retention may have passed the record while the transaction was open. Its row must not appear then.
+		trimmed := row.Offset < p.app.LogStart
+		if err := p.removeRow(b, key); err != nil || !commit || trimmed {
 			return err
 		}
 		key = keys.AppendRow(nil, p.id, key[len(from):])
+		// Another producer may have written the key after this record, and before the marker. Compaction will keep the
+		// record with the higher offset, so the row must keep that value too.
 		if now, err := p.store.rowNow(p.id, key, 0, noRow); err != nil || now.offset > row.Offset {
 			return err
 		}
@@ -218,7 +226,8 @@ func (p *Partition) resolveTxnRows(r *partitionRows, b *pebble.Batch, a *Append,
 	if r.opened != p.store.rows.nextClock() {
 		return nil
 	}
-	// Some pending rows are in the same commit as the marker.
+	// The transaction's last batches can be in the same commit as its marker. Their pending rows are not in the
+	// database yet, so they are read from b.
 	for {
 		kind, key, value, ok, err := own.Next()
 		if err != nil || !ok {

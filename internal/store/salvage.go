@@ -31,12 +31,17 @@ var errSalvageLoses = errors.New(`without the file some data is lost; if there i
 func (s *Store) salvageAtOpen(lock *pebble.Lock) (verified integrity.Verified, names []string, err error) {
 	verified, names, err = s.verifyFiles(lock)
 	found, isDamage := errors.AsType[*integrity.DamagedError](err)
-	if !s.opts.Salvage || err != nil && !isDamage || err == nil && s.opts.ReadOnly {
+	unsalvageable := err != nil && !isDamage
+	readableAsIs := err == nil && s.opts.ReadOnly
+	if !s.opts.Salvage || unsalvageable || readableAsIs {
 		return verified, names, err
 	}
+	// Even if the verification has passed, a read of the last run may have recorded a file as damaged.
 	ctx, began := context.Background(), time.Now()
 	damaged, failed := s.damagedTables(ctx, s.damages.record.Names(), found)
-	if failed == nil && len(damaged) == 0 { // the reads succeed again, or the files are gone
+	// The recorded files can be read again, or are gone. Value log files stay recorded, because they were not read
+	// here.
+	if failed == nil && len(damaged) == 0 {
 		return verified, names, s.damages.record.Remove(slices.DeleteFunc(s.damages.record.Names(), isValueFile)...)
 	}
 	var c salvaged
@@ -44,11 +49,15 @@ func (s *Store) salvageAtOpen(lock *pebble.Lock) (verified integrity.Verified, n
 		s.opts.Logger.Info("salvaging damaged files", "dir", s.opts.Dir, "files", damaged)
 		c, failed = s.salvageCopy(ctx, damaged)
 	}
+	// A file is missing or has the wrong size, as after an incomplete copy of the directory. The owner may still have
+	// the file, and a standalone store has no replica, so Open does not give up the data by itself.
 	if failed == nil && c.lossy && isDamage && found.Incomplete && !s.opts.Clustered {
 		failed = errSalvageLoses
 	}
 	if failed != nil {
 		failed = errors.Join(failed, salvage.Discard(s.plainFS, s.opts.Dir))
+		// Only the copy was changed. If the original has passed the verification, it can still be opened, and only the
+		// reads of the damaged parts fail.
 		if err != nil {
 			return verified, names, fmt.Errorf("%w; %w", err, failed)
 		}
@@ -164,6 +173,8 @@ func (s *Store) salvageCopy(ctx context.Context, damaged []string) (c salvaged, 
 		}
 		record := integrity.NewRecord(s.plainFS, c.dir)
 		err = errors.Join(s.repairCopy(ctx, &c, damaged), record.Load())
+		// The repair reads other files to derive the lost keys, and may find one of those damaged too. It then starts
+		// again on a new copy, with the longer list. The list grows each time, so the loop ends.
 		more := record.Names()
 		if found, ok := errors.AsType[*integrity.DamagedError](err); ok {
 			more = append(more, found.Files...)
@@ -176,6 +187,8 @@ func (s *Store) salvageCopy(ctx context.Context, damaged []string) (c salvaged, 
 			damaged = append(slices.Clip(damaged), more...)
 			continue
 		}
+		// The copy's record of damaged files will replace the original's. The value log files were not repaired, so
+		// they must be on it.
 		for _, name := range s.damages.record.Names() {
 			if err == nil && isValueFile(name) {
 				err = record.Add(name)

@@ -301,15 +301,18 @@ func (v *View) sender() uint64 { return v.sh.nonce + v.imports }
 // continues reports whether a prefix, followed by the View's later batches and rows, is a valid
 // replica of the partition.
 func (v *View) continues(p *Partition, h *holding) (ok bool, err error) {
+	// The prefix is useless if retention has passed all of it, and cannot be continued if it is ahead of this View.
 	if h.end() <= p.LogStart() || h.end() > p.HighWatermark() {
 		return false, nil
 	}
-	// Without a tombstone or marker that was removed here, the receiver would resurrect a key or an
-	// aborted record, unless its own batches are compacted just as far.
+	// The prefix has a value of a key. A later tombstone deleted the key, and compaction has since removed that
+	// tombstone here. The receiver would never get it, and would keep the key. The same happens to an aborted record
+	// whose marker was removed. The prefix is safe only if it is staged, and was compacted just as far.
 	to, basis := v.expired(p)
 	if to > h.end() && (h.installed > 0 || basis > h.compactedTo) {
 		return false, nil
 	}
+	// Likewise, the receiver's rows would keep a key whose tombstone came after they were sent, and is gone here.
 	if p.rows.Load() != nil && to > max(h.rowsAsOf(), p.LogStart()) {
 		return false, nil
 	}

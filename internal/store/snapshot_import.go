@@ -86,12 +86,16 @@ func (s *Store) install(sh *shard, applied base.RaftIndex) (err error) {
 		interrupted = rec.Applied
 	}
 	if len(i.kept) > 0 && interrupted != 0 && interrupted != applied {
-		// Raft has moved on to this snapshot, but the other one has deleted prefixes that it relies on.
+		// The import of an earlier snapshot was interrupted, and Raft has moved on to this one. This snapshot omits
+		// batches that the replica had, but the interrupted import may have deleted them. Finishing that import first
+		// brings them back.
 		if err := s.install(sh, interrupted); err != nil {
 			return err
 		}
 		return s.install(sh, applied)
 	}
+	// The format is raised before the data arrives, so that a version without the feature never opens a directory that
+	// has such data.
 	if i.staged.transacts {
 		if err := s.raiseFormat(formatTransactions); err != nil {
 			return err
@@ -124,6 +128,8 @@ func (i *importer) run(interrupted base.RaftIndex) error {
 	if err != nil {
 		return err
 	}
+	// From here on, reads return ErrShardImporting. The counter is odd during an import, and is already odd if an
+	// earlier attempt has failed.
 	if !i.sh.importing() {
 		i.sh.imports.Add(1)
 	}
@@ -192,6 +198,8 @@ func (i *importer) clear(upTo base.RaftIndex, states map[base.PartitionID]layout
 		defer l.mu.Unlock()
 	}
 	var removed func()
+	// The deletions and the mark are one write. After a crash, the shard is either unchanged or known to be incomplete.
+	// It never looks like a valid replica that has fewer batches.
 	err = i.s.writeDirectly(true, func(b *pebble.Batch) (err error) {
 		rec := layout.ShardRecord{Applied: upTo, Importing: true}
 		removed, err = i.s.removeDeferred(b, id, math.MaxUint64)
@@ -202,13 +210,15 @@ func (i *importer) clear(upTo base.RaftIndex, states map[base.PartitionID]layout
 				continue
 			}
 			err = errors.Join(err, i.s.removeKeys(b, p, false))
-			// Data above upTo belongs to entries that are still in the log.
+			// The Raft log may already have entries after the snapshot. Their payloads are stored under this partition,
+			// and are needed when those entries are applied.
 			err = errors.Join(err, b.DeleteRange(keys.Position(p, 0), keys.Position(p, upTo+1), nil))
 		}
 		for _, kind := range []byte{keys.KindMember, keys.KindShardSetting} {
 			err = errors.Join(err, b.DeleteRange(keys.Shard(kind, id), keys.ShardEnd(kind, id), nil))
 		}
-		// Whatever follows an interrupted import finds these partitions' keys through the members.
+		// The partitions that continue a prefix become members now. If the import is interrupted, the next import or
+		// the removal of the shard finds their keys through these records.
 		for _, m := range i.staged.merged {
 			err = errors.Join(err, b.Set(keys.Member(id, m.id), []byte{layout.MemberVersion}, nil))
 			if st, ok := states[m.id]; ok {

@@ -56,6 +56,8 @@ func (g *stager) run() (err error) {
 	}
 	g.rec.transacts = g.f.transacts()
 	seal := g.sealSnapshot
+	// A snapshot is staged under a temporary name, and gets its final name only when it is complete. After a crash, a
+	// partial snapshot therefore cannot be installed.
 	g.dir = g.s.stagedDir(sh.id, g.rec.applied) + unfinishedSuffix
 	if g.isSegment {
 		if err := g.r.segments.open(); err != nil {
@@ -101,8 +103,11 @@ func (g *stager) finishTables() (counts [len(stagedKinds)]int, err error) {
 func (g *stager) sealSegment() (err error) {
 	x := g.part
 	x.holding.sender = g.sender
-	switch forgets := len(g.rec.partitions) == 0; {
-	case forgets && !x.restart, !forgets && (x.layer > 0) == (g.batches > 0), g.rows && x.layer == 0:
+	// A segment does exactly one of three things: it discards a prefix, adds batches, or adds part of a pass over the
+	// rows.
+	forgets, hasBatches, hasPass := len(g.rec.partitions) == 0, g.batches > 0, x.layer > 0
+	switch {
+	case forgets && !x.restart, !forgets && hasPass == hasBatches, g.rows && !hasPass:
 		return g.f.corrupt("segment must have either batches or a pass over rows")
 	}
 	x.tables, err = g.finishTables()
@@ -125,6 +130,8 @@ func (g *stager) sealSnapshot() (err error) {
 	if err := g.endPartition(); err != nil {
 		return err
 	}
+	// Without prefixes, one ingestion installs the whole snapshot, so it can also set the applied index. With prefixes
+	// there are several steps, and the last one sets it; see importer.merge.
 	if len(g.rec.merged) == 0 {
 		rec := layout.ShardRecord{Applied: g.rec.applied}
 		if err := g.table(keys.KindShard).set(keys.Shard(keys.KindShard, sh.id), rec.Encode()); err != nil {
@@ -141,6 +148,7 @@ func (g *stager) sealSnapshot() (err error) {
 		return err
 	}
 	final := g.s.stagedDir(sh.id, g.rec.applied)
+	// An earlier transfer has already staged a snapshot at this index. Raft may be about to install it, so it stays.
 	if _, err := g.s.fs.Stat(final); err == nil {
 		return g.s.fs.RemoveAll(g.dir)
 	}
@@ -321,7 +329,9 @@ func (g *stager) partition(p *streamPartition) error {
 	if err := g.state.Decode(p.state); err != nil || g.state.Shard != g.rec.shard {
 		return g.f.corrupt("state of partition %d is malformed or belongs to another shard (%d)", p.id, g.state.Shard)
 	}
-	if g.state.TracksLast { // before the manifest, so that no earlier version installs the state
+	// An earlier version must not install a state that tracks the last record. The format is therefore raised before
+	// the staged snapshot is complete, and that version no longer opens the directory.
+	if g.state.TracksLast {
 		if err := g.s.raiseFormat(formatLastRecords); err != nil {
 			return err
 		}
@@ -335,6 +345,8 @@ func (g *stager) partition(p *streamPartition) error {
 		}
 	}
 	h := noHolding()
+	// The sender omits the batches that this replica has reported, whether installed or staged by an interrupted
+	// transfer. If the stream did not continue exactly at their end, the partition would have a gap or an overlap.
 	if p.from > 0 {
 		h = g.r.held.partitions[p.id]
 		if h.end() != p.from {
@@ -402,8 +414,8 @@ func (g *stager) shareKey(x *streamRow) error {
 	return g.table(keys.KindShare).set(key, x.value)
 }
 
-// checklayout.Row validates a key of keys.KindRows, without the partition prefix, and its value, for
-// a partition that ends at offset end.
+// checkStoredRow validates a key of keys.KindRows, without the partition prefix, and its value, for a partition that
+// ends at offset end.
 func checkStoredRow(key, value []byte, end base.Offset) error {
 	if len(key) == 0 {
 		var s layout.RowsState
@@ -436,6 +448,7 @@ func (g *stager) batch(x *streamBatch) error {
 		return bad("transactional batch in a stream without transactions")
 	}
 	e.ImplyPosition(x.at)
+	// For a tiered batch, the stream has only the reference into the bucket, so there is no batch to verify.
 	ref, remote := layout.DecodeRemoteRef(x.data)
 	matches := int64(e.Size) == int64(ref.Size) && ref.Segment.End > e.LastOffset(x.at)
 	if remote {

@@ -69,6 +69,7 @@ func (a *Append) transactional() (kind layout.TxnKind, m recordbatch.Marker, err
 // the oldest transaction that is open afterwards, or -1.
 func (p *Partition) indexTxnBatch(b *pebble.Batch, at base.Offset, e *layout.IndexEntry, now int64, long time.Duration) (unstable base.Offset, err error) {
 	first := base.Offset(-1)
+	// indexBatch ends the transaction in the producer state, so its first offset must be read before that.
 	if e.Txn == layout.TxnAbort {
 		first = p.app.producers.Transaction(e.ProducerID).First
 	}
@@ -79,6 +80,7 @@ func (p *Partition) indexTxnBatch(b *pebble.Batch, at base.Offset, e *layout.Ind
 		return -1, err
 	}
 	unstable = p.app.producers.Unstable()
+	// Either this is no abort marker, or the transaction has written nothing here that a reader would have to drop.
 	if first < 0 {
 		return unstable, nil
 	}
@@ -121,6 +123,8 @@ func (p *Partition) scanAborted(it *pebble.Iterator, gen generation, lo, hi base
 		if err := p.decodeAborted(it, &e); err != nil {
 			return err
 		}
+		// The entries are ordered by their markers, not by their first offsets. A transaction can begin below hi and be
+		// aborted much later, so the scan cannot stop at the marker offset hi.
 		if e.First < hi {
 			fn(&e)
 		} else {
@@ -133,6 +137,8 @@ func (p *Partition) scanAborted(it *pebble.Iterator, gen generation, lo, hi base
 			ok = it.Next()
 			continue
 		}
+		// A transaction that began below hi has stayed open while many later ones were aborted. Each read behind it
+		// would decode all of those again, so the index skips them.
 		unrelated = 0
 		next, err := p.abortedIndex.skip(p, it, gen, &e, hi)
 		if err != nil {
@@ -297,19 +303,24 @@ func (x *abortedIndex) skip(p *Partition, it *pebble.Iterator, gen generation, e
 	if !p.isCurrent(gen) {
 		return at, nil // the index may lack entries that the iterator still sees
 	}
+	// Retention has removed the entries of the oldest runs.
 	if n := x.above(p.LogStart()); n > 0 {
 		x.from, x.runs = x.runs[n-1].to, slices.Delete(x.runs, 0, n)
 	}
-	if len(x.runs) == 0 || x.imports != gen.imports || at < x.from {
-		// Starting at the long transaction serves every reader that is behind it.
+	unusable := len(x.runs) == 0 || x.imports != gen.imports || at < x.from
+	if unusable {
+		// e.Stable is where the long transaction began. An index that starts there also serves the other readers that are
+		// behind that transaction.
 		x.imports, x.from, x.runs, x.entries = gen.imports, min(e.Stable, at), nil, abortedRunEntries
 	}
 	for {
 		for _, r := range x.runs[x.above(at):] {
 			if r.first < hi {
+				// The run has a transaction that began below hi, so the caller must decode its entries.
 				return at, nil
 			}
 			if r.stable >= hi {
+				// By the end of the run, every transaction that began below hi had ended. No later entry matters.
 				return math.MaxInt64, nil
 			}
 			at = r.to

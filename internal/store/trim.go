@@ -61,7 +61,8 @@ func (p *Partition) Trim(to base.Offset) (TrimStats, error) {
 		p.logStart.Store(int64(to))
 		return errors.Join(
 			p.removeBatches(b, x.first, x.cut),
-			// Producer state must outlive the index entries that it was derived from.
+			// Open rebuilds the producer state from the last snapshot and the index entries after it. Without a new
+			// snapshot, it would forget the sequences and open transactions in the deleted entries.
 			p.snapshotActiveProducers(b),
 			p.trimRows(b, to),
 		)
@@ -124,6 +125,8 @@ func (p *Partition) trimStep(to base.Offset, entriesMax int) (base.Offset, error
 	}
 	err = p.scanTimes(func(t *timeScan) error {
 		ok := t.holding(t.start)
+		// Compaction has not changed the partition, so the trim can use the running totals of the index. It reads few
+		// entries however much it removes, and needs only one step.
 		if ok && st.AsAppended(&t.e) {
 			return nil
 		}
@@ -210,6 +213,8 @@ func (x *trimCount) addStored(p *Partition, st *layout.PartitionState, from base
 		ok := t.holding(from)
 		asAppended := ok && st.AsAppended(&t.e)
 		for ; ok && x.add(t.at, &t.e); ok = t.next() {
+			// There are too many batches for point deletions, so their offsets are no longer needed. The rest can be
+			// counted from the running totals, unless compaction has made those invalid.
 			if asAppended && len(x.first) > trimKeysMax {
 				x.addByTotals(t)
 				break
@@ -222,6 +227,7 @@ func (x *trimCount) addStored(p *Partition, st *layout.PartitionState, from base
 // addByTotals counts the batches after the current one from the totals in their index entries.
 func (x *trimCount) addByTotals(t *timeScan) {
 	at, counted := t.at, t.e
+	// The new log start offset may lie inside a batch. That batch stays, so the count ends with the one before it.
 	if t.before(x.to) && t.e.LastOffset(t.at) >= x.to {
 		x.cut = t.at
 		t.prev()
@@ -234,6 +240,8 @@ func (x *trimCount) addByTotals(t *timeScan) {
 	x.bytes += last.BytesTotal - counted.BytesTotal
 	x.records += last.RecordsTotal - counted.RecordsTotal
 	x.position = last.Position
+	// The newest of the trimmed batches may still be payloads of the Raft log. Their space is freed only when their
+	// entries leave that log, so they are also counted separately.
 	logged := func(e *layout.IndexEntry) bool {
 		e.ImplyPosition(t.at)
 		return e.Position >= x.firstLogged
@@ -344,6 +352,8 @@ func (p *Partition) OffsetForSize(limit int64) (base.Offset, error) {
 	err = p.scanTimes(func(t *timeScan) error {
 		goOn() // the iterator has a consistent view from here on
 		ok := t.from(0)
+		// The running totals are valid, so a search finds the first batch that must stay. After a compaction they
+		// include removed records, and the loop below has to add up the size of each batch instead.
 		if ok && st.AsAppended(&t.e) {
 			end := t.hw
 			if t.first(t.at, t.hw, func(e *layout.IndexEntry) bool { return e.BytesTotal-st.BytesRemoved > uint64(over) }) {

@@ -126,10 +126,14 @@ func (x *valuePass) run(ctx context.Context) error {
 	if err := g.awaitRemovals(ctx); err != nil {
 		return err
 	}
+	// A file that is still being written can gain a reference after it was examined. Sealing starts a new file, and
+	// waits for the commits that have written to the old ones.
 	last, err := s.values.Seal()
 	if err != nil {
 		return s.fail(err)
 	}
+	// After a crash, the garbage of the files is unknown, and finding it takes a scan of each file's keys. One pass
+	// examines only some of them, and the next continues at searchFrom. A full disk cannot wait for that.
 	from, budget := g.searchFrom, unknownFilesPerPass
 	g.searchFrom = 0
 	if s.volume.Full() {
@@ -142,9 +146,12 @@ func (x *valuePass) run(ctx context.Context) error {
 		f := g.ofFile(n)
 		switch due := s.mostlyGarbage(n, f); {
 		case !due && !f.Unknown:
+			// The file is known to be mostly live.
 		case slices.ContainsFunc(f.pins, s.pinned):
+			// An earlier pass has found a live batch that could not be moved, and that is still so.
 			x.leave(f)
 		case !due && (n < from || budget == 0):
+			// The garbage is unknown, and the file is outside this pass's part of the search.
 			g.requestScan()
 		default:
 			kept, err := x.reclaim(ctx, n)
@@ -185,7 +192,8 @@ func (s *Store) reclaimableValueBytes() (bytes int64) {
 // reports that too much of it is live.
 func (x *valuePass) reclaim(ctx context.Context, n uint64) (kept bool, err error) {
 	s := x.s
-	// Garbage that is counted from here on is added to the result of the examination.
+	// The examination replaces the file's count of garbage. A trim can delete more batches while it runs, so the count
+	// is reset first, and the result is added to whatever has been counted by then.
 	f := s.garbage.takeFile(n)
 	defer func() { s.addToFile(n, f) }()
 	live, used, err := x.liveValues(n)
@@ -200,6 +208,8 @@ func (x *valuePass) reclaim(ctx context.Context, n uint64) (kept bool, err error
 		return true, nil
 	}
 	all := false
+	// If one batch cannot be moved, for example because it is still in a Raft log, the file has to stay. Moving the
+	// other batches would then only store them twice.
 	f.pins = s.pinsOf(live)
 	if f.pins == nil {
 		all, err = s.moveValues(ctx, live)
@@ -216,7 +226,9 @@ func (x *valuePass) reclaim(ctx context.Context, n uint64) (kept bool, err error
 		return false, nil
 	}
 	x.dead, x.freed = append(x.dead, n), x.freed+f.Bytes
-	if len(live) > 0 || len(x.dead) == dropsPerSync { // the next move may need the space
+	// Files without live data are deleted together, to share an fsync. If batches were moved, they now take space
+	// twice, and the next move may need that space.
+	if len(live) > 0 || len(x.dead) == dropsPerSync {
 		return false, x.drop()
 	}
 	return false, nil
@@ -333,6 +345,8 @@ func (x *valuePass) liveValues(file uint64) (live []liveValue, used int64, err e
 		}
 		return math.MaxUint64, s.readError("the value log index", data.Error()) // the next seek would clear the error
 	}
+	// held lists every batch that was ever written to the file. Trims do not update that list, so a batch is live only
+	// if its data key still exists, and still references this file.
 	for ok := held.First(); ok; {
 		v := liveValue{
 			p:  base.PartitionID(binary.BigEndian.Uint64(held.Key()[9:])),
@@ -352,6 +366,7 @@ func (x *valuePass) liveValues(file uint64) (live []liveValue, used int64, err e
 				return nil, 0, err
 			}
 		}
+		// The batch is gone, and so are all up to the partition's next data key. One seek skips them.
 		if next > base.RaftIndex(v.at) {
 			keys.PutValue(key[:], file, v.p, base.Offset(next))
 			ok = held.SeekGE(key[:])
@@ -361,7 +376,8 @@ func (x *valuePass) liveValues(file uint64) (live []liveValue, used int64, err e
 		if err != nil {
 			return nil, 0, s.readError("the value log index", err)
 		}
-		// Otherwise the batch was compacted, or overwritten in the Raft log.
+		// The key exists, but may have another value: compaction may have rewritten the batch, or a new leader may have
+		// overwritten its Raft entry.
 		v.ref, ok = vlog.DecodeRef(b)
 		if ok && v.ref.File == file {
 			live, used = append(live, v), used+int64(v.ref.Size)
@@ -421,8 +437,10 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 			if err != nil {
 				return err
 			}
+			// Since the batch was read, it may have been tiered, or removed by a Raft command. Writing it would undo
+			// that.
 			if ref, isRef := vlog.DecodeRef(now); !ok || !isRef || ref != v.ref {
-				continue // tiered, or removed by a Raft command
+				continue
 			}
 			if err := b.Set(key, batches[i], nil); err != nil {
 				return err

@@ -26,6 +26,8 @@ type Batch struct {
 // *TransactionError.
 func (t *Table) Admit(b Batch) (original base.Offset, duplicate bool, err error) {
 	h := b.Header
+	// Duplicates are found first. If the transaction has ended since the original was stored, checkTransaction would
+	// reject the retry, although its records are in the log.
 	if b.Idempotent {
 		retry, err := t.checkSequence(b.Partition, h.ProducerID, h.ProducerEpoch, h.BaseSequence, h.LastOffsetDelta+1)
 		if err != nil {
@@ -53,22 +55,36 @@ func (t *Table) checkTransaction(b *Batch) error {
 	e := t.entries[h.ProducerID]
 	switch {
 	case kind == layout.TxnNone:
+		// A producer may not write outside its transaction while that is open in this partition.
 		if x.First >= 0 {
 			return fail(ErrInvalidTransactionState)
 		}
 	case kind == layout.TxnPlain && e != nil && h.ProducerEpoch < e.epoch:
+		// A transactional offset commit has no sequence, so checkSequence has not compared its epoch.
 		return t.staleEpoch(b)
 	case b.Ended != x.Ended:
+		// The leader asks the coordinator whether the transaction is open, and then appends the batch. In between, the
+		// coordinator can end the transaction and write its marker. The batch would then open a new transaction that no
+		// coordinator knows of, and that blocks read_committed readers forever. The same check rejects the second copy
+		// of a marker.
 		return fail(ErrTransactionEnded)
 	case !kind.IsMarker() && x.First >= 0 && e != nil && h.ProducerEpoch > e.epoch:
-		return fail(ErrInvalidTransactionState) // the previous transaction's marker is in flight and would end both
+		// The producer has begun its next transaction, but the marker of the previous one has not arrived yet. If the
+		// batch were stored now, that marker would end both transactions.
+		return fail(ErrInvalidTransactionState)
 	case kind == layout.TxnData && b.NewEpoch && e == nil && h.BaseSequence != 0:
+		// The producer's first batch was rejected and will be retried, and this is a later one. If it were stored,
+		// every retry of the first batch would be out of order.
 		return &SequenceError{Partition: b.Partition, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch, Sequence: h.BaseSequence,
 			ExpectedEpoch: h.ProducerEpoch, Rule: ErrOutOfOrderSequence}
 	case !kind.IsMarker():
+		// The batch is accepted. The remaining cases are about markers.
 	case e != nil && (h.ProducerEpoch < e.epoch || b.NewEpoch && h.ProducerEpoch == e.epoch):
+		// With an epoch for each transaction, a marker carries the epoch after that of its transaction. If the
+		// partition already has that epoch, the marker is late, and would end the producer's next transaction.
 		return t.staleEpoch(b)
 	case b.CoordinatorEpoch < x.CoordinatorEpoch:
+		// A coordinator that has been replaced is still sending markers, and its successor has already written one.
 		return fail(ErrCoordinatorFenced)
 	}
 	return nil
@@ -96,11 +112,14 @@ func (t *Table) checkSequence(p base.PartitionID, id int64, epoch int16, firstSe
 	case epoch < e.epoch:
 		return nil, fail(ErrInvalidProducerEpoch, next)
 	case epoch > e.epoch:
+		// A new epoch starts at sequence 0. Any other sequence means that an earlier batch of the epoch is missing.
 		if firstSequence != 0 {
 			return nil, fail(ErrOutOfOrderSequence, 0)
 		}
 		return nil, nil
 	}
+	// A producer can have several batches in flight, and repeats all of them when it loses the connection. So a retry
+	// can match any remembered batch, not only the last.
 	last := sequenceAfter(firstSequence, records-1)
 	for i := range e.count {
 		if b := &e.batches[i]; b.firstSequence == firstSequence && b.lastSequence == last {
