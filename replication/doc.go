@@ -45,6 +45,46 @@
 // Pending proposal bytes per shard, frames, connections and calls are all bounded. A proposal over
 // the limit returns [ErrBusy] and is not proposed.
 //
+// # Elections on slow disks and links
+//
+// Raft takes silence for a failure. A follower campaigns if it has not heard from its leader for an election timeout,
+// and a leader steps down if it has not heard from a quorum. In dragonboat that timeout is fixed, and a replica sends
+// neither heartbeats nor votes during a save, which is a write of its Raft log with an fsync. Suppose that the timeout
+// is 0.5 s and every fsync takes 1.5 s. Each leader is then deposed during its first save, and each election ends
+// before the votes arrive. A saturated link also deposes healthy leaders, because their heartbeats wait behind entries.
+//
+// A longer fixed timeout would slow every failover, and dragonboat has no call that changes the timeout of a running
+// replica. A patched copy of dragonboat would need far less code, but dragonboat is kept as an unmodified dependency.
+// Instead, each Node has a pacer (pacer.go), which times the saves and sees the incoming Raft messages. While a timeout
+// should last longer, the pacer gives the local replica one of these messages at every tick:
+//
+//   - A follower or candidate gets the request for its last vote again. It grants the same vote again, which restarts
+//     its election timer.
+//   - A leader gets an empty response from each follower that has responded recently, and so still counts a quorum.
+//   - A follower gets a heartbeat in its leader's name, if the real one may be waiting behind entries.
+//
+// None of these messages changes a term, a vote or a log, or confirms a read. The pacer also delays and drops some
+// messages, which Raft tolerates. It can therefore delay an election, but cannot affect safety.
+//
+// The pacer extends a timeout in three cases:
+//
+//   - This node's disk is slow. The extension is four times the slowest recent save, because a request and its response
+//     can wait for two saves on each node. Nodes with fast disks keep the short timeout, so they replace a slow or dead
+//     leader as quickly as ever. A save that takes several timeouts counts as a hang, and extends nothing
+//     (pacer_disks.go).
+//   - Elections keep failing, for example because a healthy candidate needs the vote of a slow node. The extension grows
+//     with each failure. A slow voter also reports the duration of its saves, so that the second election waits long
+//     enough.
+//   - A large frame is arriving slowly from a node, which shows that the node is alive (pacer_trickle.go).
+//
+// Two more rules let an election succeed on slow disks. Two replicas that ask for pre-votes at the same time would
+// grant each other's request and split the vote, so the one with the higher id yields (pacer_ties.go). And a message
+// that begins a term is held back until a slow save ends, because the ticks that queue up during the save would
+// otherwise end the new election at once (pacer_postpone.go).
+//
+// The pacer depends on which messages restart dragonboat's timers, and its rules depend on each other. It is frozen: it
+// gets fixes, but no further rules.
+//
 // # Process-wide state
 //
 // All Nodes in a process share dragonboat's loggers, and the settings that dragonboat reads from

@@ -31,18 +31,11 @@ const (
 // in progress and their own.
 const savesPerRound = 4
 
-// pacer extends the election timeouts of a node's replicas while disks or links are slow. It is safe for concurrent use.
+// pacer extends the election timeouts of a node's replicas while disks or links are slow. The package comment explains
+// why and how. It is safe for concurrent use.
 //
-// dragonboat's timeout is fixed, and it sends neither heartbeats nor votes during an fsync. With fsyncs as long as
-// the timeout, every leader would be deposed and every election would fail.
-//
-// The extension follows this node's own disk, so healthy nodes replace a slow or dead leader as soon as ever. It
-// also grows with each failed election, for a healthy node that needs the vote of a slow one. A slow voter sends the
-// duration of its saves to a candidate at once, in a NoOP, so that the second election waits long enough.
-//
-// dragonboat has no call for this. At each tick of an extension, the pacer repeats the request for the replica's
-// last vote, which restarts the election timer, and tells a leader that its followers have responded. Neither
-// changes a term, a vote or a log, or confirms a read.
+// Pacers talk to each other in NoOP messages, which dragonboat otherwise ignores. A NoOP with a Hint is a slow voter's
+// report of the duration of its saves. A NoOP from the leader means that its disk hangs.
 type pacer struct {
 	tick, timeout time.Duration
 	transport     *Transport
@@ -126,6 +119,8 @@ func (p *pacer) beginSave(worker uint64, updates []pb.Update) {
 			p.confirmReadsLocked(r, u)
 			continue
 		}
+		// A new term begins. If the previous one never had a leader, its election has failed, and extend gives the next
+		// one more time.
 		if u.Term != r.term {
 			r.failed++
 			if r.led {
@@ -176,9 +171,12 @@ func (p *pacer) deliver(addr string, messages []pb.Message) {
 func (p *pacer) noteSaveLocked(now, began time.Time, ended bool) {
 	switch took := now.Sub(began); {
 	case took >= p.hangTime():
+		// The disk hangs, rather than being slow. No election should wait for it, so the extension ends.
 		p.slowest = 0
 	case took*savesPerRound < p.timeout:
+		// The ordinary timeout is long enough for this save.
 	case took >= p.slowest || ended && now.Sub(p.slowAt) > saveMemory*p.timeout/2:
+		// A slower save counts at once. A faster one replaces the slowest only when that is getting old.
 		p.slowest, p.slowAt = took, now
 	}
 }
@@ -202,10 +200,14 @@ func (p *pacer) incoming(addr string, messages []pb.Message) {
 		if r == nil || r.id != m.To {
 			continue
 		}
-		if m.Type == pb.RequestPreVote && m.From == r.leader.from { // it has stepped down
+		// The leader is campaigning, so it has stepped down. extend must not repeat its heartbeats any longer.
+		if m.Type == pb.RequestPreVote && m.From == r.leader.from {
 			r.leader = contact{}
 		}
-		if (m.Type == pb.RequestPreVote || m.Type == pb.RequestVote) && p.slowest > 0 && addr != "" {
+		// This node's vote will wait for a slow save. A candidate with a fast disk has the short timeout, and would
+		// give up before the vote arrives. It is told at once how long the saves take here, and records that below.
+		asksForVote := m.Type == pb.RequestPreVote || m.Type == pb.RequestVote
+		if asksForVote && p.slowest > 0 && addr != "" {
 			p.express(addr, pb.Message{Type: pb.NoOP, ShardID: m.ShardID, From: r.id, To: m.From, Term: r.term, Hint: uint64(p.slowest)})
 		}
 		if m.Type == pb.NoOP && m.Hint > 0 {
@@ -218,13 +220,18 @@ func (p *pacer) incoming(addr string, messages []pb.Message) {
 			r.addrs[m.From] = addr
 		}
 		switch {
-		case m.From == 0: // see Shard.forgetLeader
+		case m.From == 0:
+			// Shard.forgetLeader has injected this heartbeat, because the leader's node is unreachable. The election
+			// should start early, so the extension ends.
 			r.restarted, r.leader = time.Time{}, contact{}
 		case m.Type == pb.NoOP && m.From == r.leader.from:
+			// The leader reports that its disk hangs; see below. Its slow frames no longer count as heartbeats.
 			r.leader = contact{}
 		case m.Type == pb.Heartbeat || m.Type == pb.Replicate:
 			r.restarted, r.led, r.leader = now, true, contact{m.From, addr, now}
-			if m.Type == pb.Heartbeat && p.slowest > 0 && len(p.saving) > 0 { // a leader with a fast disk extends no timeout
+			// The response to this heartbeat will wait for a slow save. A leader with a fast disk extends no timeout,
+			// and could step down for lack of a quorum meanwhile. It gets an empty response ahead of the save.
+			if m.Type == pb.Heartbeat && p.slowest > 0 && len(p.saving) > 0 {
 				p.express(addr, aliveResponse(&pb.Message{ShardID: m.ShardID, From: m.To, To: m.From, Term: m.Term}))
 			}
 		case m.Type == pb.HeartbeatResp || m.Type == pb.ReplicateResp || m.Type == pb.RequestVoteResp:
@@ -234,6 +241,8 @@ func (p *pacer) incoming(addr string, messages []pb.Message) {
 			} else {
 				r.responses = append(r.responses, contact{m.From, addr, now})
 			}
+			// A leader whose disk hangs can still send old entries to a follower that lags. That follower would take
+			// the slow frames for a sign of life, and deny its vote to a new leader. The NoOP tells it to stop.
 			if hung && addr != "" {
 				p.express(addr, pb.Message{Type: pb.NoOP, ShardID: m.ShardID, From: r.id, To: m.From, Term: r.term})
 			}
@@ -279,15 +288,19 @@ func (p *pacer) extend(now time.Time) (messages []pb.Message, active bool) {
 	if !p.remembers(p.slowAt, now) {
 		p.slowest = 0
 	}
+	// The first slow save must extend the timeouts while it is still running, or they would expire during it.
 	for _, began := range p.saving {
 		p.noteSaveLocked(now, began, false)
 	}
 	maps.DeleteFunc(p.trickles, func(_ string, at time.Time) bool { return now.Sub(at) > trickleMemory*p.timeout })
 	for shard, r := range p.replicas {
+		// The leader's heartbeat is overdue, but bytes from its node keep arriving, so it is probably behind them.
 		if p.isHeldUpLocked(r.leader, now) {
 			messages = append(messages, pb.Message{Type: pb.Heartbeat, ShardID: shard, From: r.leader.from, To: r.id, Term: r.term})
 		}
-		backoff := time.Duration(min(2*(r.failed-1), backoffMax)) * p.timeout // one split vote is normal
+		// One failed election is normal, for example after a split vote. Each further one adds two timeouts. If a voter
+		// has reported slow saves, the election after the first failure already waits long enough for its vote.
+		backoff := time.Duration(min(2*(r.failed-1), backoffMax)) * p.timeout
 		if r.failed > 0 && p.remembers(r.voterAt, now) {
 			backoff = max(backoff, savesPerRound*r.voterSave)
 		}
@@ -298,9 +311,13 @@ func (p *pacer) extend(now time.Time) (messages []pb.Message, active bool) {
 				messages = append(messages, aliveResponse(&pb.Message{ShardID: shard, From: l.from, To: r.id, Term: r.term}))
 			}
 		}
+		// Once the term has a leader, the backoff no longer applies to the election timer. Otherwise a follower would
+		// be slow to replace that leader.
 		if r.led {
 			extension = savesPerRound * p.slowest
 		}
+		// The highest LogTerm makes the requester's log count as up to date, so the replica always grants the repeated
+		// vote, and restarts its election timer.
 		if now.Sub(r.restarted) < time.Duration(r.jitter*float64(extension)) {
 			messages = append(messages, pb.Message{Type: pb.RequestVote, ShardID: shard, From: r.vote, To: r.id, Term: r.term, LogTerm: math.MaxUint64})
 		}
