@@ -79,8 +79,11 @@ func (t *Transport) call(ctx context.Context, to callPeer, kind uint8, body []by
 		if err != nil {
 			return nil, err
 		}
-		// The timeout would close the new connection, and each later call would again spend its time on connecting.
-		if !c.called && time.Until(deadline) < c.roundTrip && c.roundTrip < timeout {
+		// On a slow link, connecting can use up so much of the timeout that less than a round trip is left. The call
+		// would time out and close the connection, and each later call would again spend its time on connecting. So
+		// this call fails without being sent, and leaves the connection to the next one.
+		tooLate := !c.called && time.Until(deadline) < c.roundTrip && c.roundTrip < timeout
+		if tooLate {
 			t.parkConn(c)
 			select {
 			case <-ctx.Done():
@@ -89,7 +92,7 @@ func (t *Transport) call(ctx context.Context, to callPeer, kind uint8, body []by
 				return nil, ErrClosed
 			}
 		}
-		before := c.called
+		reused := c.called
 		reply, err := t.exchange(ctx, c, kind, body)
 		switch {
 		case err == nil:
@@ -98,8 +101,10 @@ func (t *Transport) call(ctx context.Context, to callPeer, kind uint8, body []by
 			err = ctx.Err()
 		case t.ctx.Err() != nil:
 			err = ErrClosed
-		case before && base.MayResend(ctx):
-			continue // the peer may have closed the idle connection before the request arrived
+		case reused && base.MayResend(ctx):
+			// The peer may have closed the idle connection before the request arrived. Only Ask reuses connections, and
+			// its requests are idempotent, so they can be sent again.
+			continue
 		}
 		return nil, fmt.Errorf("call %s: %w: %w", to.addr, ErrTimeout, err)
 	}

@@ -65,6 +65,7 @@ func (c *catchUp) run() {
 		return []pb.Message{c.response(pb.Unreachable, 0), c.response(pb.HeartbeatResp, 0)}
 	})
 	for progressed := false; ; {
+		// The follower may be down or busy. Nothing is sent until it responds to a heartbeat or makes progress.
 		if !progressed {
 			select {
 			case <-c.heard:
@@ -95,6 +96,8 @@ func (c *catchUp) run() {
 // burst sends up to catchUpBurstBytes and waits until the follower has stored or dropped them. done
 // reports that it has all the entries that were applied when the burst began, or has lost its log.
 func (c *catchUp) burst(l *lane) (progressed, done bool, err error) {
+	// This is the first burst, or the last one was interrupted. Entries may still be in flight, so the follower's
+	// position must be found first, or they would be sent twice.
 	if !c.synced {
 		if err := c.probe(l); err != nil {
 			return false, false, err
@@ -106,10 +109,12 @@ func (c *catchUp) burst(l *lane) (progressed, done bool, err error) {
 	defer l.release()
 	from, backlogged, lost := c.position()
 	if lost {
-		// It would reject every burst. Once dragonboat knows the acknowledged index, its heartbeats
-		// fail the follower's node; see Node.checkMessage.
+		// The follower's log ends before an index that it has acknowledged, so it has lost its log, and would reject
+		// every burst. The catchUp ends and tells dragonboat the acknowledged index. dragonboat's heartbeats then fail
+		// the follower's node; see Node.checkMessage.
 		return false, true, nil
 	}
+	// The follower stores entries faster than it applies them. More would only pile up in its memory.
 	if backlogged {
 		return false, false, nil
 	}
@@ -309,7 +314,9 @@ func (c *catchUp) response(t pb.MessageType, index uint64) pb.Message {
 
 // observeLocked handles a response of the follower, whose acknowledgement is already recorded.
 func (c *catchUp) observeLocked(m *pb.Message, progressed bool) {
-	if m.Reject && m.LogIndex >= barrierIndex && m.LogIndex <= c.expired { // later barriers may have timed out meanwhile
+	// The follower has responded to a barrier after its timeout, so it is slow rather than down, and await allows it
+	// more time from now on. Later barriers may have timed out meanwhile, so any expired one counts.
+	if m.Reject && m.LogIndex >= barrierIndex && m.LogIndex <= c.expired {
 		c.late = min(c.late+1, lateMax)
 	}
 	switch {

@@ -37,6 +37,8 @@ func (n *Node) StartData(c ShardConfig) (*DataShard, error) {
 		return nil, fmt.Errorf("replication: start shard %d: %w", c.Shard, err)
 	}
 	if applied > 0 {
+		// The store has applied entries of this shard. If this replica has never saved a Raft state, an earlier replica
+		// on this node has applied them, and this one would start with data that its own log does not account for.
 		_, hasState, err := n.cfg.Store.LogState(c.Shard, c.Replica)
 		if err != nil {
 			return nil, fmt.Errorf("replication: start shard %d: %w", c.Shard, err)
@@ -163,6 +165,8 @@ func (s *DataShard) Append(c AppendCommand) (*PendingAppend, error) {
 	}
 	_, term, _ := s.Leader()
 	key := keyOf(&c, term)
+	// A producer has timed out and sent its batch again, while the first proposal is still waiting for a slow disk or
+	// link. A second proposal would lengthen the backlog that caused the timeout.
 	if earlier := s.retries.find(key); earlier != nil {
 		return &PendingAppend{pending: earlier, joined: true}, nil
 	}
@@ -202,7 +206,8 @@ func (p *PendingAppend) Wait(ctx context.Context) (AppendResult, error) {
 	p.pending.shard.retries.remove(p.pending)
 	r, err := p.pending.appendResult()
 	if p.joined && err != nil {
-		// The reason, such as a gap in the sequence, may no longer hold. The next retry is proposed, and finds out.
+		// This retry has joined an earlier proposal, and that was rejected. The reason, such as a gap in the sequence,
+		// may no longer hold, so the producer gets a retriable error. Its next retry is proposed again, and finds out.
 		return r, fmt.Errorf("shard %d: %w: an earlier attempt was rejected: %v", p.pending.shard.id, ErrTimeout, err)
 	}
 	r.Duplicate = r.Duplicate || p.joined

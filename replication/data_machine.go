@@ -99,6 +99,8 @@ func (m *dataMachine) apply(entries []statemachine.Entry) error {
 			return errors.Join(err, a.Discard())
 		}
 		changed = changed || kind == kindCreatePartition || kind == kindCreateTable || kind == kindDropPartition
+		// One marker can write hundreds of megabytes of rows, and a Pebble batch is limited to 4 GiB. The entries so
+		// far are therefore committed, and the rest get a new Apply.
 		if i < len(entries)-1 && a.RowBytes() >= m.rowsAtOnce {
 			if err := a.Commit(base.RaftIndex(e.Index)); err != nil {
 				return err
@@ -130,6 +132,8 @@ func (m *dataMachine) partitionsChanged() {
 // fatal.
 func (m *dataMachine) applyOne(a *store.Apply, e *statemachine.Entry) (statemachine.Result, commandKind, error) {
 	c, err := decodeCommand(e.Cmd)
+	// A newer version has proposed the command. If this replica rejected it while the others applied it, their states
+	// would differ, so the node fails instead.
 	if errors.Is(err, ErrUnknownCommand) {
 		return statemachine.Result{}, c.kind, err
 	}
@@ -165,6 +169,8 @@ func (m *dataMachine) applyOne(a *store.Apply, e *statemachine.Entry) (statemach
 			}
 		}
 	}
+	// A rejection, such as a wrong sequence, is the same on every replica, and goes back to the proposer. An error that
+	// has no encoding is a failure of this replica.
 	r, ok := encodeResult(at, duplicate, err)
 	if !ok {
 		return r, c.kind, err
@@ -176,6 +182,8 @@ func (m *dataMachine) append(a *store.Apply, c *command, index base.RaftIndex) (
 	if c.kind == kindUpdate && len(c.batch) == 0 {
 		return m.lockRows(a, c, index)
 	}
+	// The batch was proposed in an earlier leader epoch, and has reached the log after the fence. It is still passed to
+	// the store, which has saved its payload and must schedule the removal. The same goes for the rejections below.
 	if c.epoch < m.fence {
 		return a.Append(store.AppendCommand{Partition: c.partition, Position: index, Refuse: errFenced})
 	}

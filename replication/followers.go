@@ -149,12 +149,16 @@ func (f *followers) admitLocked(r *raftTransport, addr string, m *pb.Message) bo
 		return false
 	}
 	last := m.LogIndex + uint64(len(m.Entries))
+	// The message does not continue the previous one, so dragonboat is repeating entries or guessing the follower's
+	// position. That is cheap for a few small entries, but can fill the link with large ones.
 	if m.LogIndex != to.sent && len(m.Entries) > 0 {
 		to.resent += m.SizeUpperLimit()
 	}
 	lags := last < m.Commit || // one message cannot hold the backlog
 		to.sent > 0 && m.LogIndex > to.sent || // earlier messages were dropped
 		to.resent > resendBytesMax
+	// If an earlier catchUp has found that the log lacks the follower's entries, another would fail too. dragonboat
+	// then keeps the follower, and sends it a snapshot.
 	if lags && !to.beyondLog {
 		f.startLocked(r, s, m.To, addr)
 		return false
@@ -170,6 +174,8 @@ func (f *followers) incoming(r *raftTransport, addr string, messages []pb.Messag
 	defer f.mu.Unlock()
 	for i := range messages {
 		m := &messages[i]
+		// The response cannot simply be dropped, because a leader that hears from no quorum steps down. A response to a
+		// barrier is replaced even after its catchUp has ended, because its index is in no log.
 		if isFollowerResponse(m.Type) && (f.observeLocked(r, addr, m) || m.LogIndex >= barrierIndex) {
 			*m = aliveResponse(m)
 		}
@@ -204,7 +210,9 @@ func (f *followers) observeLocked(r *raftTransport, addr string, m *pb.Message) 
 	case from.catchUp != nil:
 		from.catchUp.observeLocked(m, progressed)
 	case from.rejected && !from.beyondLog && min(m.LogIndex, m.Hint+1) <= s.startedAt:
-		f.startLocked(r, s, m.From, addr) // dragonboat would send a snapshot
+		// The follower needs entries from before the snapshot with which this replica started. dragonboat ignores
+		// those, and would send a snapshot, although the store may still have them.
+		f.startLocked(r, s, m.From, addr)
 	}
 	return from.catchUp != nil
 }

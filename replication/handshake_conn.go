@@ -39,6 +39,7 @@ func (t *Transport) dial(ctx context.Context, name string, p purpose) (*conn, er
 		raw.Close()
 		return nil, ErrClosed
 	}
+	// The reads and writes of the handshake take no context, so closing the connection is what interrupts them.
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
 	err = c.clientHandshake(ctx, addr, p)
 	if !stop() && err == nil { // ctx just closed the connection
@@ -48,7 +49,9 @@ func (t *Transport) dial(ctx context.Context, name string, p purpose) (*conn, er
 		c.peer.Addr = name
 		err = t.finishHandshake(c, p)
 	}
-	if err == nil && t.cfg.Resolve(name) != addr { // Reconnect may have missed the connection
+	// The node's address has changed during the handshake. Reconnect closes the connections to a node that has moved,
+	// but may have run too early to find this one.
+	if err == nil && t.cfg.Resolve(name) != addr {
 		err = errors.New("the node has moved")
 	}
 	if err == nil && t.cfg.Verify != nil {
@@ -171,9 +174,11 @@ func (t *Transport) admit(h *hello) *RefusedError {
 	case t.sealed.Load():
 		return &RefusedError{Reason: RefusedFailed, Detail: "this node is out of service until it is restarted on a healthy disk"}
 	case h.peer.Node == self.Node && h.peer.Addr != self.Addr:
+		// Another node has been started with this node's id.
 		return &RefusedError{Reason: RefusedNode,
 			Detail: fmt.Sprintf("node id %d is in use by %s", self.Node, self.Addr)}
 	case h.purpose != purposeCalls && self.ClusterID == "":
+		// Calls are accepted this early, because nodes use them to form or join a cluster.
 		return &RefusedError{Reason: RefusedNotReady, Detail: "this node has not joined a cluster yet"}
 	case !t.sameCluster(h.purpose, h.peer.ClusterID, self.ClusterID):
 		t.reportOtherCluster(h.peer.ClusterID)

@@ -227,10 +227,13 @@ func (l *logDB) collect(updates []pb.Update) (*saveScratch, error) {
 		if !pb.IsEmptyState(u.State) {
 			if changed, voted := l.recordState(u); changed {
 				out.State = encodeRaftState(u.State)
+				// A new term or vote must be durable before a peer sees it, or the replica could vote twice after a
+				// crash. A new commit index needs no fsync, unless it commits the removal of a replica; see removals.
 				_, removes := l.removals.committed(u.ShardID, u.Commit)
 				out.Sync = out.Sync || voted || removes
 			}
 		}
+		// A snapshot in an update has come from the leader, and replaces the log. Local ones arrive in SaveSnapshots.
 		if !pb.IsEmptySnapshot(u.Snapshot) {
 			meta, err := l.encodeSnapshot(u.Snapshot)
 			if err != nil {
@@ -355,8 +358,10 @@ func (l *logDB) IterateEntries(entries []pb.Entry, size, shard, replica, low, hi
 	if err == nil {
 		err = l.removals.note(shard, entries, false)
 	}
+	// The read has stopped at the limit of a burst, which can be below maxSize. dragonboat takes fewer entries than
+	// would fit for a gap in the log, so the reported size says that no more fit.
 	if size > catchUpBurstBytes && uint64(len(entries)) < high-low {
-		size = max(size, maxSize+1) // dragonboat would mistake fewer entries than fit for a gap
+		size = max(size, maxSize+1)
 	}
 	if errors.Is(err, store.ErrLogRange) {
 		return entries, size, nil // compacted concurrently; dragonboat falls back to a snapshot

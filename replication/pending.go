@@ -33,6 +33,8 @@ func (p *pending) wait(ctx context.Context) error {
 		return p.err
 	}
 	n := p.shard.node
+	// A producer's batch stays proposed for longer than ProposeTimeout, so that its retries can join it. Each caller
+	// still waits only for that timeout.
 	if p.batch != (batchKey{}) {
 		var cancel context.CancelFunc
 		ctx, cancel = n.withTimeout(ctx)
@@ -61,6 +63,8 @@ func (p *pending) receive(ctx context.Context) bool {
 	}
 	var results <-chan dragonboat.RequestResult
 	var left <-chan struct{}
+	// Several callers can wait for one proposal, but dragonboat delivers the result only once. The first caller
+	// receives it for all. If that caller gives up, it closes left, and another one takes its place.
 	if !p.waiting {
 		p.waiting, results = true, p.state.ResultC()
 		defer p.stopWaitingLocked()

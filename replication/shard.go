@@ -83,6 +83,8 @@ func (s *Shard) leader() (base.ReplicaID, uint64, bool) {
 	s.node.mu.Lock()
 	told := s.node.notifiedLeaders[s.id]
 	s.node.mu.Unlock()
+	// OnLeaderChange may have reported a leader that GetLeaderID does not return yet. A caller that reacts to that
+	// notification must not get the older result.
 	if told.Term > term || told.Term == term && id == 0 {
 		id, term = told.LeaderID, told.Term
 	}
@@ -222,6 +224,8 @@ func (s *Shard) Transfer(ctx context.Context, to base.ReplicaID, ready func(cont
 		if err != nil {
 			return s.notReady(to, err)
 		}
+		// A follower that has committed but unapplied entries ignores the request to take over, and under load it
+		// nearly always has some. So proposals stop first, and the target gets time to apply the rest.
 		s.transferring.Add(1)
 		defer s.transferring.Add(-1)
 		s.settleProposals(ctx)
@@ -234,7 +238,9 @@ func (s *Shard) Transfer(ctx context.Context, to base.ReplicaID, ready func(cont
 		defer cancel()
 	}
 	for {
-		// The target can win and fail between two polls. Further requests would block its successor.
+		// The target can win the election and then fail, both between two iterations of this loop. Suspect has then
+		// forgotten it as the leader. Further requests would make its successor block proposals for a transfer to a
+		// dead node.
 		if last := s.forgotten.Load(); last != forgotten && *last == to {
 			return fmt.Errorf("shard %d: replica %d is unreachable: %w", s.id, to, ErrNotReady)
 		}
@@ -246,7 +252,8 @@ func (s *Shard) Transfer(ctx context.Context, to base.ReplicaID, ready func(cont
 			s.node.leave()
 			return nil
 		}
-		// The target has led between two polls. If it transferred the leadership back, both calls would keep requesting.
+		// This replica leads again in a later term, so the target may have led between two iterations and transferred
+		// the leadership back. If both calls kept requesting, the leadership would move back and forth.
 		if first == s.replica && leader == first && term > began {
 			s.node.leave()
 			return fmt.Errorf("shard %d: replica %d did not keep the leadership: %w", s.id, to, ErrNotReady)

@@ -139,6 +139,8 @@ func (c *stagingClaim) displace(timeout time.Duration) bool {
 		return true
 	case <-timer.C:
 	}
+	// An odd count means that the connection is blocked in a read. If that is the same read as before the wait, nothing
+	// has arrived for the whole timeout.
 	if silent := reads%2 == 1 && c.conn.reads.Load() == reads; !silent {
 		return false
 	}
@@ -176,6 +178,7 @@ func (r *snapshotReceiver) stage(head []byte) error {
 	if missing < 0 || r.receiver != nil && t.Shard != r.shard {
 		return fmt.Errorf("%w: unexpected shard frame", ErrBadFrame)
 	}
+	// The sender has made no offer, so it sends the whole shard instead of resuming.
 	if r.receiver == nil {
 		if err := r.beginStaging(t); err != nil {
 			return err
@@ -212,12 +215,15 @@ func (r *snapshotReceiver) stage(head []byte) error {
 		return err
 	}
 	if got.Snapshot {
-		r.staged, r.index = got.Fresh, got.Applied // keep data that was staged for another snapshot reference
+		// If the connection now ends before dragonboat has the reference, end removes the staged data. Data that was
+		// already staged is not removed, because an earlier reference may still need it.
+		r.staged, r.index = got.Fresh, got.Applied
 		err = r.closeReceiver()
 	} else if r.claim.wanted.Load() {
+		// Another connection, usually from a new leader, is waiting for the shard. It can resume after this segment.
 		err = ErrClosed
 	} else if _, last, failed := r.raft.store.LogBounds(t.Shard, t.Replica); failed == nil && last >= t.Index {
-		// The sender is a former leader, and its successor had the entries.
+		// The sender is a former leader. Its successor still had the entries, and has sent them meanwhile.
 		r.t.logger.Info("replica transfer canceled; caught up from the Raft log", "shard", t.Shard, "peer", r.peer.Node)
 		err = ErrClosed
 	}

@@ -116,6 +116,7 @@ func (s *transfers) lock() time.Time {
 func (s *transfers) begin(t Transfer) *Transfer {
 	now := s.lock()
 	defer s.mu.Unlock()
+	// A large transfer takes several connections, with a pause between them. It is reported as one transfer.
 	for _, old := range s.list {
 		if old.State == TransferRunning && old.phase == phasePaused && old.Shard == t.Shard && old.Replica == t.Replica && old.Incoming == t.Incoming {
 			old.Index, old.Peer, old.Updated = t.Index, t.Peer, now
@@ -124,6 +125,8 @@ func (s *transfers) begin(t Transfer) *Transfer {
 		}
 	}
 	t.Started, t.Updated, t.attempt = now, now, now
+	// A receiver that lacks disk space refuses every retry. The retry replaces the refused transfer, so that the
+	// refusals neither fill the list nor are each logged.
 	s.list = slices.DeleteFunc(s.list, func(old *Transfer) bool {
 		same := old.State == TransferRefused && old.Shard == t.Shard
 		t.again = t.again || same

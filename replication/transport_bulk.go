@@ -72,6 +72,7 @@ func (p *peerConn) SendMessageBatch(batch pb.MessageBatch) (err error) {
 	}
 	r.stalls.quiet(messages)
 	messages = r.followers.outgoing(r, p.main.addr, messages)
+	// Without recent bulk load, a heartbeat has nothing to wait behind, and all messages share the main connection.
 	if quiet >= bulkLinger && entryBytes(messages...) < bulkBytes {
 		if quiet >= controlIdle {
 			p.closeControl()
@@ -202,6 +203,8 @@ func (q *entryQueue) takeLocked() (slice []pb.Message) {
 			for ; n < len(m.Entries) && size < sliceBytes; n++ {
 				size += len(m.Entries[n].Cmd)
 			}
+			// The slice ends inside a message. The rest becomes a message that continues after the last entry taken, so
+			// that the follower's check of the preceding index and term succeeds.
 			if n < len(m.Entries) {
 				rest.LogIndex, rest.LogTerm, rest.Entries = m.Entries[n-1].Index, m.Entries[n-1].Term, m.Entries[n:]
 			} else {
