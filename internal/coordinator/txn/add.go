@@ -58,11 +58,14 @@ func (cy *cycle) add(req *AddRequest) error {
 	no := func(err error, detail string) error {
 		return newTransactionError(req.TransactionalID, &req.Producer, t, err, detail)
 	}
+	// With TV1, all transactions of a process have the same epoch. A request that the client has given up on could
+	// arrive after its transaction has ended, and would begin one that the client knows nothing of.
 	if !req.TV2 && cy.late(t, req.Arrival) {
 		return no(ErrLate, "")
 	}
 	ongoing := t.state == StateOngoing
-	if ongoing && !slices.ContainsFunc(req.Partitions, func(p base.TopicPartition) bool { return !t.has(p) }) {
+	addsNothing := ongoing && !slices.ContainsFunc(req.Partitions, func(p base.TopicPartition) bool { return !t.has(p) })
+	if addsNothing {
 		return nil
 	}
 	v := t.value
@@ -70,6 +73,7 @@ func (cy *cycle) add(req *AddRequest) error {
 	if n := len(v.partitions); n > cy.c.opts.MaxPartitions {
 		return no(ErrLimit, fmt.Sprintf("the transaction would have %d partitions, limit is %d: use smaller transactions", n, cy.c.opts.MaxPartitions))
 	}
+	// The client has used its current epoch, so a request with the previous one is no longer a retry.
 	v.state, v.previous, v.last, v.updated, v.version = StateOngoing, v.producer.ID, none, cy.nowMs(), version(req.TV2)
 	if !ongoing {
 		v.started = v.updated
@@ -95,7 +99,9 @@ func (cy *cycle) current(req *AddRequest) (*transaction, error) {
 	case t == nil:
 		return no(ErrIDMapping)
 	case t.state.preparing() && req.Producer.ID == t.next:
-		return no(ErrConcurrent) // the producer got this id when it ended the transaction
+		// The producer's epochs ran out, and End has given it a new id. That id becomes current only when the markers
+		// are written, so the producer must retry instead of failing with ErrIDMapping.
+		return no(ErrConcurrent)
 	case req.Producer.ID != t.producer.ID:
 		return no(ErrIDMapping)
 	case req.Producer.Epoch != t.producer.Epoch:

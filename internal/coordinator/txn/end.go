@@ -30,6 +30,7 @@ type EndRequest struct {
 // End fails with a *TransactionError wrapping ErrIDMapping, ErrProducerFenced, ErrState,
 // ErrConcurrent or ErrLate, or with a *RequestError.
 func (c *Coordinator) End(ctx context.Context, req EndRequest) (Producer, error) {
+	// A backup may be waiting for a moment in which no commit is in flight; see Gate.
 	if req.Commit {
 		if err := c.gate.Wait(ctx); err != nil {
 			return Producer{}, err
@@ -55,6 +56,8 @@ func (c *Coordinator) End(ctx context.Context, req EndRequest) (Producer, error)
 		}
 		return p, err
 	})
+	// The outcome is durable, but read_committed consumers see it only once the markers are written. Without this wait,
+	// a client could commit and then fail to read its own records.
 	if err == nil && settled != nil && req.Settle > 0 {
 		timer := c.opts.Clock.NewTimer(req.Settle)
 		defer timer.Stop()
@@ -78,7 +81,9 @@ func (cy *cycle) endTV1(t *transaction, req *EndRequest) (Producer, error) {
 		return Producer{}, ErrProducerFenced
 	case cy.late(t, req.Arrival):
 		return Producer{}, ErrLate
-	case t.inherited && req.Arrival.MayBeSentBefore(cy.since): // it may be meant for an earlier transaction
+	case t.inherited && req.Arrival.MayBeSentBefore(cy.since):
+		// The open transaction began under the previous coordinator, and the request may be from that time too. It
+		// could be a delayed request for an earlier transaction with the same epoch, and would end the wrong one.
 		return Producer{}, fmt.Errorf("%w: %w", ErrNotAvailable, base.ErrUnordered)
 	}
 	switch {
@@ -89,6 +94,7 @@ func (cy *cycle) endTV1(t *transaction, req *EndRequest) (Producer, error) {
 	case t.state.preparing():
 		return Producer{}, ErrConcurrent
 	}
+	// The transaction has already ended with the requested outcome, so the client has missed the response.
 	return t.producer, nil
 }
 
@@ -101,18 +107,26 @@ func (cy *cycle) endTV2(t *transaction, req *EndRequest, fresh int64) (Producer,
 	retry := t.retries(req.Producer)
 	switch {
 	case t.state.preparing() && (req.Producer == p || req.Producer == Producer{t.next, 0}):
-		return Producer{}, ErrConcurrent // the producer got this epoch when it ended the transaction, and is aborting the next one
+		// The producer has ended a transaction and received this epoch, and now ends the next one. That has to wait
+		// until the markers of the first are written.
+		return Producer{}, ErrConcurrent
 	case req.Producer.ID != p.ID && !retry:
 		return Producer{}, ErrIDMapping
 	case req.Producer != p && !retry, retry && (t.state == StateOngoing || t.state == StateEmpty):
+		// The epoch is not the current one. The previous epoch is accepted only as a retry of the End that bumped it,
+		// and in these two states the last change was no End.
 		return Producer{}, ErrProducerFenced
 	case retry && t.state.committing() != req.Commit:
+		// The transaction has ended with the opposite outcome. For example, it timed out before this commit arrived.
 		return Producer{}, ErrState
 	case t.state.preparing():
 		return Producer{}, ErrConcurrent
 	case retry:
+		// The client has missed the response, and gets the same one again.
 		return p, nil
 	case t.state != StateOngoing && req.Commit:
+		// Without an open transaction, only an abort is allowed. A client whose first write has failed cannot know
+		// whether that write began a transaction. Its abort bumps the epoch, so the write cannot begin one later.
 		return Producer{}, ErrState
 	case t.exhausted() && fresh == none:
 		return Producer{}, errNeedsID
@@ -140,9 +154,13 @@ func (cy *cycle) finish(t *transaction, e ending) Producer {
 		v.started = v.updated
 	}
 	if e.tv2 {
+		// The markers must still carry the old producer id, with the one epoch that is reserved for this. The producer
+		// continues with a new id.
 		if v.exhausted() {
 			v.next = e.fresh
 		}
+		// The remembered epoch lets the producer repeat its request, or continue after a timeout. A producer that
+		// another process has replaced must do neither.
 		if !e.fenced {
 			v.last = v.producer.Epoch
 		}
@@ -152,11 +170,16 @@ func (cy *cycle) finish(t *transaction, e ending) Producer {
 	completed.complete()
 	switch {
 	case len(v.partitions) == 0:
+		// No marker is needed, so the Prepare state is skipped.
 		cy.write(t.id, &completed)
 	case cy.log.SeparateMarkers(v.partitions):
+		// The markers cannot be in the same write as this record. The outcome is stored first, and writeMarkers sends
+		// them once it is durable. If this coordinator fails halfway, its successor finds the record and writes the
+		// rest.
 		v.previous = v.producer.ID
 		cy.write(t.id, &v)
 	default:
+		// The markers and the final state are one atomic write, so a crash cannot leave the transaction half ended.
 		cy.ending = append(cy.ending, cy.markersOf(&v))
 		cy.bytes += len(v.partitions) * markerBytes
 		cy.write(t.id, &completed)

@@ -21,6 +21,8 @@ func (cy *cycle) abortTimedOut() {
 		if cy.Full() {
 			break
 		}
+		// Before its timeout, a transaction is aborted only if its producer is known to have failed. It would otherwise
+		// hold up read_committed consumers for the rest of the timeout.
 		orphaned := cy.now.Before(t.ends)
 		if orphaned && !cy.log.Orphaned(id, t.timeout-t.ends.Sub(cy.now)) {
 			continue
@@ -37,7 +39,9 @@ func (cy *cycle) abortTimedOut() {
 		}
 		cy.c.opts.Logger.Warn("transaction timed out; aborting", "id", id, "producer", t.producer.ID, "epoch", t.producer.Epoch,
 			"timeout", t.timeout, "partitions", len(t.partitions), "node_failed", orphaned)
-		cy.finish(t, ending{tv2: true, fresh: fresh}) // as in Kafka, the producer may continue
+		// The abort bumps the epoch, so that the partitions reject late batches of the transaction. As in Kafka, the
+		// producer is not replaced, and may continue with the new epoch.
+		cy.finish(t, ending{tv2: true, fresh: fresh})
 	}
 	cy.nextTimeout = time.Time{}
 	for _, t := range cy.open {

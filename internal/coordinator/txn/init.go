@@ -71,12 +71,20 @@ func (cy *cycle) init(req *InitRequest, fresh int64) (initialized, error) {
 	expected := req.Expected
 	switch {
 	case v.state.preparing():
+		// The previous transaction is decided, but its markers are still being written. The client retries.
 		return no(ErrConcurrent, "")
 	case expected != nil && v.retries(*expected):
+		// The client presents its own previous epoch, for example because it has missed the response to its last
+		// request. It gets the current epoch, without another bump.
 		return cy.assignProducer(req, v), nil
 	case expected != nil && *expected != v.producer:
+		// The client is recovering from an error, but its epoch is outdated: another process may own the id by now, and
+		// must not be fenced by its predecessor.
 		return no(ErrProducerFenced, "")
 	case v.state == StateOngoing:
+		// The id's owner has left a transaction open, for example in a crash. The abort bumps the epoch, whatever the
+		// client's version, so that its markers fence that owner in the partitions. The caller gets the id when it
+		// retries.
 		if v.exhausted() && fresh == none {
 			return initialized{}, errNeedsID
 		}
@@ -92,6 +100,8 @@ func (cy *cycle) init(req *InitRequest, fresh int64) (initialized, error) {
 		v.previous, v.last = v.producer.ID, v.producer.Epoch
 		v.producer.Epoch++
 	}
+	// A new process has taken the id. If the previous epoch were remembered, a request of the old process would pass
+	// for a retry, and both processes would end up with the new epoch.
 	if expected == nil {
 		v.last = none
 	}

@@ -53,7 +53,9 @@ func (b *partitionState) writeMarkers() {
 				w.mu.Lock()
 				w.written = append(w.written, id)
 				w.mu.Unlock()
-				close(settled) // after updating written, so that the next transaction finds this one complete
+				// Closing settled lets End return, and the client then begins its next transaction. written must be
+				// updated first, or that request would find this transaction incomplete, and get ErrConcurrent.
+				close(settled)
 				base.Signal(w.wake)
 			}
 		})
