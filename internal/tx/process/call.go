@@ -226,8 +226,9 @@ func (p *Call) handle(ctx context.Context, r *engine.Record) error {
 	failed, err := p.call(ctx, &h)
 	others := !p.alone()
 	if others && (failed || err != nil || !p.buf.Fits()) {
-		// The held records may be the cause: they count toward the size limit, and may need a rerun
-		// with different rows.
+		// The call has failed or is too large, but the earlier, uncommitted records may be the cause. They count toward
+		// the size limit, and the function has read their writes, which a conflict may still undo. So they are
+		// committed first, and the record runs again alone. Only that result counts.
 		p.ranges = p.ranges || p.buf.WantsRange()
 		p.undo()
 		if err := p.flush(ctx); err != nil {
@@ -236,8 +237,12 @@ func (p *Call) handle(ctx context.Context, r *engine.Record) error {
 		return p.single(ctx, h)
 	}
 	if err == nil && len(h.jobs) > 0 {
-		err = p.stream.Settle() // they commit first, as before a read
+		// The call has acknowledged jobs, so it commits in a chunk. The earlier records in the stream must commit
+		// first, as before a read, or this record's offset would pass them.
+		err = p.stream.Settle()
 	}
+	// The stream takes only a record that depends on nothing. Behind an uncommitted chunk, even a record that has read
+	// no rows joins a chunk, so that the offsets are committed in order.
 	if err == nil && (others || p.buf.HasRead() || len(h.jobs) > 0) {
 		return p.hold(ctx, h)
 	}

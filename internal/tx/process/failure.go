@@ -43,6 +43,7 @@ func (p *Call) fail(ctx context.Context, h heldRecord, failed bool, err error) e
 
 func (p *Call) applyFailurePolicy(ctx context.Context, h heldRecord, failed bool, err error) error {
 	policy := &p.policy
+	// own is nil if the function has only passed on an error of Process itself, such as that of an earlier commit.
 	own, _ := err.(*ProcessError)
 	if own == nil && errors.Is(err, member.ErrSessionExpired) {
 		return cmp.Or(p.drop(nil), p.postponeForOutage(h, err))
@@ -50,9 +51,13 @@ func (p *Call) applyFailurePolicy(ctx context.Context, h heldRecord, failed bool
 	failure := p.tx.State().Failure
 	both := errors.Join(err, failure) // the function may not have wrapped the error of a Tx method
 	permanent := worker.IsPermanent(both)
-	if errors.Is(both, engine.ErrClosed) && p.env.Member.Calls.Stopping().Err() == nil { // from a closed Producer or another Log
+	// ErrClosed normally ends Process. If this Log is still open, the function has got it from a closed Producer or
+	// from another Log, and it is a failure like any other.
+	if errors.Is(both, engine.ErrClosed) && p.env.Member.Calls.Stopping().Err() == nil {
 		permanent = worker.IsPermanent(failure)
 	}
+	// The policy does not apply, so the error ends Process. But the function may have failed only because it read
+	// outdated rows. In that case the record runs again instead.
 	if own == nil || !policy.enabled() || permanent || errors.Is(both, store.ErrRowChanged) {
 		if err = p.env.Updates.UnlessChanged(ctx, p.buf, failed, err); errors.Is(err, store.ErrRowChanged) {
 			return cmp.Or(p.drop(nil), err)
@@ -62,11 +67,14 @@ func (p *Call) applyFailurePolicy(ctx context.Context, h heldRecord, failed bool
 	if ctx.Err() != nil { // the record's next owner applies the policy
 		return p.drop(ctx.Err())
 	}
+	// The Log has failed, not the record. If such attempts counted, an outage would move good records to the dead
+	// letter topic.
 	if p.isOutage(err) || failure != nil && !p.isInvalidWrite(failure) {
 		return cmp.Or(p.drop(nil), p.postponeForOutage(h, cmp.Or(failure, own.Err)))
 	}
 
-	// The attempt counts only if the rows that it read were current and are durable.
+	// A function that has read outdated rows, or rows that a crash can still lose, might succeed with the right ones.
+	// The attempt therefore counts only once its reads are validated and durable.
 	unconfirmed := cmp.Or(p.env.Updates.UnlessChanged(ctx, p.buf, false, nil), ctx.Err())
 	if errors.Is(unconfirmed, store.ErrRowChanged) {
 		return cmp.Or(p.drop(nil), unconfirmed)
@@ -118,7 +126,9 @@ func (p *Call) countAttempt(ctx context.Context, h heldRecord, failure *ProcessE
 
 // deadLetter commits a record's dead letter together with its offset.
 func (p *Call) deadLetter(ctx context.Context, h heldRecord, d *queue.Delivery) error {
-	if err := p.stream.Settle(); err != nil { // the offset must not pass their records
+	// Earlier records may still be committing in the stream. If this offset were committed first and their commit
+	// failed, they would be skipped.
+	if err := p.stream.Settle(); err != nil {
 		return p.unlessLost(err)
 	}
 	topic, group := p.policy.DeadLetterTopic, p.member.Group()
@@ -130,6 +140,8 @@ func (p *Call) deadLetter(ctx context.Context, h heldRecord, d *queue.Delivery) 
 	err := p.env.DeadLetters.EnsureTopic(ctx, group, topic)
 	whole := true
 	if err == nil {
+		// A large record may not fit in the dead letter topic, and no retry would change that. The dead letter is then
+		// written without its copy of the record.
 		if err = add(true); produce.IsTooLarge(err) {
 			whole, err = false, add(false)
 		}

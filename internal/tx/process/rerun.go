@@ -33,7 +33,9 @@ func (p *Call) redo(ctx context.Context, held []heldRecord) error {
 		if err := p.beginRerun(ctx); err != nil {
 			return err
 		}
-		if failed, err := p.call(ctx, &h); !failed && err == nil && len(h.jobs) == 0 && p.buf.Fits() {
+		failed, err := p.call(ctx, &h)
+		mayShare := !failed && err == nil && len(h.jobs) == 0 && p.buf.Fits()
+		if mayShare {
 			p.held = append(p.held, h)
 			if p.rerun.due() || p.buf.NearReadLimit() {
 				if err := p.storeAgain(ctx); err != nil {
@@ -42,6 +44,8 @@ func (p *Call) redo(ctx context.Context, held []heldRecord) error {
 			}
 			continue
 		}
+		// The record cannot share a commit. Its writes are discarded, the records before it are committed, and it runs
+		// again alone.
 		p.undo()
 		if err := p.storeAgain(ctx); err != nil {
 			return err
@@ -73,6 +77,8 @@ func (p *Call) storeAgain(ctx context.Context) error {
 		p.rerun.Conflicts = min(p.rerun.Conflicts, 1) // later chunks take turns, but need not back off
 		return p.unlessLost(err)
 	}
+	// One record with a contended row fails its whole chunk. Halving lets the other records commit, and ends with that
+	// record alone.
 	half := len(held) / 2
 	if err := p.redo(ctx, held[:half]); err != nil {
 		return err

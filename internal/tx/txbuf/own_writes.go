@@ -44,6 +44,8 @@ func (u *Buffer) rowsWithWrites(p engine.Partition, keys store.KeyRange) iter.Se
 			return true
 		}
 		leading := true // every stored row so far has been written
+		// The stored rows and the transaction's own puts are merged in key order. A stored row that the transaction has
+		// written is skipped: it is either deleted, or putsThrough yields its new value.
 		for r, err := range stored {
 			if err != nil {
 				yield(r, err)

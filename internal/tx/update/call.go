@@ -64,14 +64,19 @@ func (u *call) retry() error {
 	if err := cmp.Or(u.nesting.Err(), u.BackOff(u.ctx, r)); err != nil {
 		return err
 	}
-	if u.nestedInTurn() { // it could be waiting for its own caller
+	// This Update was called by the function of another one, which has a turn. That turn ends only after this call
+	// returns, so waiting for the same rows would block both. The call backs off instead.
+	if u.nestedInTurn() {
 		if err := r.Committer.AwaitRetry(u.ctx, u.Conflicts); err != nil {
 			return err
 		}
 		return u.attempt(true)
 	}
-	u.earlier = without(u.earlier, abandonedTx.ended) // a function in a group cannot wait for them
-	if !u.alone && len(u.earlier) == 0 && u.Conflicts < groupConflictsMax && u.Run <= groupRunMax {
+	// An earlier call may have left a commit that is still running, and this call may have to wait for it. A function
+	// in a group cannot do that, so the call stays alone until those commits have ended.
+	u.earlier = without(u.earlier, abandonedTx.ended)
+	mayShare := !u.alone && len(u.earlier) == 0 && u.Conflicts < groupConflictsMax && u.Run <= groupRunMax
+	if mayShare {
 		return u.attemptInGroup()
 	}
 	release, err := u.TakeTurn(u.ctx, r)
@@ -80,7 +85,8 @@ func (u *call) retry() error {
 	}
 	defer release()
 	err = u.attempt(true)
-	// Commits of other nodes may have been in flight at the start of every turn so far. Most have ended by now.
+	// A turn does not stop the commits that other nodes already have in flight, and one of those may have spoiled each
+	// turn so far. Most have ended by now, so a call that keeps conflicting tries once more within the same turn.
 	if errors.Is(err, store.ErrRowChanged) && turn.BacksOff(u.Conflicts) && u.nesting.attempts == 0 && u.ctx.Err() == nil {
 		u.noteConflict()
 		return u.attempt(true)
@@ -114,9 +120,13 @@ func (u *call) attempt(inTurn bool) (err error) {
 	if ctx.Err() != nil {
 		return u.interruptedError(tx, err)
 	}
-	if err != nil || tx.buf.Len() == 0 && len(tx.marks) == 0 && len(tx.jobs) == 0 && len(tx.acks) == 0 {
+	// The function has failed or has nothing to commit, but its result may rest on rows that have changed meanwhile.
+	// UnlessChanged validates the reads, and returns a conflict in that case, so that the function runs again.
+	empty := tx.buf.Len() == 0 && len(tx.marks) == 0 && len(tx.jobs) == 0 && len(tx.acks) == 0
+	if err != nil || empty {
 		return r.UnlessChanged(ctx, tx.buf, tx.failed, err)
 	}
+	// A slow transaction may have a turn for these rows. If fast ones kept committing, it would never succeed.
 	if err := r.CheckTurn(tx.buf); err != nil {
 		return err
 	}
@@ -153,7 +163,9 @@ func (u *call) runFunction(inTurn bool, check table.ExpiryCheck, view func() (en
 		if !u.awaitAbandoned(tx.buf) || tx == u.blind {
 			return tx, err
 		}
-		if err := u.endReads(tx, false); err != nil { // they may precede the abandoned commit
+		// The call has waited for a commit that an earlier call had abandoned. The function's reads may be from before
+		// that commit, so they are discarded and it runs again.
+		if err := u.endReads(tx, false); err != nil {
 			tx.failed = true
 			return tx, err
 		}
@@ -162,6 +174,8 @@ func (u *call) runFunction(inTurn bool, check table.ExpiryCheck, view func() (en
 
 // runOnce is runFunction without regard to abandoned transactions.
 func (u *call) runOnce(inTurn bool, check table.ExpiryCheck, view func() (engine.Rows, error)) (*Tx, error) {
+	// The function has read nothing, so no other commit can have made its writes outdated. The attempt commits the same
+	// writes again, without running the function.
 	if u.blind != nil {
 		u.blind.buf.InTurn = inTurn
 		return u.blind, nil
@@ -187,6 +201,8 @@ func (u *call) runOnce(inTurn bool, check table.ExpiryCheck, view func() (engine
 	if !tx.failed {
 		u.active = start.Add(u.Run)
 	}
+	// An Update can be called from the function of another transaction. The first run records those enclosing
+	// transactions, because this call must not wait for their turns, and its writes can invalidate their reads.
 	for _, owner := range owners {
 		if outer, ok := owner.(Callout); ok && !u.ran && outer.Running() != nil {
 			u.enclosing = append(u.enclosing, outer.Running())

@@ -59,12 +59,15 @@ func (tx *Tx) StartExpiryCheck() { tx.expiry.Start(tx.runner.Tables) }
 // unless the transaction is read-only.
 func (tx *Tx) hideExpired(t *table.Table, r *txbuf.Row) (expired bool, err error) {
 	x := &tx.expiry
+	// A View cannot write. A row that has expired only through an unconfirmed step of the clock returns if the clock is
+	// corrected. In both cases the row is hidden, but not deleted.
 	if expired := x.Expired(t, &r.Row); !expired || tx.readOnly || x.Unconfirmed(t, &r.Row) {
 		return expired, nil
 	}
 	p := t.Topic.Partitions()[r.Partition]
 	if r.Offset < 0 || tx.buf.WroteSince(0, p.At, r.Key) {
-		// The function may have rewritten the row since the scan began.
+		// The transaction has written this key itself, perhaps after the scan that returned r began. A tombstone would
+		// then delete the new value, so the latest version decides.
 		if latest, ok, err := tx.buf.Get(p.At, r.Key); err != nil || !ok || !x.Expired(t, &latest) {
 			return true, p.MapError(err)
 		}
@@ -83,6 +86,8 @@ func (tx *Tx) hideExpired(t *table.Table, r *txbuf.Row) (expired bool, err error
 			return true, err
 		}
 	}
+	// The tombstones no longer fit in the transaction, so separate commits delete the rows. That changes rows which
+	// this attempt has read, and it will conflict. The next attempt finds fewer expired rows.
 	keys := x.keys
 	x.keys, x.bytes, x.overflowed = nil, 0, true
 	for p, keys := range keys {

@@ -81,6 +81,7 @@ func (tx *Tx) noteCombinable() { tx.exclusiveCalls-- }
 func (u *call) attemptInGroup() error {
 	r, s := u.runner, seat{make(chan struct{}), make(chan struct{})}
 	var g *commitGroup
+	// The call joins a group that is already waiting for its rows. If there is none with room, it starts one.
 	if !r.turns.Join(u.claim, func(open *commitGroup) bool { g = open; return g != nil && g.admit(s, u.Run) }) {
 		g = &commitGroup{runner: r, done: make(chan struct{}), settled: make(chan struct{}), seats: []seat{s}, run: u.Run, present: 1}
 		g.ctx, g.cancel = context.WithCancel(context.Background())
@@ -95,6 +96,8 @@ func (u *call) attemptInGroup() error {
 			r.Labels.Set(goroutine.Append)
 			g.err = g.lead(t)
 			close(g.done)
+			// The commit was abandoned on a hung disk, and may still be stored. The callers have their error, but
+			// settled stays open until the write has ended.
 			if late := offload.Abandoned(g.err); late != nil {
 				<-late
 			}
@@ -110,9 +113,13 @@ func (u *call) attemptInGroup() error {
 	select {
 	case <-g.done:
 	case <-u.ctx.Done():
+		// The function has run, and its writes are part of the group's commit. They cannot be taken out, because later
+		// functions may have read them. If other calls remain, the commit continues for them, and this caller cannot
+		// know whether its writes will be stored.
 		if last := leave(); last {
 			<-g.done // the commit is canceled, and its outcome is usually known
 		} else if stores {
+			// These writes could overwrite those of the caller's next Update, so that call waits for the group.
 			r.abandoned.add(abandonedTx{tx.buf.Written(), g.settled})
 			if r.Committer.LocksReads() {
 				time.AfterFunc(groupAbandonedMax, g.cancel)
@@ -127,15 +134,20 @@ func (u *call) attemptInGroup() error {
 		u.stored = stores
 		return result
 	case errors.Is(g.err, store.ErrRowChanged):
+		// A row that one of the functions read has changed. Nothing was stored, and each call runs its function again.
 		return g.err
 	case unknown && stores && u.ctx.Err() != nil:
 		return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, u.ctx.Err())
 	case u.ctx.Err() != nil && r.IsLeaderError(g.err) && !unknown:
 		return engine.Interrupted(u.ctx.Err(), g.err)
 	case stores && (unknown || g.added == 1 && u.ctx.Err() == nil):
+		// If the writes may have been stored, another attempt could apply them twice. And if the commit had only this
+		// transaction, the error is its own.
 		return g.err
 	}
-	u.alone = true // the error may be about another call's records
+	// The error may be about another call's records, and none of this call's were stored. The call repeats its attempt
+	// alone, and gets its own result.
+	u.alone = true
 	return errNotInGroup
 }
 
@@ -168,7 +180,9 @@ func (g *commitGroup) runFunction(u *call, s seat) (added *Tx, result error) {
 	select {
 	case <-s.start:
 	case <-g.done:
-		u.alone = u.alone || g.overlay == nil // no turn was available
+		// The group has ended before this call's function could start. Without an overlay it has run no function at
+		// all, for example because no turn was available, and the call does not join another group.
+		u.alone = u.alone || g.overlay == nil
 		return nil, errNotInGroup
 	case <-u.ctx.Done():
 		return nil, u.ctx.Err()
@@ -177,7 +191,9 @@ func (g *commitGroup) runFunction(u *call, s seat) (added *Tx, result error) {
 		return nil, errNotInGroup
 	}
 	defer g.exit()
-	if u.runner.Committer.LocksReads() { // a read may wait for a leader, and view does not have the call's context
+	// In a cluster a read may wait for a leader. The view is shared and does not have this call's context, so a
+	// canceled call would stay blocked unless it ends the group's reads.
+	if u.runner.Committer.LocksReads() {
 		defer context.AfterFunc(u.ctx, g.endRead)()
 	}
 	tx, result := u.runFunction(true, g.expiry, func() (engine.Rows, error) { return g.overlay, nil })
@@ -189,12 +205,15 @@ func (g *commitGroup) runFunction(u *call, s seat) (added *Tx, result error) {
 	if u.ctx.Err() != nil {
 		return nil, u.ctx.Err()
 	}
+	// The function has failed, perhaps because of a row that is outdated. Its writes are discarded, but its reads join
+	// the commit, and the caller gets the error only if they pass the validation.
 	if result != nil {
-		tx.buf.Undo(0) // the result holds only if the reads do
+		tx.buf.Undo(0)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.sealed || g.broken != nil || u.alone || tx.failed || !g.overlay.Fits(tx.buf) {
+	groupClosed := g.sealed || g.broken != nil
+	if groupClosed || u.alone || tx.failed || !g.overlay.Fits(tx.buf) {
 		u.alone = true
 		return nil, errNotInGroup
 	}
@@ -276,7 +295,9 @@ func (g *commitGroup) lead(t *turn.Ticket[*commitGroup]) error {
 		return err
 	}
 	return g.overlay.Batches.Store(func(list []*engine.Append, seen engine.Seen) error {
-		if len(list) == 0 { // no commit makes the rows durable that the results depend on
+		// The functions may have read rows that are written but not fsynced yet. A commit would make those durable.
+		// Without one, a crash could lose rows on which the callers' results depend.
+		if len(list) == 0 {
 			if err := view.Durable(); err != nil {
 				return engine.MapError(err)
 			}

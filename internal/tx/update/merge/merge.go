@@ -118,8 +118,11 @@ func (m *Merger) Commit(ctx context.Context, buf *txbuf.Buffer, acks []engine.Ac
 		m.Merged.Add(1)
 		return nil
 	case !unknown && ctx.Err() == nil:
-		return alone() // the error may be about another transaction
+		// The transaction was left out, or the merged commit has stored nothing, perhaps because of another
+		// transaction's stale read or ended context. A separate commit gets this transaction's own result.
+		return alone()
 	case unknown:
+		// The merged commit may have been stored, so a separate commit could store the transaction twice.
 		m.o.Left(buf, c.err)
 	}
 	m.o.Buffers.Metrics.FailedRecords.Add(int64(buf.Len()))
@@ -213,6 +216,7 @@ func (m *Merger) serve(l *lane, batch []*member) (c *commit) {
 	if len(batch) == 1 || batch[0].Item.ctx.Err() != nil {
 		return c
 	}
+	// The callers that are left out get errLeftOut at once, and commit alone while the merged commit runs.
 	merge, first := m.o.Buffers.Merge(len(batch)), batch[0]
 	merge.Add(first.Item.buf)
 	batch = slices.DeleteFunc(batch, func(in *member) bool {
@@ -236,10 +240,14 @@ func (m *Merger) serve(l *lane, batch []*member) (c *commit) {
 	seen.Acks = mergeAcks(batch)
 	ctx, stop := firstContext(batch)
 	defer stop()
+	// If the goroutine ends inside CommitMerged, the deferred Reply must not report errLeftOut. The other callers would
+	// commit alone, although their transactions may have been stored.
 	c = &commit{err: engine.ErrOutcomeUnknown, stored: sync.OnceFunc(func() { batches.Stored(list) })}
 	c.rest, c.err = m.o.Committer.CommitMerged(ctx, list, seen, len(batch))
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	// Under contention most merged commits are rejected, and each rejection costs all its callers a second commit. So
+	// the next transactions commit alone, twice as many after each rejection.
 	if c.err == nil {
 		l.pause = max(l.pause/2, pauseMin)
 	} else {
