@@ -16,14 +16,19 @@ const (
 	restMax, restMaxTransient = 3 * time.Hour, 5 * time.Minute
 )
 
-// rest prolongs the backoff of a cursor whose attempts move records over a link in vain.
+// rest is the state of an extra delay between the retries of a failing partition.
+//
+// A failing partition transfers the same batch at each retry, for example because the target rejects one of its
+// records. With the usual backoff, those retries could fill a slow link for as long as the fault lasts. A rest delays
+// them, so that their traffic stays near restBytesPerSecond.
 type rest struct {
-	since         time.Time // the first of those failures, or zero
+	since         time.Time // the first failure that caused a rest, or zero
 	fetched, sent int       // bytes of the current attempt
 	usual         time.Time // cursor.retryAt without the rest
 }
 
-// restAfter returns the rest of a cursor that has just failed with err, which is at most the time that it has been failing.
+// restAfter returns how long a cursor rests after it has failed with err. The result is at most the time for which the
+// cursor has been failing, so a short fault causes only a short delay.
 func (c *copier) restAfter(cur *cursor, err error) (d time.Duration) {
 	r := &cur.rest
 	switch {
