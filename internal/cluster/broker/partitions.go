@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
+	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
@@ -24,7 +25,7 @@ const electionsMax = 16
 func (br *Broker) ElectLeaders(ctx context.Context, kind kafka.ElectionType, partitions []kafka.TopicPartition, timeout time.Duration) []kafka.PartitionResult {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	ctx, end := br.core.RequestContext(ctx)
+	ctx, end := br.core.RequestContext(ctx, core.Request{})
 	defer end()
 	img := br.core.Machine.Image()
 	all := partitions == nil

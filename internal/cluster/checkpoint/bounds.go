@@ -1,141 +1,78 @@
 package checkpoint
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"sync"
+	"maps"
+	"slices"
 
+	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/peer"
-	"github.com/leatlog/leat/internal/cluster/routing"
-	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/kafka"
 )
 
-// partitionBounds is a partition with its leader's log start offset and high watermark.
-type partitionBounds struct {
-	*core.Partition
-	low, end base.Offset
-	gone     bool // the topic was deleted
+// boundsByPartition receives the log start offsets and high watermarks of partitions.
+type boundsByPartition map[*core.Partition]*backup.Bounds
+
+// fetchBounds fills in the bounds of partitions from their leaders. It leaves those of deleted topics unchanged.
+func (cp *Checkpointer) fetchBounds(ctx context.Context, into boundsByPartition) error {
+	partitions := slices.Collect(maps.Keys(into))
+	_, err := cp.core.ReachLeaders(ctx, core.Request{}, partitions, func(ctx context.Context, node base.NodeID, led []*core.Partition) ([]error, error) {
+		if node == cp.core.Self {
+			return cp.localBounds(ctx, led, into), nil
+		}
+		return cp.remoteBounds(ctx, node, led, into)
+	})
+	return err
 }
 
-// allBounds fetches the bounds of partitions from their leaders, batched by node. It retries
-// transient errors until ctx ends.
-func (cp *Checkpointer) allBounds(ctx context.Context, all []*partitionBounds) error {
-	ctx, cancel := cp.core.RequestContext(ctx)
-	defer cancel()
-	var err error
-	for range cp.core.Attempts(ctx) {
-		if all, err = cp.boundsOnce(ctx, all); len(all) == 0 {
-			return nil
-		}
-		if cp.core.Changing.Err() != nil {
-			return engine.ErrClosed
-		}
-		if ctx.Err() == nil && !engine.IsRetriable(err) && !core.IsInterruption(err) && !errors.Is(err, kafka.ErrNotLeader) {
-			return engine.WithTopic(all[0].Topic.Name, err)
+// localBounds reads the bounds of partitions that this node leads. It returns one error per partition.
+func (cp *Checkpointer) localBounds(ctx context.Context, led []*core.Partition, into boundsByPartition) []error {
+	var shards []base.ShardID // the partitions of a shard share one barrier
+	for _, p := range led {
+		if !slices.Contains(shards, p.Shard) {
+			shards = append(shards, p.Shard)
 		}
 	}
-	return all[0].NoResponseError(context.Cause(ctx), err)
+	barriers := make([]error, len(shards))
+	fanout.Each(len(shards), func(i int) { barriers[i] = cp.core.Barrier(ctx, shards[i]) })
+	errs := make([]error, len(led))
+	for i, p := range led {
+		errs[i] = barriers[slices.Index(shards, p.Shard)]
+		if r := p.Here(); r == nil {
+			errs[i] = cp.core.NotLeader(p.Shard)
+		} else if errs[i] == nil {
+			*into[p] = backup.Bounds{LogStart: r.LogStart(), End: r.HighWatermark(), Bytes: p.SizeBytes()}
+		}
+	}
+	return errs
 }
 
-// boundsOnce makes one attempt. It returns the partitions that failed, and the first error.
-func (cp *Checkpointer) boundsOnce(ctx context.Context, all []*partitionBounds) (left []*partitionBounds, err error) {
-	by := make(map[routing.Leadership][]*partitionBounds)
-	nodes := make(map[base.NodeID][]routing.Leadership)
-	for _, p := range all {
-		at := p.Leader()
-		if by[at] == nil {
-			nodes[at.Node] = append(nodes[at.Node], at)
+// remoteBounds fetches bounds from another node. It returns one error per partition, or one for all.
+func (cp *Checkpointer) remoteBounds(ctx context.Context, node base.NodeID, led []*core.Partition, into boundsByPartition) ([]error, error) {
+	list := func(timestamp int64) ([]peer.ListedOffset, error) {
+		parts := make([]peer.ListOffsetsPartition, len(led))
+		for i, p := range led {
+			parts[i] = peer.ListOffsetsPartition{PartitionRef: p.Ref(), Timestamp: timestamp, LeaderEpoch: -1}
 		}
-		by[at] = append(by[at], p)
+		return cp.core.Peers.ListOffsets(ctx, node, parts)
 	}
-	var mu sync.Mutex
-	failed := func(failed []*partitionBounds, why error) {
-		if why == nil {
-			return
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		for _, p := range failed {
-			if p.gone = p.Topic.Deleted(); p.gone {
-				continue
-			}
-			if left = append(left, p); err == nil {
-				err = why
-			}
-		}
+	// In the other order, a trim between the two requests could put the start after the end.
+	starts, err := list(peer.OffsetEarliest)
+	if err != nil {
+		return nil, err
 	}
-	var asked sync.WaitGroup
-	for node, led := range nodes {
-		switch node {
-		case 0:
-			for _, at := range led {
-				failed(by[at], cp.core.NotLeader(at.Shard))
-			}
-		case cp.core.Self:
-			for _, at := range led {
-				asked.Go(func() { failed(by[at], cp.localBounds(ctx, at.Shard, by[at])) })
-			}
-		default:
-			asked.Go(func() {
-				var there []*partitionBounds
-				attempt, gone := context.WithCancel(ctx)
-				defer gone()
-				for _, at := range led {
-					there = append(there, by[at]...)
-					defer cp.core.Leaders.OnLeaderChange(at, gone)()
-				}
-				errs, err := cp.remoteBounds(attempt, node, there)
-				for i, p := range there {
-					if err != nil {
-						errs[i] = err
-					}
-					cp.core.NoteLeaderError(p.Leader(), errs[i])
-					failed(there[i:i+1], errs[i])
-				}
-			})
-		}
+	ends, err := list(peer.OffsetLatest)
+	if err != nil {
+		return nil, err
 	}
-	asked.Wait()
-	return left, err
-}
-
-// localBounds reads the bounds of partitions in a shard that this node leads.
-func (cp *Checkpointer) localBounds(ctx context.Context, shard base.ShardID, all []*partitionBounds) error {
-	if err := cp.core.Barrier(ctx, shard); err != nil {
-		return err
-	}
-	for _, p := range all {
-		r := p.Here()
-		if r == nil {
-			return cp.core.NotLeader(shard)
-		}
-		p.low, p.end = r.LogStart(), r.HighWatermark()
-	}
-	return nil
-}
-
-// remoteBounds fetches bounds from another node. It returns one error per partition.
-func (cp *Checkpointer) remoteBounds(ctx context.Context, node base.NodeID, all []*partitionBounds) ([]error, error) {
-	errs, parts := make([]error, len(all)), make([]peer.ListOffsetsPartition, len(all))
-	for _, what := range []int64{peer.OffsetEarliest, peer.OffsetLatest} { // this order keeps end >= start
-		for i, p := range all {
-			parts[i] = peer.ListOffsetsPartition{PartitionRef: p.Ref(), Timestamp: what, LeaderEpoch: -1}
-		}
-		got, err := cp.core.Peers.ListOffsets(ctx, node, parts)
-		if err != nil {
-			return errs, err
-		}
-		for i, p := range all {
-			if got[i].Err != nil {
-				errs[i] = got[i].Err
-			} else if what == peer.OffsetEarliest {
-				p.low = got[i].Offset
-			} else {
-				p.end = got[i].Offset
-			}
+	errs := make([]error, len(led))
+	for i, p := range led {
+		errs[i] = cmp.Or(ends[i].Err, starts[i].Err)
+		if errs[i] == nil {
+			*into[p] = backup.Bounds{LogStart: starts[i].Offset, End: ends[i].Offset, Bytes: p.SizeBytes()}
 		}
 	}
 	return errs, nil

@@ -185,25 +185,16 @@ func (s source) partition(t *backup.Topic, number int32) (*core.Partition, error
 
 // ask fetches the bounds of the topics' partitions.
 func (s source) ask(ctx context.Context, topics []*backup.Topic) error {
-	var all []*partitionBounds
-	var of []*backup.Bounds
+	into := make(boundsByPartition)
 	for _, t := range topics {
 		for i := range t.Partitions {
-			p, err := s.partition(t, int32(i))
-			if err != nil {
-				t.Partitions[i].Gone = true
-				continue
+			t.Partitions[i] = backup.Bounds{Gone: true} // unless a leader reports the bounds
+			if p, err := s.partition(t, int32(i)); err == nil {
+				into[p] = &t.Partitions[i]
 			}
-			all, of = append(all, &partitionBounds{Partition: p}), append(of, &t.Partitions[i])
 		}
 	}
-	if err := s.checkpointer.allBounds(ctx, all); err != nil {
-		return err
-	}
-	for i, p := range all {
-		*of[i] = backup.Bounds{LogStart: p.low, End: p.end, Bytes: p.SizeBytes(), Gone: p.gone}
-	}
-	return nil
+	return s.checkpointer.fetchBounds(ctx, into)
 }
 
 func gone(err error) bool {

@@ -1,11 +1,12 @@
 package cleanup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
+	"sync"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
@@ -59,36 +60,35 @@ func (cl *Cleaner) Retain(ctx context.Context, topic engine.TopicID) (res engine
 	if t == nil {
 		return res, engine.ErrTopicDeleted
 	}
-	ctx, cancel := context.WithTimeout(ctx, core.MetadataTimeout)
+	ctx, cancel := cl.core.RequestContext(ctx, core.Request{Timeout: core.MetadataTimeout})
 	defer cancel()
-	defer context.AfterFunc(cl.core.Changing, cancel)()
-	left := t.Partitions()
-	for range cl.core.Attempts(ctx) {
-		at := make(map[base.NodeID][]*core.Partition)
-		for _, p := range left {
-			node := p.Leader().Node
-			at[node] = append(at[node], p)
+	var mu sync.Mutex // guards res and first
+	left, err := cl.core.ReachLeaders(ctx, core.Request{}, t.Partitions(), func(ctx context.Context, node base.NodeID, led []*core.Partition) ([]error, error) {
+		reply, failure, err := cl.retainAt(ctx, node, t, numbers(led))
+		if err != nil {
+			return nil, err
 		}
-		left = at[0]
-		delete(at, 0)
-		for _, node := range slices.Sorted(maps.Keys(at)) {
-			r, elsewhere, err := cl.retainAt(ctx, node, t, at[node])
-			res.Add(r)
-			left = append(left, elsewhere...)
-			if first == nil && err != nil {
-				first = cl.core.OrClosed(err)
+		// A failure on one node, such as a corrupt batch, is not retried and does not stop the other nodes.
+		mu.Lock()
+		defer mu.Unlock()
+		res.Add(reply.Result)
+		first = cmp.Or(first, failure)
+		errs := make([]error, len(led))
+		for i, p := range led {
+			if slices.Contains(reply.Elsewhere, p.Number) {
+				errs[i] = cl.core.NotLeader(p.Shard)
 			}
 		}
-		if len(left) == 0 {
-			break
-		}
-	}
-	if len(left) > 0 {
-		res.Failed += len(left)
-		if first == nil {
-			first = cl.core.OrClosed(&engine.LeaderError{Topic: t.Name, Partition: left[0].Number, Rule: "has no leader that could apply retention", Err: context.Cause(ctx)})
-		}
-		return res, first
+		return errs, nil
+	})
+	res.Failed += len(left)
+	switch {
+	case t.Deleted():
+		return res, engine.WithTopic(t.Name, engine.ErrTopicDeleted)
+	case err != nil:
+		return res, cl.core.OrClosed(cmp.Or(first, err))
+	case first != nil:
+		first = cl.core.OrClosed(first)
 	}
 	if res.Partitions > 0 { // reclaim the space in the local replicas too
 		for _, shard := range t.Shards() {
@@ -96,58 +96,59 @@ func (cl *Cleaner) Retain(ctx context.Context, topic engine.TopicID) (res engine
 				_ = sh.Raft.ReadIndex(ctx) // trims not yet applied are reclaimed in the next pass
 			}
 		}
-		err := cl.core.Host.ReclaimNow(ctx)
-		if first == nil {
-			first = err
-		}
+		err = cl.core.Host.ReclaimNow(ctx)
 	}
-	return res, first
+	return res, cmp.Or(first, err)
 }
 
-// retainAt asks a node to apply retention to partitions, and returns those that it does not lead.
-func (cl *Cleaner) retainAt(ctx context.Context, node base.NodeID, t *core.Topic, partitions []*core.Partition) (res engine.Retained, elsewhere []*core.Partition, err error) {
+// retainAt asks a node to apply retention to partitions. It returns failure if the node could not, and err if the node
+// did not respond.
+func (cl *Cleaner) retainAt(ctx context.Context, node base.NodeID, t *core.Topic, partitions []int32) (reply retainReply, failure, err error) {
 	if node == cl.core.Self {
-		led := slices.DeleteFunc(slices.Clone(partitions), func(p *core.Partition) bool { return !cl.Leads(p.Handle()) })
-		if len(led) > 0 {
-			res, err = cl.core.Host.Retain(ctx, t.ID, numbers(led))
-		}
-		return res, slices.DeleteFunc(partitions, func(p *core.Partition) bool { return slices.Contains(led, p) }), err
+		reply, failure = cl.retainHere(ctx, t, partitions)
+		return reply, failure, nil
 	}
-	req := retainRequest{Topic: t.ID}
-	for _, p := range partitions {
-		req.Partitions = append(req.Partitions, p.Number)
-	}
-	reply, err := rpc.Call[retainReply](ctx, cl.core.Transport, cl.core.RaftAddr(node), rpc.KindRetain, req)
-	var remote *replication.RemoteError
+	reply, err = rpc.Call[retainReply](ctx, cl.core.Transport, cl.core.RaftAddr(node), rpc.KindRetain, retainRequest{t.ID, partitions})
+	remote, responded := errors.AsType[*replication.RemoteError](err)
 	switch {
-	case errors.As(err, &remote) && remote.Code != rpc.CodeRetry, rpc.IsPermanentRejection(err):
-		res.Failed = len(partitions)
-		return res, nil, fmt.Errorf("leat: topic %q: node %d cannot apply retention: %w", t.Name, node, err)
+	case responded && remote.Code != rpc.CodeRetry, rpc.IsPermanentRejection(err):
+		reply.Result.Failed = len(partitions)
+		return reply, fmt.Errorf("leat: topic %q: node %d cannot apply retention: %w", t.Name, node, err), nil
 	case err != nil: // the node may soon lose its leadership
-		return res, partitions, nil
+		return reply, nil, &engine.LeaderError{Topic: t.Name, Partition: partitions[0], Rule: "has a leader that did not respond", Err: err}
 	case reply.Failure != "":
-		err = fmt.Errorf("leat: topic %q: retention failed on node %d: %s", t.Name, node, reply.Failure)
+		failure = fmt.Errorf("leat: topic %q: retention failed on node %d: %s", t.Name, node, reply.Failure)
 	}
-	return reply.Result, slices.DeleteFunc(partitions, func(p *core.Partition) bool { return !slices.Contains(reply.Elsewhere, p.Number) }), err
+	return reply, failure, nil
 }
 
-// serveRetain applies retention to the requested partitions that this node leads.
+// retainHere applies retention to those of the partitions that this node leads.
+func (cl *Cleaner) retainHere(ctx context.Context, t *core.Topic, partitions []int32) (reply retainReply, err error) {
+	var led []int32
+	for _, p := range t.Numbered(partitions) {
+		if cl.Leads(p.Handle()) {
+			led = append(led, p.Number)
+		} else {
+			reply.Elsewhere = append(reply.Elsewhere, p.Number)
+		}
+	}
+	if len(led) > 0 {
+		reply.Result, err = cl.core.Host.Retain(ctx, t.ID, led)
+	}
+	return reply, err
+}
+
 func (cl *Cleaner) serveRetain(ctx context.Context, req retainRequest) (retainReply, error) {
 	t := cl.core.TopicByID(req.Topic)
 	if t == nil {
 		return retainReply{}, engine.ErrTopicDeleted
 	}
-	var reply retainReply
-	res, elsewhere, err := cl.retainAt(ctx, cl.core.Self, t, t.Numbered(req.Partitions))
-	if errors.Is(err, engine.ErrClosed) {
+	reply, err := cl.retainHere(ctx, t, req.Partitions)
+	if errors.Is(err, engine.ErrClosed) { // the caller retries at this node's successor
 		return retainReply{}, cl.core.ToCallError(replication.ErrClosed)
 	}
 	if err != nil {
 		reply.Failure = err.Error()
-	}
-	reply.Result = res
-	for _, p := range elsewhere {
-		reply.Elsewhere = append(reply.Elsewhere, p.Number)
 	}
 	return reply, nil
 }

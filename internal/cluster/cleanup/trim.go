@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/replication"
@@ -28,50 +29,41 @@ func (cl *Cleaner) Expire(ctx context.Context, p engine.Partition, to base.Offse
 // trim is Trim. Without forward, it fails if another node leads.
 func (cl *Cleaner) trim(ctx context.Context, p *core.Partition, to base.Offset, forward bool) (stats store.TrimStats, err error) {
 	if local := p.Here(); local != nil {
-		if stats, err = local.StoredBelow(to); err != nil {
+		stats, err = local.StoredBelow(to)
+		if err != nil {
 			return store.TrimStats{}, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, core.MetadataTimeout)
+	ctx, cancel := cl.core.RequestContext(ctx, core.Request{Timeout: core.MetadataTimeout})
 	defer cancel()
-	defer context.AfterFunc(cl.core.Host.Context(), cancel)() // Log.Close waits for this call
-	if stats.From, _, err = p.Bounds(ctx); err != nil {
+	stats.From, _, err = p.Bounds(ctx)
+	if err != nil {
 		return store.TrimStats{}, err
 	}
-	if stats.To, err = cl.trimAtLeader(ctx, p, to, forward); err != nil {
-		return stats, cl.core.OrClosed(err)
-	}
-	return stats, nil
-}
-
-// trimAtLeader advances a partition's log start offset through its leader, and returns the new value.
-func (cl *Cleaner) trimAtLeader(ctx context.Context, p *core.Partition, to base.Offset, forward bool) (base.Offset, error) {
-	var err error
-	for range cl.core.Attempts(ctx) {
-		at, start := p.Leader(), base.Offset(0)
-		switch at.Node {
-		case 0:
-			err = &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "has no leader"}
-		case cl.core.Self:
-			start, err = cl.trimHere(ctx, p, to)
+	moved := false
+	err = p.ReachLeader(ctx, core.Request{}, func(ctx context.Context, at routing.Leadership) (err error) {
+		switch {
+		case at.Node == cl.core.Self:
+			stats.To, err = cl.trimHere(ctx, p, to)
+		case forward:
+			stats.To, err = cl.core.Peers.DeleteRecords(ctx, at.Node, p.Ref(), to)
 		default:
-			if !forward {
-				return 0, &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "changed its leader during retention"}
-			}
-			start, err = cl.core.Peers.DeleteRecords(ctx, at.Node, p.Ref(), to)
-			if errors.Is(err, kerr.OffsetOutOfRange) {
-				low, hw, berr := p.LeaderBounds(ctx)
-				if berr != nil {
-					return 0, errors.Join(err, berr)
-				}
-				return 0, &store.OffsetOutOfRangeError{Partition: p.ID(), Offset: to, LogStart: low, HighWatermark: hw}
-			}
+			moved = true
 		}
-		if err == nil || !replication.Retriable(err) && !engine.IsRetriable(err) {
-			return start, err
-		}
+		return err
+	})
+	if moved {
+		return stats, &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "changed its leader during retention"}
 	}
-	return 0, engine.Interrupted(context.Cause(ctx), err)
+	if errors.Is(err, kerr.OffsetOutOfRange) {
+		// Another node sends only Kafka's code, but the caller expects the valid range, as from a local leader.
+		low, hw, boundsErr := p.LeaderBounds(ctx)
+		if boundsErr != nil {
+			return stats, errors.Join(err, boundsErr)
+		}
+		err = &store.OffsetOutOfRangeError{Partition: p.ID(), Offset: to, LogStart: low, HighWatermark: hw}
+	}
+	return stats, err
 }
 
 // trimStepEntries bounds the index entries that applying one trim command reads, which takes about 20 ms.

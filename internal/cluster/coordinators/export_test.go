@@ -19,7 +19,7 @@ func (g *Groups) ListOnce(ctx context.Context, p *core.Partition) (all []coordin
 	if err != nil {
 		return nil, false, err
 	}
-	l := groupLister{g: g, coord: coord, left: map[int32]*core.Partition{p.Number: p}}
-	l.attempt(ctx)
-	return l.all, len(l.left) == 0, nil
+	l := groupLister{g: g, coord: coord}
+	errs, err := l.ask(ctx, p.Leader().Node, []*core.Partition{p})
+	return l.all, err == nil && errs[0] == nil, nil
 }

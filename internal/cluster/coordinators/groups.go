@@ -11,7 +11,6 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator"
@@ -50,63 +49,22 @@ var (
 	_ engine.GroupBackend = (*Groups)(nil)
 )
 
-// do calls here for a local coordinator or there for a remote one, and retries until it gets a
-// response, ctx ends or the Log closes.
+// do calls here if this node coordinates the group, and there otherwise. It retries as core.Partition.ReachLeader does.
 func (g *Groups) do(ctx context.Context, group string, here func(context.Context, *coordinator.Coordinator) error, there func(context.Context, base.NodeID) error) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(g.core.Host.Context(), cancel)() // Log.Close waits for this call
-	var err error
-	for range g.core.Attempts(ctx) {
-		var at routing.Leadership
-		if at, err = g.coordinating(ctx, group); err != nil {
+	p, err := g.GroupPartition(ctx, group)
+	if err != nil {
+		return err
+	}
+	return p.ReachLeader(ctx, core.Request{To: core.GroupCoordinator}, func(ctx context.Context, at routing.Leadership) error {
+		if at.Node != g.core.Self {
+			return groupErrorOf(group, there(ctx, at.Node))
+		}
+		coord, err := g.core.Host.Coordinator(ctx, true)
+		if err != nil {
 			return err
 		}
-		switch at.Node {
-		case 0:
-			err = coordinator.ErrNotAvailable
-		case g.core.Self:
-			coord, gerr := g.core.Host.Coordinator(ctx, true)
-			if err = gerr; err == nil {
-				err = here(ctx, coord)
-			}
-		default:
-			err = groupErrorOf(group, g.ask(ctx, at, there))
-		}
-		switch {
-		case err == nil:
-			return nil
-		case g.core.Host.Context().Err() != nil:
-			return engine.ErrClosed
-		case !suggestsOtherCoordinator(err):
-			return err
-		case g.core.Store.Failure() != nil: // a failed node leads nothing and can reach no peer
-			return errors.Join(err, g.core.Store.Failure())
-		}
-	}
-	if g.core.Host.Context().Err() != nil {
-		return engine.ErrClosed
-	}
-	return engine.Interrupted(context.Cause(ctx), err)
-}
-
-// ask calls a remote coordinator, and cancels the call if that coordinator is replaced. A call to a
-// partitioned node would otherwise hang until the node is fenced.
-func (g *Groups) ask(ctx context.Context, at routing.Leadership, there func(context.Context, base.NodeID) error) error {
-	attempt, gone := context.WithCancel(ctx)
-	defer gone()
-	defer g.core.Leaders.OnLeaderChange(at, gone)()
-	err := there(attempt, at.Node)
-	if core.IsInterruption(err) && ctx.Err() == nil {
-		return errors.Join(coordinator.ErrNotCoordinator, err)
-	}
-	return err
-}
-
-// suggestsOtherCoordinator reports whether err suggests that another node may coordinate the group.
-func suggestsOtherCoordinator(err error) bool {
-	var gone *peer.UnreachableError
-	return errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrNotAvailable) || errors.As(err, &gone)
+		return here(ctx, coord)
+	})
 }
 
 // Heartbeat implements engine.Groups.
@@ -156,8 +114,8 @@ func (g *Groups) watch(ctx context.Context, group, member string, out chan<- str
 	defer func() { unwatch() }()
 	for {
 		changed := g.core.Leaders.Next()
-		at, err := g.coordinating(ctx, group)
-		here := err == nil && at.Node == g.core.Self
+		p, err := g.GroupPartition(ctx, group)
+		here := err == nil && p.Leader().Node == g.core.Self
 		if here && local == nil {
 			if coord := g.core.Host.ExistingCoordinator(); coord != nil {
 				local, unwatch = coord.Watch(group, member)
@@ -260,25 +218,14 @@ func (g *Groups) ListGroups(ctx context.Context, filter coordinator.ListFilter) 
 	if t == nil {
 		return nil, engine.WithTopic(engine.OffsetsTopic, engine.ErrUnknownTopic)
 	}
-	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
-	defer cancel()
-	defer context.AfterFunc(g.core.Host.Context(), cancel)() // Log.Close waits for this call
-	l := groupLister{g: g, coord: coord, filter: filter, left: make(map[int32]*core.Partition), failed: coordinator.ErrNotAvailable}
-	for _, p := range t.Partitions() {
-		l.left[p.Number] = p
+	l := groupLister{g: g, coord: coord, filter: filter}
+	left, err := g.core.ReachLeaders(ctx, core.Request{To: core.GroupCoordinator, Timeout: rpc.Timeout}, t.Partitions(), l.ask)
+	if errors.Is(err, engine.ErrClosed) {
+		return nil, engine.ErrClosed
 	}
-	for range g.core.Attempts(ctx) {
-		l.attempt(ctx)
-		if len(l.left) == 0 {
-			break
-		}
-	}
-	if len(l.left) > 0 {
-		if g.core.Host.Context().Err() != nil {
-			return nil, engine.ErrClosed
-		}
+	if err != nil {
 		err = fmt.Errorf("%w: groups in %d of %d partitions of %s could not be listed: %w",
-			coordinator.ErrNotAvailable, len(l.left), len(t.Partitions()), engine.OffsetsTopic, engine.Interrupted(context.Cause(ctx), l.failed))
+			coordinator.ErrNotAvailable, len(left), len(t.Partitions()), engine.OffsetsTopic, err)
 	}
 	slices.SortFunc(l.all, func(a, b coordinator.GroupListing) int { return strings.Compare(a.Group, b.Group) })
 	return l.all, err
@@ -290,66 +237,38 @@ type groupLister struct {
 	coord  *coordinator.Coordinator
 	filter coordinator.ListFilter
 
-	mu     sync.Mutex
-	left   map[int32]*core.Partition // partitions not listed yet
-	all    []coordinator.GroupListing
-	failed error // the most recent failure
+	mu  sync.Mutex
+	all []coordinator.GroupListing
 }
 
-// attempt concurrently queries the leaders of the remaining partitions.
-func (l *groupLister) attempt(ctx context.Context) {
-	by := make(map[base.NodeID][]routing.Leadership)
-	for _, p := range l.left {
-		if at := p.Leader(); at.Node != 0 {
-			by[at.Node] = append(by[at.Node], at)
+// ask is the core.BatchAttempt that lists the groups in partitions of __consumer_offsets.
+func (l *groupLister) ask(ctx context.Context, node base.NodeID, led []*core.Partition) ([]error, error) {
+	before := make([]routing.Leadership, len(led))
+	for i, p := range led {
+		before[i] = p.Leader()
+	}
+	list, coordinated, err := l.listAt(ctx, node)
+	if err != nil { // always retried, so that one node's error does not cut short the listing of the others
+		return nil, fmt.Errorf("%w: %w", coordinator.ErrNotAvailable, err)
+	}
+	errs, listed := make([]error, len(led)), make(map[int32]bool)
+	for i, p := range led {
+		// A node that has just lost a partition responds without its groups, which must not pass for an empty
+		// partition. Older versions do not name their partitions, so for them an unchanged leadership has to do.
+		ledThroughout := before[i].Node == node && p.Leader() == before[i]
+		listed[p.Number] = slices.Contains(coordinated, p.Number) || coordinated == nil && ledThroughout
+		if !listed[p.Number] {
+			errs[i] = fmt.Errorf("%w: node %d did not list partition %d", coordinator.ErrNotCoordinator, node, p.Number)
 		}
 	}
-	var wg sync.WaitGroup
-	for node, led := range by {
-		wg.Go(func() { l.ask(ctx, node, led) })
-	}
-	wg.Wait()
-}
-
-// ask lists the groups of a node that is believed to hold the leaderships in led.
-func (l *groupLister) ask(ctx context.Context, node base.NodeID, led []routing.Leadership) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	for _, at := range led {
-		defer l.g.core.Leaders.OnLeaderChange(at, cancel)()
-	}
-	list, of, err := l.listAt(ctx, node)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err != nil {
-		l.failed = err
-		for _, at := range led {
-			l.g.core.NoteLeaderError(at, err)
-		}
-		return
-	}
-	if of == nil { // older versions do not report partitions: assume those led throughout the call
-		for n, p := range l.left {
-			if at := p.Leader(); at.Node == node && slices.Contains(led, at) {
-				of = append(of, n)
-			}
-		}
-	}
-	listed := make(map[int32]bool)
-	for _, n := range of {
-		if l.left[n] != nil {
-			listed[n] = true
-			delete(l.left, n)
-		}
-	}
-	if len(listed) < len(led) {
-		l.failed = fmt.Errorf("%w: node %d listed %d partitions, expected %d", coordinator.ErrNotCoordinator, node, len(listed), len(led))
-	}
 	for _, one := range list {
 		if listed[l.coord.PartitionFor(one.Group)] {
 			l.all = append(l.all, one)
 		}
 	}
+	return errs, nil
 }
 
 // DescribeGroup implements engine.Groups.
@@ -418,14 +337,4 @@ func (g *Groups) GroupPartition(ctx context.Context, group string) (*core.Partit
 		return nil, engine.WithTopic(engine.OffsetsTopic, engine.ErrUnknownPartition)
 	}
 	return p, nil
-}
-
-// coordinating returns the leadership of a group's partition,
-// whose Node is 0 while there is no coordinator.
-func (g *Groups) coordinating(ctx context.Context, group string) (routing.Leadership, error) {
-	p, err := g.GroupPartition(ctx, group)
-	if err != nil {
-		return routing.Leadership{}, err
-	}
-	return p.Leader(), nil
 }

@@ -43,89 +43,48 @@ type markerWriter struct {
 }
 
 // endTransaction sends markers to the partition leaders.
-func (w *markerWriter) endTransaction(ctx context.Context, m txn.Markers) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, w.core.Vitals.Stretch(markerTimeout))
-	defer cancel()
-	var total int
-	for range w.core.Attempts(ctx) {
-		total = len(m.Partitions)
-		if m.Partitions, err = w.sendMarkers(ctx, m); len(m.Partitions) == 0 {
-			return nil
+func (w *markerWriter) endTransaction(ctx context.Context, m txn.Markers) error {
+	// An unknown partition was either deleted, along with its transactions, or is newer than this node's metadata.
+	if slices.ContainsFunc(m.Partitions, func(tp base.TopicPartition) bool { return w.core.Partition(tp) == nil }) {
+		if err := w.core.CatchUp(ctx); err != nil {
+			return err
 		}
 	}
-	return fmt.Errorf("%d of %d partitions have no marker yet: %w", len(m.Partitions), total, engine.Interrupted(context.Cause(ctx), err))
-}
-
-// sendMarkers makes one request per leader. It returns the partitions that still lack a marker, and
-// one of their errors.
-func (w *markerWriter) sendMarkers(ctx context.Context, m txn.Markers) (left []base.TopicPartition, err error) {
-	by := make(map[base.NodeID]*markerShare)
-	known := false // whether CatchUp has run
+	var partitions []*core.Partition
 	for _, tp := range m.Partitions {
-		p := w.core.Partition(tp)
-		if p == nil && !known {
-			if err := w.core.CatchUp(ctx); err != nil {
-				return m.Partitions, err
-			}
-			p, known = w.core.Partition(tp), true
-		}
-		if p == nil {
-			continue // deleted, along with its transactions
-		}
-		at := p.Leader()
-		if by[at.Node] == nil {
-			by[at.Node] = new(markerShare)
-		}
-		by[at.Node].add(tp, at)
-	}
-	var asked sync.WaitGroup
-	for node, s := range by {
-		asked.Go(func() { s.errs = w.askForMarkers(ctx, node, m, s) })
-	}
-	asked.Wait()
-	for _, s := range by {
-		for i, failed := range s.errs {
-			if !isWritten(failed) {
-				left, err = append(left, s.partitions[i]), failed
-				w.core.NoteLeaderError(s.led[i], failed)
-			}
+		if p := w.core.Partition(tp); p != nil {
+			partitions = append(partitions, p)
 		}
 	}
-	return left, err
+	r := core.Request{Timeout: markerTimeout, Finishing: true}
+	left, err := w.core.ReachLeaders(ctx, r, partitions, func(ctx context.Context, node base.NodeID, led []*core.Partition) ([]error, error) {
+		return w.sendMarkers(ctx, node, m, led), nil
+	})
+	if err != nil {
+		return fmt.Errorf("%d of %d partitions have no marker yet: %w", len(left), len(m.Partitions), err)
+	}
+	return nil
 }
 
-// markerShare is the subset of a transaction's partitions that one node leads.
-type markerShare struct {
-	partitions []base.TopicPartition
-	led        []routing.Leadership
-	errs       []error
-}
-
-func (s *markerShare) add(tp base.TopicPartition, at routing.Leadership) {
-	s.partitions, s.led = append(s.partitions, tp), append(s.led, at)
-}
-
-// askForMarkers sends a node's markers and returns one error per partition. It stops waiting if the
-// node is replaced as leader.
-func (w *markerWriter) askForMarkers(ctx context.Context, node base.NodeID, m txn.Markers, s *markerShare) []error {
-	m.Partitions = s.partitions
-	switch node {
-	case 0:
-		tp := s.partitions[0]
-		return slices.Repeat([]error{&engine.LeaderError{Topic: tp.Topic, Partition: tp.Partition, Rule: "has no leader"}}, len(s.partitions))
-	case w.core.Self:
-		return w.transactions.WriteMarkers(ctx, []txn.Markers{m})[0]
+// sendMarkers has a node write the markers of the partitions that it leads. It returns one error per partition.
+func (w *markerWriter) sendMarkers(ctx context.Context, node base.NodeID, m txn.Markers, led []*core.Partition) []error {
+	m.Partitions = make([]base.TopicPartition, len(led))
+	for i, p := range led {
+		m.Partitions[i] = base.TopicPartition{Topic: p.Topic.Name, Partition: p.Number}
 	}
-	ctx, gone := context.WithCancel(ctx)
-	defer gone()
-	shards := make(map[routing.Leadership]struct{})
-	for _, at := range s.led {
-		if _, again := shards[at]; !again {
-			shards[at] = struct{}{}
-			defer w.core.Leaders.OnLeaderChange(at, gone)()
+	var results []error
+	if node == w.core.Self {
+		results = w.transactions.WriteMarkers(ctx, []txn.Markers{m})[0]
+	} else {
+		results = w.queue.send(ctx, node, m)
+	}
+	errs := make([]error, len(led))
+	for i, err := range results {
+		if !isWritten(err) { // the transaction is decided, so every error is retried
+			errs[i] = &engine.LeaderError{Topic: led[i].Topic.Name, Partition: led[i].Number, Rule: "did not store its marker", Err: err}
 		}
 	}
-	return w.queue.send(ctx, node, m)
+	return errs
 }
 
 // isWritten reports whether the leader's response means that the marker is in the log.

@@ -126,8 +126,8 @@ func (g *Groups) commitAt(ctx context.Context, node base.NodeID, req coordinator
 			continue
 		}
 		err := groupErrorOf(req.Group, errs[j])
-		if isRequestLevelError(err) || suggestsOtherCoordinator(err) {
-			return nil, err // applies to the whole request
+		if isRequestLevelError(err) {
+			return nil, err
 		}
 		o := &req.Offsets[i]
 		results[i].Err = &coordinator.OffsetError{Group: req.Group, Topic: o.Topic, Partition: o.Partition, Err: err}
@@ -140,7 +140,8 @@ func (g *Groups) commitAt(ctx context.Context, node base.NodeID, req coordinator
 func isRequestLevelError(err error) bool {
 	var m *coordinator.MemberError
 	var gr *coordinator.GroupError
-	return errors.As(err, &m) || errors.As(err, &gr) || errors.Is(err, coordinator.ErrIllegalGeneration) || errors.Is(err, coordinator.ErrRebalanceInProgress)
+	moved := errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrNotAvailable)
+	return moved || errors.As(err, &m) || errors.As(err, &gr) || errors.Is(err, coordinator.ErrIllegalGeneration) || errors.Is(err, coordinator.ErrRebalanceInProgress)
 }
 
 func (g *Groups) fetchAt(ctx context.Context, node base.NodeID, req *coordinator.FetchRequest) ([]coordinator.CommittedOffset, error) {

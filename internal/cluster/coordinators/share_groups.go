@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -167,7 +168,7 @@ func (g *Groups) coordinateShareGroup(ctx context.Context, req *shareGroupReques
 		return shareGroupReply{}, err
 	}
 	defer g.core.Host.End()
-	ctx, cancel := g.core.RequestContext(ctx) // Log.Close waits for this call
+	ctx, cancel := g.core.RequestContext(ctx, core.Request{}) // Log.Close waits for this call
 	defer cancel()
 	// The coordinator would skip a topic that is new to it, and miss the group's latest settings.
 	if req.Op == registerGroup {

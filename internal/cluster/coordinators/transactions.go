@@ -11,6 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/peer"
+	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
@@ -215,10 +217,24 @@ func (tc *Transactions) TransactionCoordinatorOf(ctx context.Context, id string)
 // Admit implements engine.TransactionBackend. It makes one attempt; the producer retries if the coordinator
 // moves.
 func (tc *Transactions) Admit(ctx context.Context, req *txn.AddRequest, here func(context.Context, *txn.AddRequest) error) error {
-	return tc.AskCoordinator(ctx, req.TransactionalID, func(ctx context.Context) error { return here(ctx, req) },
-		func(ctx context.Context, node base.NodeID) error {
+	p := tc.transactionPartition(req.TransactionalID)
+	if p == nil { // the local metadata may be stale
+		if err := tc.core.CatchUp(ctx); err != nil {
+			return fmt.Errorf("%w: %w", txn.ErrNotAvailable, err)
+		}
+		p = tc.transactionPartition(req.TransactionalID)
+	}
+	if p == nil { // no transaction has ever begun, and the local coordinator has the error for that
+		return here(ctx, req)
+	}
+	return p.TryLeader(ctx, core.TransactionCoordinator, func(ctx context.Context, at routing.Leadership) error {
+		if at.Node == tc.core.Self {
+			return here(ctx, req)
+		}
+		return tc.askRemote(ctx, at, func(ctx context.Context, node base.NodeID) error {
 			return tc.core.Peers.Admit(ctx, node, AdmitRequest(req))
 		})
+	})
 }
 
 // transactionErrorOf converts a peer's error to the transaction coordinator's error.
@@ -238,30 +254,32 @@ func transactionErrorOf(err error) error {
 	return &kafka.Error{Code: kafka.Code(e.Code), Text: err.Error()}
 }
 
-// AskCoordinator calls the coordinator of a transactional id once: here if it is local, otherwise
-// there.
-func (tc *Transactions) AskCoordinator(ctx context.Context, id string, here func(context.Context) error, there func(context.Context, base.NodeID) error) error {
+// AskCoordinator calls here if this node coordinates a transactional id, and there otherwise. It retries as
+// core.Partition.ReachLeader does. finishing is core.Request.Finishing.
+func (tc *Transactions) AskCoordinator(ctx context.Context, id string, finishing bool, here func(context.Context, *txn.Coordinator) error, there func(context.Context, base.NodeID) error) error {
 	p := tc.transactionPartition(id)
-	if p == nil { // the local metadata may be stale
-		if err := tc.core.CatchUp(ctx); err != nil {
-			return fmt.Errorf("%w: %w", txn.ErrNotAvailable, err)
-		}
-		if p = tc.transactionPartition(id); p == nil {
-			return here(ctx)
-		}
+	if p == nil {
+		return engine.WithTopic(engine.TransactionsTopic, engine.ErrUnknownTopic)
 	}
-	at := p.Leader()
-	switch at.Node {
-	case 0:
-		return fmt.Errorf("%w: partition %d of %s has no leader", txn.ErrNotAvailable, p.Number, p.Topic.Name)
-	case tc.core.Self:
-		return here(ctx)
-	}
-	attempt, gone := context.WithTimeout(ctx, tc.core.AppendTimeout())
-	defer gone()
-	defer tc.core.Leaders.OnLeaderChange(at, gone)()
-	err := there(attempt, at.Node)
-	tc.core.NoteLeaderError(at, err)
+	return p.ReachLeader(ctx, core.Request{To: core.TransactionCoordinator, Finishing: finishing}, func(ctx context.Context, at routing.Leadership) error {
+		if at.Node != tc.core.Self {
+			return tc.askRemote(ctx, at, there)
+		}
+		coord, err := tc.core.Host.Transactions(ctx, true)
+		if err != nil {
+			return err
+		}
+		return here(ctx, coord)
+	})
+}
+
+// askRemote makes one attempt at the coordinator on another node.
+func (tc *Transactions) askRemote(ctx context.Context, at routing.Leadership, there func(context.Context, base.NodeID) error) error {
+	// Over a cut link, the connection would only time out after the transaction has.
+	ctx, cancel := rpc.AttemptContext(ctx)
+	defer cancel()
+	err := there(ctx, at.Node)
+	tc.core.NoteLeaderError(at, err) // the conversion hides an unreachable node from the caller
 	return transactionErrorOf(err)
 }
 

@@ -19,9 +19,9 @@ func (a *Attempt) First() bool { return a.pause.First() }
 // SkipBackoff makes the next attempt follow this one immediately, even if the context has ended.
 func (a *Attempt) SkipBackoff() { a.now = true }
 
-// Attempts is the retry loop of every request that needs a leader. The loop's body makes one attempt,
-// and returns or breaks once it has a final result. Between attempts there is an exponential backoff,
-// which any leader change since the start of the last attempt cuts short.
+// Attempts paces work that can fail until a shard has a leader. Requests to a partition's leader use ReachLeader
+// instead. The loop's body makes one attempt, and returns or breaks once it has a final result. Between attempts there
+// is an exponential backoff, which any leader change since the start of the last attempt cuts short.
 //
 // There is always a first attempt. The loop ends by itself only if ctx ends during a backoff; the
 // caller then reports context.Cause(ctx) with its last error.
@@ -31,7 +31,13 @@ func (c *Core) Attempts(ctx context.Context) iter.Seq[*Attempt] {
 		for {
 			changed := c.Leaders.Next() // before the attempt looks up its leader
 			a.now = false
-			if !yield(&a) || !a.now && a.pause.Wait(ctx, changed) != nil {
+			if !yield(&a) {
+				return
+			}
+			if a.now {
+				continue
+			}
+			if err := a.pause.Wait(ctx, changed); err != nil {
 				return
 			}
 		}

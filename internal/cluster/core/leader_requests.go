@@ -13,92 +13,26 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/replication"
 )
 
-// RemoteTimeout bounds a request to another node when the caller's context does not.
-const RemoteTimeout = 5 * time.Second
-
-// RequestContext derives a context for requests to other nodes. It ends when the Log begins to
-// close, since Close waits for calls, and after RemoteTimeout if ctx can never end.
-func (c *Core) RequestContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	var cancel context.CancelFunc
-	if _, ends := ctx.Deadline(); ends || !engine.IsEndless(ctx) {
-		ctx, cancel = context.WithCancel(ctx)
-	} else {
-		ctx, cancel = context.WithTimeout(ctx, c.Vitals.Stretch(RemoteTimeout))
-	}
-	stop := context.AfterFunc(c.Changing, cancel)
-	return ctx, func() { stop(); cancel() }
-}
-
-// AskLeader runs a request on a partition's leader. It calls here, after a read barrier, if this
-// node leads, and there otherwise. It first waits for the shard's Abandoned commits, and retries
-// transient errors until ctx ends.
+// AskLeader is ReachLeader for a request that must see all earlier writes. It first waits for the shard's Abandoned
+// commits. It then calls here, after a read barrier, if this node leads, and there otherwise.
 func (p *Partition) AskLeader(ctx context.Context, here func() error, there func(ctx context.Context, node base.NodeID) error) error {
-	ctx, cancel := p.c.RequestContext(ctx)
+	ctx, cancel := p.c.RequestContext(ctx, Request{})
 	defer cancel()
 	if err := p.c.Abandoned.Wait(ctx, p.Shard); err != nil {
 		return p.NoResponseError(err, err)
 	}
-	return p.ReachLeader(ctx, func(ctx context.Context) error {
+	return p.reachLeader(ctx, Request{}, func(ctx context.Context, at routing.Leadership) error {
+		if at.Node != p.c.Self {
+			return there(ctx, at.Node)
+		}
 		if err := p.c.Barrier(ctx, p.Shard); err != nil {
 			return err
 		}
 		return here()
-	}, there)
-}
-
-// ReachLeader is AskLeader without the read barrier, for requests that confirm the leadership.
-func (p *Partition) ReachLeader(ctx context.Context, here func(context.Context) error, there func(ctx context.Context, node base.NodeID) error) error {
-	ctx, cancel := p.c.RequestContext(ctx)
-	defer cancel()
-	var err error
-	for range p.c.Attempts(ctx) {
-		err = p.askOnce(ctx, p.Leader(), here, there)
-		switch {
-		case err == nil:
-			return nil
-		case p.c.Changing.Err() != nil:
-			return engine.ErrClosed
-		case p.Topic.Deleted():
-			return engine.WithTopic(p.Topic.Name, engine.ErrTopicDeleted)
-		case ctx.Err() == nil && !engine.IsRetriable(err) && !IsInterruption(err) && !errors.Is(err, kafka.ErrNotLeader):
-			return err
-		}
-	}
-	return p.NoResponseError(context.Cause(ctx), err)
-}
-
-// NoResponseError returns the error of a request whose context ended, after an attempt that failed with last.
-func (p *Partition) NoResponseError(ended, last error) error {
-	rule := "has no leader that responded in time"
-	if errors.Is(ended, context.Canceled) {
-		rule = "had not responded when the call was canceled"
-	}
-	return p.c.OrClosed(&engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: rule, Err: engine.Interrupted(ended, last)})
-}
-
-func (p *Partition) askOnce(ctx context.Context, at routing.Leadership, here func(context.Context) error, there func(ctx context.Context, node base.NodeID) error) error {
-	switch at.Node {
-	case 0:
-		return &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "has no leader"}
-	case p.c.Self:
-		return here(ctx)
-	}
-	attempt, gone := context.WithCancel(ctx)
-	defer gone()
-	defer p.c.Leaders.OnLeaderChange(at, gone)()
-	// The leader may have to write before it responds, and the records of an abandoned response stay locked.
-	err := there(rpc.WithAttemptTimeout(attempt, p.c.Vitals.Stretch(rpc.Timeout)), at.Node)
-	p.c.NoteLeaderError(at, err)
-	return err
-}
-
-// IsInterruption reports whether err is a context error, as when an attempt's leader was replaced.
-func IsInterruption(err error) bool {
-	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
+	})
 }
 
 // LeaderBounds implements engine.Partition. It returns the leader's log start offset and high watermark.
@@ -111,9 +45,11 @@ func (p *Partition) LeaderBounds(ctx context.Context) (low, end base.Offset, err
 		low, end = r.LogStart(), r.HighWatermark()
 		return nil
 	}, func(ctx context.Context, node base.NodeID) (err error) {
-		if low, _, err = p.ListOffset(ctx, node, peer.OffsetEarliest); err == nil {
-			end, _, err = p.ListOffset(ctx, node, peer.OffsetLatest)
+		low, _, err = p.ListOffset(ctx, node, peer.OffsetEarliest)
+		if err != nil {
+			return err
 		}
+		end, _, err = p.ListOffset(ctx, node, peer.OffsetLatest)
 		return err
 	})
 	return low, end, err
@@ -135,14 +71,19 @@ func (p *Partition) leaderOffsetForTime(ctx context.Context, ms int64) (at base.
 		if err != nil {
 			return err
 		}
-		found, timestamp, err := p.ListOffset(ctx, node, max(0, ms)) // negative timestamps are special values
-		if err == nil && ms < 0 {                                    // times before 1970 cannot be requested, so skip no record
+		// Negative timestamps are special values in ListOffsets, so a time before 1970 cannot be requested. The
+		// result is then the log start offset, which skips no record.
+		found, timestamp, err := p.ListOffset(ctx, node, max(0, ms))
+		if err == nil && ms < 0 {
 			var start base.Offset
-			if start, _, err = p.ListOffset(ctx, node, peer.OffsetEarliest); start < end && (found < 0 || start < found) {
+			start, _, err = p.ListOffset(ctx, node, peer.OffsetEarliest)
+			skipsRecords := start < end && (found < 0 || start < found)
+			if skipsRecords {
 				found, timestamp = start, -1
 			}
 		}
-		if at, t = found, time.UnixMilli(timestamp); found < 0 {
+		at, t = found, time.UnixMilli(timestamp)
+		if found < 0 { // every record is older
 			at, t = end, time.Time{}
 		}
 		return err

@@ -228,15 +228,26 @@ func mayBeDone(err error) bool {
 	return errors.Is(err, replication.ErrTimeout) || errors.As(err, &remote) && remote.Code == rpc.CodeRetry
 }
 
-// proposeAt sends a command to the presumed controller at addr.
+// proposeAt sends a command to the presumed controller at addr. As in ReachLeader, the attempt ends when another node
+// becomes the controller.
 func (c *Core) proposeAt(ctx context.Context, addr string, body []byte) (raftmeta.Result, error) {
-	timeout, at := rpc.Timeout, c.Leaders.Get(raftmeta.MetadataShard)
-	if at.Node != 0 && c.RaftAddr(at.Node) == addr {
+	at, timeout := c.Leaders.Get(raftmeta.MetadataShard), rpc.Timeout
+	switch {
+	case at.Node == 0:
+		// During an election, AskController tries the seeds. This one may be the isolated former controller.
+		for _, seed := range c.hooks.Seeds() {
+			if seed.RaftAddr == addr {
+				at.Node = seed.Node
+			}
+		}
+	case c.RaftAddr(at.Node) == addr:
 		timeout = c.Vitals.Stretch(timeout)
+	default:
+		at.Node = 0 // the call was redirected, so the leader table is outdated and must not end it
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if timeout > rpc.Timeout { // too long to wait for a controller that has been replaced
+	if at.Node != 0 {
 		defer c.Leaders.OnLeaderChange(at, cancel)()
 	}
 	reply, err := c.Transport.Call(ctx, addr, rpc.KindPropose, body)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
@@ -28,13 +29,12 @@ type transactionsReply struct {
 
 // ask returns what a partition's leader knows of transactions.
 func (a *Aborter) ask(ctx context.Context, p *core.Partition) (r transactionsReply, err error) {
-	ctx, cancel := context.WithTimeout(ctx, a.core.Vitals.Stretch(core.RemoteTimeout))
-	defer cancel()
-	err = p.ReachLeader(ctx, func(ctx context.Context) (err error) {
-		r, err = a.answer(ctx, p)
-		return err
-	}, func(ctx context.Context, node base.NodeID) (err error) {
-		r, err = rpc.Ask[transactionsReply](ctx, a.core.Transport, a.core.RaftAddr(node), rpc.KindTransactions, transactionsRequest{p.Topic.ID, p.Number})
+	err = p.ReachLeader(ctx, core.Request{Timeout: core.RemoteTimeout}, func(ctx context.Context, at routing.Leadership) (err error) {
+		if at.Node == a.core.Self {
+			r, err = a.answer(ctx, p)
+			return err
+		}
+		r, err = rpc.Ask[transactionsReply](ctx, a.core.Transport, a.core.RaftAddr(at.Node), rpc.KindTransactions, transactionsRequest{p.Topic.ID, p.Number})
 		return p.CallError(err)
 	})
 	if err != nil {

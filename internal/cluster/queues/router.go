@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/coordinators"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/health"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
@@ -152,7 +153,7 @@ func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Resul
 	if failed := l.router.core.ReplicationError(); failed != nil && r.MaxRecords > 0 && !r.Direct {
 		return l.exchangeAfterFailure(ctx, r, failed)
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.router.core.Vitals.Stretch(exchangeTimeout))
+	ctx, cancel := l.router.core.RequestContext(ctx, core.Request{Timeout: exchangeTimeout})
 	defer cancel()
 	if c := l.router.core; r.MaxRecords > 0 && !r.Direct && c.Vitals.Sick(c.Self) {
 		if err := base.Sleep(ctx, base.SystemClock{}, sickDelay); err != nil {
@@ -258,11 +259,15 @@ func (l shareLeader) callHere(ctx context.Context, req shareRequest) (shareReply
 func (l shareLeader) call(ctx context.Context, req shareRequest) (reply shareReply, err error) {
 	p := l.p
 	req.Topic, req.Partition, req.Group = p.Topic.ID, p.Number, []byte(l.group)
-	err = p.ReachLeader(ctx, func(ctx context.Context) (err error) {
-		reply, err = l.router.shares.serve(ctx, p, &req)
-		return err
-	}, func(ctx context.Context, node base.NodeID) (err error) {
-		reply, err = l.router.forwarder.send(ctx, node, p, req)
+	// The workers of a failed node return their jobs in an exchange, perhaps to the successor of this very node.
+	// Close still ends the exchange, through the context that Exchange has derived.
+	r := core.Request{Finishing: req.Op == exchange}
+	err = p.ReachLeader(ctx, r, func(ctx context.Context, at routing.Leadership) (err error) {
+		if at.Node == l.router.core.Self {
+			reply, err = l.router.shares.serve(ctx, p, &req)
+		} else {
+			reply, err = l.router.forwarder.send(ctx, at.Node, p, req)
+		}
 		return err
 	})
 	if err != nil {

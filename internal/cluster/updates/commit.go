@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/onephase"
 	"github.com/leatlog/leat/internal/cluster/queues"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
@@ -410,36 +411,40 @@ func (cm *Committer) storeBatch(ctx context.Context, id string, p txn.Producer, 
 	recordbatch.SetProducer(a.Batch, p.ID, p.Epoch, 0) // each transaction has its own epoch
 	recordbatch.SetTransactional(a.Batch)
 	recordbatch.Reseal(a.Batch)
-	var err error
-	if a.Header, err = recordbatch.ParseHeader(a.Batch); err != nil {
+	header, err := recordbatch.ParseHeader(a.Batch)
+	if err != nil {
 		return err
 	}
-	a.NewEpoch = true
+	a.Header, a.NewEpoch = header, true
 	to := core.PartitionOf(a.To)
-	for attempt := range cm.core.Attempts(ctx) {
-		at := to.Leader()
-		if at.Node == cm.core.Self {
-			if stored := to.Here(); stored != nil {
-				_, a.Ended = stored.Transaction(p.ID)
-			}
+	// A leader recognizes a repeated batch by its producer and sequence, and stores it once.
+	a.Err = to.ReachLeader(ctx, core.Request{}, func(ctx context.Context, at routing.Leadership) error {
+		return cm.tryBatch(ctx, at, id, a)
+	})
+	return a.Err
+}
+
+// tryBatch is one attempt of storeBatch.
+func (cm *Committer) tryBatch(ctx context.Context, at routing.Leadership, id string, a *engine.Append) error {
+	to := core.PartitionOf(a.To)
+	for {
+		if stored := to.Here(); stored != nil && at.Node == cm.core.Self {
+			_, a.Ended = stored.Transaction(a.Header.ProducerID)
 		}
-		a.Err = cm.appender.AppendTransactional(ctx, at, id, a)
+		err := cm.appender.AppendTransactional(ctx, at, id, a)
 		switch {
-		case a.Err == nil:
-			return nil
-		case errors.Is(a.Err, kerr.TransactionAbortable):
-			return fmt.Errorf("%w: %v", store.ErrRowChanged, a.Err) // %v, so that the error is not retriable
-		case errors.Is(a.Err, store.ErrPartitionDropped):
+		case errors.Is(err, kerr.TransactionAbortable): // how another node reports a conflict
+			return fmt.Errorf("%w: %v", store.ErrRowChanged, err) // %v, so that the error is not retriable
+		case errors.Is(err, store.ErrPartitionDropped):
 			return engine.WithTopic(to.Topic.Name, engine.ErrTopicDeleted)
-		case errors.Is(a.Err, store.ErrTransactionEnded): // the local replica was behind when Ended was read
-			if err := cm.core.Barrier(ctx, at.Shard); err == nil {
-				attempt.SkipBackoff()
-			}
-		case !engine.IsRetriable(a.Err):
-			return a.Err
+		case !errors.Is(err, store.ErrTransactionEnded):
+			return err
+		}
+		// The marker of the producer's previous transaction was applied after Ended was read above.
+		if err := cm.core.Barrier(ctx, at.Shard); err != nil {
+			return err
 		}
 	}
-	return &engine.LeaderError{Topic: to.Topic.Name, Partition: to.Number, Rule: "did not confirm its batch in time, so the transaction did not commit", Err: cmp.Or(a.Err, context.Cause(ctx))}
 }
 
 // awaitUpdate waits up to settleTimeout until the local replicas show a committed update: until visible is true

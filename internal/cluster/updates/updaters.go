@@ -93,30 +93,12 @@ func (cm *Committer) put(one *updater) {
 	<-cm.slots
 }
 
-// coordinate calls an updater's coordinator, retrying until one responds or ctx ends.
-func (cm *Committer) coordinate(ctx context.Context, u *updater, here func(context.Context, *txn.Coordinator) error, there func(context.Context, base.NodeID) error) error {
-	var err error
-	for range cm.core.Attempts(ctx) {
-		err = cm.transactions.AskCoordinator(ctx, u.id, func(ctx context.Context) error {
-			coord, err := cm.core.Host.Transactions(ctx, true)
-			if err != nil {
-				return err
-			}
-			return here(ctx, coord)
-		}, there)
-		if !errors.Is(err, txn.ErrNotCoordinator) && !errors.Is(err, txn.ErrNotAvailable) && !errors.Is(err, txn.ErrConcurrent) {
-			return err
-		}
-	}
-	return engine.Interrupted(context.Cause(ctx), err)
-}
-
 // begin starts an updater's transaction on partitions and returns its producer.
 func (cm *Committer) begin(ctx context.Context, u *updater, partitions []base.TopicPartition) (p txn.Producer, err error) {
 	for fresh := false; ; fresh = true {
 		if u.producer == nil {
 			fresh = true
-			err = cm.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) (err error) {
+			err = cm.transactions.AskCoordinator(ctx, u.id, false, func(ctx context.Context, coord *txn.Coordinator) (err error) {
 				p, err = coord.InitProducerID(ctx, txn.InitRequest{TransactionalID: u.id, Timeout: u.timeout})
 				return err
 			}, func(ctx context.Context, node base.NodeID) (err error) {
@@ -135,7 +117,7 @@ func (cm *Committer) begin(ctx context.Context, u *updater, partitions []base.To
 		p = *u.producer
 		u.producer = nil // until its transaction has ended
 		req := txn.AddRequest{TransactionalID: u.id, Producer: p, Partitions: partitions, TV2: true}
-		err = cm.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) error {
+		err = cm.transactions.AskCoordinator(ctx, u.id, false, func(ctx context.Context, coord *txn.Coordinator) error {
 			return coord.AddPartitionsPlaced(ctx, req)
 		}, func(ctx context.Context, node base.NodeID) error {
 			return cm.core.Peers.Admit(ctx, node, coordinators.AdmitRequest(&req))
@@ -155,7 +137,8 @@ func isAborted(err error) bool {
 // end commits or aborts an updater's transaction, and waits briefly until the outcome is visible.
 func (cm *Committer) end(ctx context.Context, u *updater, p txn.Producer, commit bool) error {
 	var next txn.Producer
-	err := cm.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) (err error) {
+	const finishing = true // a node that closes or has failed must still unlock its rows
+	err := cm.transactions.AskCoordinator(ctx, u.id, finishing, func(ctx context.Context, coord *txn.Coordinator) (err error) {
 		next, err = coord.End(ctx, txn.EndRequest{TransactionalID: u.id, Producer: p, Commit: commit, TV2: true, Settle: cm.core.Vitals.Stretch(settleTimeout)})
 		return err
 	}, func(ctx context.Context, node base.NodeID) (err error) {

@@ -104,7 +104,7 @@ func (tb *Tables) validateAll(ctx context.Context, all validations, producer int
 	if len(all) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, tb.core.Vitals.Stretch(updateTimeout))
+	ctx, cancel := tb.core.RequestContext(ctx, core.Request{Timeout: updateTimeout})
 	defer cancel()
 	var first error
 	var once sync.Once
