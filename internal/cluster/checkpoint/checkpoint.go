@@ -208,9 +208,11 @@ func (s source) Fetch(ctx context.Context, t *backup.Topic, number int32, from b
 		return nil, err
 	}
 	if r := p.Here(); r != nil && from < r.HighWatermark() {
-		if batches, err := readFrom(ctx, r, from, maxBytes, in); err == nil && len(batches) > 0 {
+		// The local replica may be damaged or replaced during the read. The leader then has the batches, or the error.
+		batches, err := readFrom(ctx, r, from, maxBytes, in)
+		if err == nil && len(batches) > 0 {
 			return batches, nil
-		} // otherwise the leader returns the batches or the error
+		}
 	}
 	var batches [][]byte
 	err = p.AskLeader(ctx, func() (err error) {
@@ -245,8 +247,9 @@ func readFrom(ctx context.Context, r *store.Partition, from base.Offset, maxByte
 	for {
 		f := store.Fetch{Alloc: in.Alloc}
 		err := r.ReadWait(ctx, &f, max(from, r.LogStart()), min(maxBytes, checkpointReadBytes))
-		if beyond := new(store.OffsetOutOfRangeError); errors.As(err, &beyond) && beyond.Offset < beyond.LogStart {
-			continue
+		beyond, outOfRange := errors.AsType[*store.OffsetOutOfRangeError](err)
+		if outOfRange && beyond.Offset < beyond.LogStart {
+			continue // retention has advanced the log start offset since the line above read it
 		}
 		return slices.Clip(f.Batches), err
 	}

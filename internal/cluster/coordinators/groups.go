@@ -116,12 +116,12 @@ func (g *Groups) watch(ctx context.Context, group, member string, out chan<- str
 		changed := g.core.Leaders.Next()
 		p, err := g.GroupPartition(ctx, group)
 		here := err == nil && p.Leader().Node == g.core.Self
-		if here && local == nil {
+		if here && local == nil { // this node has become the coordinator
 			if coord := g.core.Host.ExistingCoordinator(); coord != nil {
 				local, unwatch = coord.Watch(group, member)
 				notify() // for changes before the Watch
 			}
-		} else if !here && local != nil {
+		} else if !here && local != nil { // the group has moved away, so the member polls again
 			unwatch()
 			local, unwatch = nil, func() {}
 		}
@@ -129,6 +129,7 @@ func (g *Groups) watch(ctx context.Context, group, member string, out chan<- str
 		case <-local:
 			notify()
 		case <-changed:
+			// The group may have a new coordinator, which must hear from the member before its session expires.
 			notify()
 		case <-timer.C():
 			if !here {
@@ -281,8 +282,11 @@ func (g *Groups) DescribeGroup(ctx context.Context, group string) (d coordinator
 		if err != nil {
 			return err
 		}
-		if d, err = g.describeAt(ctx, node, group); g.core.UsesQueues() && errors.Is(groupErrorOf(group, err), coordinator.ErrGroupNotFound) {
-			var reply shareGroupReply // the APIs for consumer groups do not find a share group
+		d, err = g.describeAt(ctx, node, group)
+		// Kafka's APIs for consumer groups do not find a share group.
+		mayBeShareGroup := g.core.UsesQueues() && errors.Is(groupErrorOf(group, err), coordinator.ErrGroupNotFound)
+		if mayBeShareGroup {
+			var reply shareGroupReply
 			reply, err = g.askShareGroup(ctx, node, shareGroupRequest{Group: []byte(group), Op: describeGroup})
 			d = reply.Description
 		}

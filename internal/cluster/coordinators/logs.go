@@ -99,7 +99,7 @@ func (ll *loadedLogs) leadLog(ctx context.Context, b coordinatorPartition, elsew
 	ll.mu.Unlock()
 	l.since = ll.core.Leaders.LedSince(at)
 	stored := p.Here()
-	if now := p.Leader(); now != at || stored == nil {
+	if p.Leader() != at || stored == nil {
 		return nil, reject(ll.core.NotLeader(at.Shard))
 	}
 	l.OffsetsLog = engine.OffsetsLog{Stored: stored, Clock: ll.core.Clock}
@@ -162,7 +162,9 @@ func (o *ledLog) Confirm(ctx context.Context) error {
 		return reject(err)
 	}
 	// ReadIndex also succeeds through another leader.
-	if leader, term, ok := sh.Raft.Leader(); !ok || leader != sh.Replica || term != o.at.Term {
+	leader, term, ok := sh.Raft.Leader()
+	stillLeads := ok && leader == sh.Replica && term == o.at.Term
+	if !stillLeads {
 		return reject(o.core.NotLeader(o.at.Shard))
 	}
 	return nil
@@ -222,7 +224,8 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 func (o *groupLog) proposeWith(ctx context.Context, with Payload, records []coordinator.KV) (err error) {
 	var batch []byte
 	if len(records) > 0 {
-		if batch, _, err = o.Encode(ctx, nil, records); err != nil {
+		batch, _, err = o.Encode(ctx, nil, records)
+		if err != nil {
 			return err
 		}
 	}

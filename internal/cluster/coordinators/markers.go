@@ -236,10 +236,12 @@ func (tc *Transactions) WriteMarkers(ctx context.Context, list []txn.Markers) []
 func (w *markerWriter) writeMarkersOf(ctx context.Context, at routing.Leadership, markers []*marker) {
 	err := w.core.NotLeader(at.Shard)
 	if at.Node == w.core.Self {
+		// The previous leader may have committed this very marker. proposeMarker must see it.
 		err = w.core.KafkaError(at.Shard, w.core.ApplyFormer(ctx, at))
 	}
 	for _, m := range markers {
-		if *m.err = err; err == nil {
+		*m.err = err
+		if err == nil {
 			*m.err = w.proposeMarker(at, m)
 		}
 	}
@@ -251,7 +253,8 @@ func (w *markerWriter) writeMarkersOf(ctx context.Context, at routing.Leadership
 }
 
 func (w *markerWriter) proposeMarker(at routing.Leadership, m *marker) error {
-	if m.replica = m.part.Here(); m.replica == nil {
+	m.replica = m.part.Here()
+	if m.replica == nil {
 		return w.core.NotLeader(at.Shard)
 	}
 	_, m.ended = m.replica.Transaction(m.of.Producer.ID)
@@ -269,7 +272,9 @@ func (w *markerWriter) submitMarker(at routing.Leadership, m *marker) error {
 // awaitMarker waits until a marker is written and the local group coordinator is notified.
 func (w *markerWriter) awaitMarker(ctx context.Context, at routing.Leadership, m *marker) error {
 	r, err := m.pending.Wait(ctx)
-	if _, ended := m.replica.Transaction(m.of.Producer.ID); errors.Is(err, store.ErrTransactionEnded) && ended < 0 && m.ended >= 0 {
+	_, ended := m.replica.Transaction(m.of.Producer.ID)
+	producerExpired := errors.Is(err, store.ErrTransactionEnded) && ended < 0 && m.ended >= 0
+	if producerExpired {
 		// No other marker came first: the partition forgot the idle producer as it applied this one. The
 		// transaction has no records here, but its holds and row locks wait for the marker.
 		m.ended = ended
@@ -289,7 +294,9 @@ func (w *markerWriter) awaitMarker(ctx context.Context, at routing.Leadership, m
 		}
 		return nil
 	case errors.Is(err, store.ErrInvalidProducerEpoch), errors.Is(err, store.ErrTransactionEnded):
-		if groups != nil { // the request that wrote the marker may not have notified the coordinator
+		// The marker is a duplicate. The request that wrote the first may have timed out before it could notify
+		// the group coordinator, whose offsets would then stay pending.
+		if groups != nil {
 			notifyLastMarker(groups, m)
 		}
 		if errors.Is(err, store.ErrTransactionEnded) {
@@ -309,7 +316,8 @@ func notifyLastMarker(groups *coordinator.Coordinator, m *marker) {
 		return
 	}
 	var f store.Fetch
-	if err := m.replica.Read(&f, ended, 1); err == nil && len(f.Batches) > 0 {
+	err := m.replica.Read(&f, ended, 1)
+	if err == nil && len(f.Batches) > 0 {
 		h, err := recordbatch.ParseHeader(f.Batches[0])
 		if err == nil && h.IsControl() && h.BaseOffset == ended {
 			if is, err := recordbatch.ParseMarker(f.Batches[0]); err == nil {
@@ -318,5 +326,6 @@ func notifyLastMarker(groups *coordinator.Coordinator, m *marker) {
 			}
 		}
 	}
-	groups.Unload(m.in.Partition) // the reload will replay the marker
+	// The marker cannot be read, so it is unknown whether the offsets were committed. A reload replays the partition.
+	groups.Unload(m.in.Partition)
 }

@@ -70,7 +70,8 @@ func (g *Groups) commitPendingAt(ctx context.Context, node base.NodeID, t peer.T
 			results[i].Err = &coordinator.OffsetError{Group: req.Group, Topic: o.Topic, Partition: o.Partition, Detail: "topic was deleted", Err: coordinator.ErrUnknownTopicOrPartition}
 			continue
 		}
-		if results[i].Err = o.CheckOffset(req.Group); results[i].Err != nil {
+		results[i].Err = o.CheckOffset(req.Group)
+		if results[i].Err != nil {
 			return results, nil
 		}
 		sent = append(sent, i)

@@ -150,7 +150,8 @@ func (g *Groups) askShareGroup(ctx context.Context, node base.NodeID, req shareG
 
 func (g *Groups) serveShareGroup(ctx context.Context, req shareGroupRequest) (shareGroupReply, error) {
 	reply, err := g.coordinateShareGroup(ctx, &req)
-	if reply.Err = rpc.EncodeError(err); reply.Err != nil && reply.Err.Kind == "" {
+	reply.Err = rpc.EncodeError(err)
+	if reply.Err != nil && reply.Err.Kind == "" { // not about the group: this node is closing, or no longer coordinates it
 		return reply, &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return reply, nil

@@ -124,7 +124,9 @@ func (l *transactionLoader) run() {
 	for {
 		var changed <-chan struct{}
 		for range l.core.Attempts(l.core.Ctx) {
-			if changed = l.core.RolesChanged(); l.runOnce() {
+			changed = l.core.RolesChanged() // first, so that an election during the load is not missed
+			loaded := l.runOnce()
+			if loaded {
 				break
 			}
 		}
@@ -150,7 +152,7 @@ func (l *transactionLoader) runOnce() bool {
 		return true // no topic, so nothing to load
 	}
 	ctx := l.core.Host.Context()
-	if l.core.Host.Begin(ctx) != nil {
+	if err := l.core.Host.Begin(ctx); err != nil {
 		return true // the Log is closing
 	}
 	defer l.core.Host.End()

@@ -45,11 +45,13 @@ func (cs *Configs) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn 
 				now, cmd.Changed = old.Configs, old.Changed
 			}
 			var err error
-			if cmd.Configs, err = fn(now); err != nil || maps.Equal(now, cmd.Configs) {
+			cmd.Configs, err = fn(now)
+			if err != nil || maps.Equal(now, cmd.Configs) {
 				return nil, err
 			}
 			raise, err := raftmeta.PlanVersion(img, configVersion(r, cmd.Configs))
-			if raised = raise == nil; !raised {
+			raised = raise == nil
+			if !raised { // the next round of the loop sets the configs
 				return raise, err
 			}
 			if err != nil {
@@ -75,7 +77,8 @@ func (cs *Configs) RefreshConfigs(ctx context.Context) error {
 	defer context.AfterFunc(cs.core.Failing, cancel)()
 	var err error
 	for range cs.core.Attempts(ctx) {
-		if err = cs.core.CatchUp(ctx); err == nil {
+		err = cs.core.CatchUp(ctx)
+		if err == nil {
 			return nil
 		}
 	}

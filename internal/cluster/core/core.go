@@ -72,7 +72,7 @@ type Core struct {
 	epoch atomic.Uint64 // broker epoch; 0 before registration
 	// registered is closed by SetEpoch.
 	registered chan struct{}
-	seedTurn   atomic.Uint32
+	seedNext   atomic.Uint32
 	serving    atomic.Bool // the node accepts client requests
 	// leaderChanges counts leader changes of the local shards.
 	leaderChanges atomic.Int64

@@ -47,8 +47,10 @@ func (c *Core) changeMetadata(ctx context.Context, decide func(img *raftmeta.Ima
 		img := c.Machine.Image()
 		cmd, err := decide(c.ForPlanning(img))
 		if err != nil && !newest {
+			// Another node may just have created the topic that decide misses. Only a current image justifies the error.
 			newest = true
-			if c.RefreshMetadata(ctx); c.Machine.Image() != img {
+			c.RefreshMetadata(ctx)
+			if c.Machine.Image() != img {
 				continue
 			}
 		}
@@ -61,20 +63,24 @@ func (c *Core) changeMetadata(ctx context.Context, decide func(img *raftmeta.Ima
 		}
 		rejected := res.Err()
 		if rejected == nil || errors.Is(rejected, raftmeta.Stale) {
-			if img, err = c.Machine.Wait(ctx, res.Index); err != nil {
+			img, err = c.Machine.Wait(ctx, res.Index)
+			if err != nil {
 				return res, nil, c.OrClosed(err)
 			}
 		} else {
 			// Wait briefly for the image that caused the rejection. A removed node never receives
 			// it.
 			short, cancel := context.WithTimeout(ctx, rejectionWait)
-			if now, err := c.Machine.Wait(short, res.Index); err == nil {
+			now, err := c.Machine.Wait(short, res.Index)
+			if err == nil {
 				img = now
 			}
 			cancel()
 		}
+		// The first attempt to create a topic lost its response, and the second is rejected because the topic exists.
+		appliedEarlier := rejected != nil && repeated && raftmeta.Shows(img, cmd)
 		switch {
-		case rejected == nil, repeated && raftmeta.Shows(img, cmd):
+		case rejected == nil, appliedEarlier:
 			committed(ctx, img)
 			return res, img, nil
 		case !errors.Is(rejected, raftmeta.Stale):

@@ -115,19 +115,21 @@ func (c *Core) AskController(ctx context.Context, ask func(addr string) error) e
 		if !attempt.First() && c.Ctx.Err() != nil {
 			return engine.ErrClosed
 		}
-		addr := hint
-		if addr == "" {
-			if node := c.Leaders.Get(raftmeta.MetadataShard).Node; node != 0 && node != c.Self {
-				addr = c.RaftAddr(node)
-			} else if node == 0 || c.MetaShard() == nil {
-				addr = c.nextSeed()
-			}
+		addr, node := "", c.Leaders.Get(raftmeta.MetadataShard).Node
+		switch {
+		case hint != "":
+			addr = hint
+		case node != 0 && node != c.Self:
+			addr = c.RaftAddr(node)
+		case node == 0 || c.MetaShard() == nil:
+			// A joining node knows no controller yet. Any member can redirect it.
+			addr = c.nextSeed()
 		}
 		err := ask(addr)
 		if err == nil {
 			return nil
 		}
-		hint = ""
+		hint, last = "", err
 		var remote *replication.RemoteError
 		switch {
 		case errors.As(err, &remote) && remote.Code == rpc.CodeNotLeader:
@@ -139,7 +141,7 @@ func (c *Core) AskController(ctx context.Context, ask func(addr string) error) e
 		case rpc.IsPermanentRejection(err), !rpc.IsTransient(err):
 			return err
 		}
-		if last = err; hint != "" && attempt.First() {
+		if hint != "" && attempt.First() { // until an attempt has failed without a redirect
 			attempt.SkipBackoff()
 		}
 	}
@@ -153,5 +155,5 @@ func (c *Core) nextSeed() string {
 	if len(others) == 0 {
 		return ""
 	}
-	return others[int(c.seedTurn.Add(1))%len(others)].RaftAddr
+	return others[int(c.seedNext.Add(1))%len(others)].RaftAddr
 }

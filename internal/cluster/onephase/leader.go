@@ -59,6 +59,7 @@ func (l *Leader) serve(ctx context.Context, from base.NodeID, body []byte) reply
 	if len(req.Acks) == 0 {
 		return p.run(ctx)
 	}
+	// If the caller left between a hold and the commit, the jobs would stay held. So the proposal has its own context.
 	done := make(chan reply, 1)
 	l.tasks.Go(func() {
 		ctx, cancel := context.WithTimeout(l.core.Ctx, l.core.AppendTimeout())
@@ -95,15 +96,21 @@ func (p *proposal) run(ctx context.Context) reply {
 	if errors.Is(r.err, replication.ErrTooLarge) {
 		r.err = ErrDeclined
 	}
-	if c := p.commit; r.progress == notProposed && (p.resent || len(c.Holds) > 0) {
+	// A rejection alone is not enough in two cases. If the request was resent, an earlier copy may be in the log, or on
+	// its way there, and only a receipt tells which came first. And holds that prepare has stored would block their jobs.
+	c := p.commit
+	needsAbort := r.progress == notProposed && (p.resent || len(c.Holds) > 0)
+	if needsAbort {
 		rejected := r.err
-		if r = p.submit(ctx, &store.ShardCommit{Slot: c.Slot, Sequence: c.Sequence, Abort: true, Holds: c.Holds}, nil); r.progress != undecided {
+		r = p.submit(ctx, &store.ShardCommit{Slot: c.Slot, Sequence: c.Sequence, Abort: true, Holds: c.Holds}, nil)
+		if r.progress != undecided {
 			r.err = rejected
 		} else if !p.resent { // the abort need not succeed for the commit to fail
 			r = reply{err: rejected}
 		}
 	}
 	if r.progress != decided {
+		// No entry is known to have ended the holds. A share partition aborts them when it is loaded again.
 		for _, h := range p.commit.Holds {
 			p.queues.Reload(h.Partition, p.shard)
 		}
@@ -151,7 +158,8 @@ func (p *proposal) prepare(ctx context.Context) error {
 func (p *proposal) addBatch(in *store.Partition, batch []byte) (err error) {
 	a := &store.Append{Partition: in, Batch: batch}
 	ahead, stamped := p.AheadMax[in.ID()]
-	if a.Header, err = recordbatch.ParseHeader(batch); err == nil && stamped {
+	a.Header, err = recordbatch.ParseHeader(batch)
+	if err == nil && stamped {
 		a.AheadMax, a.Header.MaxTimestamp = ahead, p.core.Guard.Stamp(p.core.Clock.Now()).UnixMilli()
 		recordbatch.SetLogAppendTime(batch, a.Header.MaxTimestamp)
 		recordbatch.Reseal(batch)
@@ -204,8 +212,9 @@ func (p *proposal) await(ctx context.Context, pending *replication.PendingAppend
 	case err == nil:
 		r.receipt, err = p.core.Store.Receipt(p.shard, c)
 	}
-	if r.progress, r.err = decided, err; err != nil {
-		r = reply{progress: undecided, err: err}
+	if err != nil { // the entry may still be applied, as after a timeout
+		return reply{progress: undecided, err: err}, result.Duplicate
 	}
+	r.progress = decided
 	return r, result.Duplicate
 }

@@ -44,7 +44,10 @@ func (p *proposal) commitWithOffsets(ctx context.Context) reply {
 	}
 	payload.mu.Lock()
 	defer payload.mu.Unlock()
-	if payload.abandoned = true; payload.result.progress == undecided {
+	// If ctx has ended, the request may still be queued in the coordinator. It must not propose the commit after this
+	// function has reported that nothing was proposed.
+	payload.abandoned = true
+	if payload.result.progress == undecided {
 		return reply{progress: undecided, err: errors.Join(err, payload.result.err)}
 	}
 	return payload.result
@@ -57,10 +60,12 @@ func (o *offsetsPayload) Propose(ctx context.Context, at routing.Leadership, in 
 	if o.abandoned || at != o.at {
 		return errNotStored
 	}
-	if o.whole = *o.commit; offsets != nil {
+	o.whole = *o.commit
+	if offsets != nil {
 		o.whole.Parts = append(o.whole.Parts, store.CommitPart{Partition: in, Batch: offsets})
 	}
-	if o.pending, err = o.appender.ProposeCommit(ctx, at, &o.whole, o.batches); err != nil {
+	o.pending, err = o.appender.ProposeCommit(ctx, at, &o.whole, o.batches)
+	if err != nil {
 		o.result = reply{err: err}
 		return err
 	}

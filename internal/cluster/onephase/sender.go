@@ -94,7 +94,8 @@ func (s *Sender) Commit(ctx context.Context, u *Update) error {
 			return p.NoResponseError(err, err)
 		}
 	}
-	if !s.core.CommitsInOnePhase() || u.Scanned || !u.fits() || slices.ContainsFunc(partitions, func(p *core.Partition) bool { return p.Shard != in.Shard }) {
+	spansShards := slices.ContainsFunc(partitions, func(p *core.Partition) bool { return p.Shard != in.Shard })
+	if spansShards || !s.core.CommitsInOnePhase() || u.Scanned || !u.fits() {
 		return ErrDeclined
 	}
 	if err := checkTopics(partitions); err != nil {
@@ -115,6 +116,7 @@ func (s *Sender) Commit(ctx context.Context, u *Update) error {
 	before := s.core.Machine.Image()
 	r, err := s.decide(ctx, in, req, before)
 	if err != nil {
+		// A copy may be in the log or on its way. The slot stays taken until an abort has decided the commit.
 		u.Outcome = s.outcome(u, before, s.abandon(in, req.commit, release))
 		return err
 	}
@@ -180,7 +182,8 @@ func (u *Update) partitions() []*core.Partition {
 func (u *Update) fits() bool {
 	bytes := 0
 	for _, a := range u.Batches {
-		if bytes += len(a.Batch); a.Header.IsTransactional() || bytes > batchBytesMax {
+		bytes += len(a.Batch)
+		if a.Header.IsTransactional() || bytes > batchBytesMax {
 			return false
 		}
 	}
@@ -264,7 +267,8 @@ func (s *Sender) takeSlot(ctx context.Context, shard base.ShardID) (number uint6
 		all = &slots{free: make(chan uint64, slotsPerShard)}
 		s.slots[shard] = all
 	}
-	if all.users++; all.users > all.made && all.made < slotsPerShard {
+	all.users++
+	if all.users > all.made && all.made < slotsPerShard {
 		all.free <- uint64(all.made)
 		all.made++
 	}
@@ -272,7 +276,8 @@ func (s *Sender) takeSlot(ctx context.Context, shard base.ShardID) (number uint6
 	leave := func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if all.users--; all.users == 0 {
+		all.users--
+		if all.users == 0 {
 			delete(s.slots, shard)
 		}
 	}
@@ -297,7 +302,11 @@ func (s *Sender) decide(ctx context.Context, in *core.Partition, req *request, b
 				s.core.Logger.Info("commit got no receipt; resending", "shard", in.Shard, "topic", in.Topic.Name, "partition", in.Number, "err", r.err)
 			})
 		}
-		if r = s.attempt(ctx, in.Leader(), req); r.progress == decided || r.progress == notProposed && !req.resent {
+		r = s.attempt(ctx, in.Leader(), req)
+		// A leader that rejects the only copy settles the matter. But if an earlier copy went to a leader that fell
+		// silent, that copy may be in the log, whatever happens to this one.
+		neverProposed := r.progress == notProposed && !req.resent
+		if r.progress == decided || neverProposed {
 			return r, nil
 		}
 		req.resent = true
@@ -332,10 +341,13 @@ func (s *Sender) abandon(in *core.Partition, c *store.ShardCommit, release func(
 			release()
 		}()
 		for range s.core.Attempts(s.core.Ctx) {
-			if a.err = s.core.Store.Failure(); a.err != nil || s.core.Machine.Image().Shard(in.Shard) == nil { // a dedicated shard ends with its topic
+			a.err = s.core.Store.Failure()
+			shardDeleted := s.core.Machine.Image().Shard(in.Shard) == nil // a dedicated shard ends with its topic
+			if a.err != nil || shardDeleted {
 				return
 			}
-			if a.reply = s.attempt(s.core.Ctx, in.Leader(), req); a.reply.progress == decided {
+			a.reply = s.attempt(s.core.Ctx, in.Leader(), req)
+			if a.reply.progress == decided {
 				return
 			}
 		}
@@ -351,11 +363,14 @@ func (s *Sender) checkResend(in *core.Partition, before *raftmeta.Image) error {
 	if shard == nil || img.Shard(in.Shard) == nil { // a dedicated shard ends with its topic
 		return engine.WithTopic(in.Topic.Name, engine.ErrTopicDeleted)
 	}
-	if failed := s.core.Store.Failure(); failed != nil { // a failed node leads nothing and can reach no peer
+	if failed := s.core.Store.Failure(); failed != nil { // a failed node may never learn of the leader
 		return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, failed)
 	}
 	for _, r := range shard.Replicas {
-		if was, is := before.Broker(r.Node), img.Broker(r.Node); was != nil && !was.Removed && is.Removed { // perhaps by a recovery, which can lose receipts
+		// A recovery from quorum loss removes nodes, and may lose the receipt of a commit that was stored.
+		was, is := before.Broker(r.Node), img.Broker(r.Node)
+		removedSince := was != nil && !was.Removed && is.Removed
+		if removedSince {
 			return fmt.Errorf("%w: node %d, a replica of shard %d, was removed during the commit", engine.ErrOutcomeUnknown, r.Node, in.Shard)
 		}
 	}
@@ -373,6 +388,7 @@ func (s *Sender) attempt(caller context.Context, at routing.Leadership, req *req
 	case at.Node == 0:
 		return reply{err: s.core.NotLeader(at.Shard)}
 	}
+	// A caller that cancels just before the receipt arrives would get an unknown outcome, so the attempt outlasts it briefly.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(caller), s.core.AppendTimeout())
 	defer cancel()
 	defer s.core.Leaders.OnLeaderChange(at, cancel)()

@@ -150,12 +150,13 @@ func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Resul
 	if r.Independent && len(r.Acks) > acksAtOnce {
 		return l.exchangeInHalves(ctx, r)
 	}
-	if failed := l.router.core.ReplicationError(); failed != nil && r.MaxRecords > 0 && !r.Direct {
+	acquiresForWorker := r.MaxRecords > 0 && !r.Direct // not for a Kafka client, which may run on a healthy machine
+	if failed := l.router.core.ReplicationError(); failed != nil && acquiresForWorker {
 		return l.exchangeAfterFailure(ctx, r, failed)
 	}
 	ctx, cancel := l.router.core.RequestContext(ctx, core.Request{Timeout: exchangeTimeout})
 	defer cancel()
-	if c := l.router.core; r.MaxRecords > 0 && !r.Direct && c.Vitals.Sick(c.Self) {
+	if c := l.router.core; acquiresForWorker && c.Vitals.Sick(c.Self) {
 		if err := base.Sleep(ctx, base.SystemClock{}, sickDelay); err != nil {
 			return share.Result{}, err
 		}
@@ -188,10 +189,14 @@ func (l shareLeader) exchangeInHalves(ctx context.Context, r share.Request) (sha
 	}
 	r.Acks = r.Acks[half:]
 	res, err := l.Exchange(ctx, r)
-	if err == nil && copy(errs, first.AckErrs)+copy(errs[half:], res.AckErrs) > 0 {
+	if err != nil {
+		return res, err
+	}
+	copied := copy(errs, first.AckErrs) + copy(errs[half:], res.AckErrs)
+	if copied > 0 { // AckErrs stays nil if every acknowledgement has succeeded
 		res.AckErrs = errs
 	}
-	return res, err
+	return res, nil
 }
 
 // Hold implements share.Leader. The partition must be part of the owner's transaction. If that has

@@ -113,16 +113,21 @@ func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen 
 		err = cm.tryCommit(trying, batches, seen, offsets)
 		release()
 		release = func() {}
-		if errors.Is(err, store.ErrRowChanged) && !seen.CallerRetries && !seen.HasReads() {
-			// A row is locked. Nothing was read, so the same batches stay valid.
+		blindWriteBlocked := errors.Is(err, store.ErrRowChanged) && !seen.CallerRetries && !seen.HasReads()
+		if blindWriteBlocked {
+			// Another transaction has locked a row. Nothing was read, so the same batches stay valid, and the caller's
+			// function need not run again. The next attempt holds the turn for the rows.
 			var ended error
-			if release, ended = cm.awaitWriteTurn(trying, batches, tries); ended == nil {
+			release, ended = cm.awaitWriteTurn(trying, batches, tries)
+			if ended == nil {
 				attempt.SkipBackoff()
 				continue
 			}
 			return fmt.Errorf("%d attempts found a row locked by another transaction: %w", tries, cmp.Or(ctx.Err(), err))
 		}
-		if err == nil || errors.Is(err, engine.ErrOutcomeUnknown) || !isTransientUpdateError(err) {
+		// An unknown outcome may wrap a transient error, but a retry could store the update twice.
+		mayRetry := err != nil && !errors.Is(err, engine.ErrOutcomeUnknown) && isTransientUpdateError(err)
+		if !mayRetry {
 			return cm.orClosed(err)
 		}
 		if failed := cm.core.Store.Failure(); failed != nil { // a failed node may never learn of the leader
@@ -154,13 +159,16 @@ func (cm *Committer) orClosed(err error) error {
 // tryCommit is one attempt of Commit.
 func (cm *Committer) tryCommit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) error {
 	acks := seen.Acks
-	if len(batches)+len(acks)+len(seen.Ranges)+len(seen.Lasts) == 0 && offsets == nil {
-		if decided, err := cm.tables.confirmRows(ctx, seen); decided {
+	onlyReadRows := len(batches)+len(acks)+len(seen.Ranges)+len(seen.Lasts) == 0 && offsets == nil
+	if onlyReadRows { // a second read can confirm them without a write to Raft
+		decided, err := cm.tables.confirmRows(ctx, seen)
+		if decided {
 			return err
 		}
 	}
 	only, unlocked := cm.conditionsOf(batches, seen)
-	if len(batches)+len(only)+len(acks) == 0 && offsets == nil { // needs no transaction
+	nothingToStoreOrLock := len(batches)+len(only)+len(acks) == 0 && offsets == nil
+	if nothingToStoreOrLock {
 		return cm.tables.validateAll(ctx, unlocked, recordbatch.NoProducerID)
 	}
 	if err := unlocked.checkLocally(); err != nil {
@@ -174,7 +182,8 @@ func (cm *Committer) tryCommit(ctx context.Context, batches []*engine.Append, se
 		return err
 	}
 	defer release()
-	if err := cm.commitInOnePhase(ctx, onephase.Update{Batches: batches, Reads: only, Acks: acks, Offsets: offsets}, unlocked); !errors.Is(err, onephase.ErrDeclined) {
+	err = cm.commitInOnePhase(ctx, onephase.Update{Batches: batches, Reads: only, Acks: acks, Offsets: offsets}, unlocked)
+	if !errors.Is(err, onephase.ErrDeclined) {
 		return err
 	}
 	return cm.commitInTransaction(ctx, batches, only, unlocked, acks, offsets)
@@ -183,17 +192,20 @@ func (cm *Committer) tryCommit(ctx context.Context, batches []*engine.Append, se
 // commitInOnePhase commits an update as one Raft entry, or returns onephase.ErrDeclined.
 func (cm *Committer) commitInOnePhase(ctx context.Context, u onephase.Update, unlocked validations) (err error) {
 	if len(unlocked) > 0 {
-		u.Reads = maps.Clone(u.Reads)
+		u.Reads = maps.Clone(u.Reads) // a declined update needs the original for its transaction
 	}
 	for p, v := range unlocked {
 		u.Scanned = u.Scanned || v.Ranges != nil
-		if !slices.ContainsFunc(u.Batches, func(a *engine.Append) bool { return a.To == p.Handle() }) { // otherwise the batch has the condition
+		// One entry has no separate validation, so the expected last record becomes a condition of the commit.
+		batchHasCondition := slices.ContainsFunc(u.Batches, func(a *engine.Append) bool { return a.To == p.Handle() })
+		if !batchHasCondition {
 			with := *cmp.Or(u.Reads[p], new(store.UpdateConditions))
 			with.Last, u.Reads[p] = v.Last, &with
 		}
 	}
 	if u.Offsets != nil {
-		if u.OffsetsIn, err = cm.groups.GroupPartition(ctx, u.Offsets.Group); err != nil {
+		u.OffsetsIn, err = cm.groups.GroupPartition(ctx, u.Offsets.Group)
+		if err != nil {
 			return err
 		}
 	}
@@ -234,13 +246,15 @@ func (cm *Committer) commitInTransaction(ctx context.Context, batches []*engine.
 	}
 	err = cm.storeAll(ctx, u, p, batches, only, acks, offsets)
 	if err == nil {
+		// Only now, so that of two updates that write in each other's ranges, at least one sees the other's write.
 		err = cm.tables.validateAll(ctx, unlocked, p.ID)
 	}
 	if err != nil {
 		cm.abortUpdate(ctx, u, p)
 		return err
 	}
-	switch err := cm.end(ctx, u, p, true); {
+	err = cm.end(ctx, u, p, true)
+	switch {
 	case isAborted(err): // the transaction timed out before the commit
 		defer cm.put(u)
 		return fmt.Errorf("transaction timed out after %v: %w", u.timeout, err)
@@ -289,7 +303,8 @@ func (cm *Committer) conditionsOf(batches []*engine.Append, seen engine.Seen) (o
 			of(r.In).Last = &r.LastRecord
 			// The batch does not lock the partition. Another update may append after it, and then miss
 			// a write of this update that is still on its way to another partition.
-			if len(batches) == 1 && len(only) == 1 && len(unlocked) == 0 && len(seen.Lasts) == 1 {
+			touchesOnePartition := len(batches) == 1 && len(only) == 1 && len(unlocked) == 0 && len(seen.Lasts) == 1
+			if touchesOnePartition {
 				continue
 			}
 		}
@@ -299,7 +314,8 @@ func (cm *Committer) conditionsOf(batches []*engine.Append, seen engine.Seen) (o
 	}
 	for _, a := range batches {
 		to := core.PartitionOf(a.To)
-		if a.Update = only[to]; a.Update == nil && to.Topic.Rules().Table {
+		a.Update = only[to]
+		if a.Update == nil && to.Topic.Rules().Table {
 			a.Update = new(store.UpdateConditions) // so that the written rows are locked
 		}
 		delete(only, to)
@@ -369,7 +385,8 @@ func (cm *Committer) storeAll(ctx context.Context, u *updater, p txn.Producer, b
 	errs := make([]error, 1+len(batches)+len(only)+len(acks))
 	var all sync.WaitGroup
 	work := func(i int, do func() error) {
-		if errs[i] = do(); errs[i] != nil && !isTransientUpdateError(errs[i]) {
+		errs[i] = do()
+		if errs[i] != nil && !isTransientUpdateError(errs[i]) {
 			cancel() // permanent, so the other results do not matter
 		}
 	}
@@ -463,6 +480,8 @@ func (cm *Committer) awaitUpdate(ctx context.Context, batches []*engine.Append, 
 			defer cancel()
 			changed = make(chan struct{}, 1)
 		}
+		// The leader has acknowledged the update, but this follower may not have applied it. The caller's next
+		// update would read the old row here, and conflict.
 		stored.Watch(changed)
 		for ctx.Err() == nil && cm.core.Failing.Err() == nil && !stored.Dropped() && !visible(stored, a.BaseOffset) {
 			select {

@@ -89,7 +89,8 @@ func (t *readTx) Begin() (engine.Rows, error) {
 func (t *readTx) settle(r *partitionReads) error {
 	for tries := 1; ; tries++ {
 		a, err := t.tables.activity(t.ctx, r.in, r, t.rows)
-		if err = cmp.Or(err, t.reset()); err != nil {
+		err = cmp.Or(err, t.reset())
+		if err != nil {
 			return err
 		}
 		if a.Pending < 0 || a.Pending > r.newest {
@@ -149,7 +150,10 @@ func (t *readTx) endTurn() {
 
 // Validate implements engine.ReadTx.
 func (t *readTx) Validate() error {
-	if r := singleRow(t.reads); r != nil && t.settled != nil && r.in == t.settled.in && bytes.Equal(r.ranges[0].From, t.settled.ranges[0].From) {
+	// A row that is written all the time would fail every check. Reading it alone needs none once it has settled.
+	r := singleRow(t.reads)
+	readsSettledRow := r != nil && t.settled != nil && r.in == t.settled.in && bytes.Equal(r.ranges[0].From, t.settled.ranges[0].From)
+	if readsSettledRow {
 		return nil
 	}
 	return t.check(t.reads)
@@ -196,7 +200,9 @@ func keyAfter(key []byte) []byte { return append(slices.Clip(key), 0) }
 // check returns store.ErrRowChanged if a second look finds a change or a pending write among the reads.
 func (t *readTx) check(reads map[*core.Partition]*partitionReads) error {
 	second := t.rows
-	if len(t.rows.views) > 1 || len(t.rows.newest) > 0 {
+	oneLocalSnapshot := len(t.rows.views) <= 1 && len(t.rows.newest) == 0
+	if !oneLocalSnapshot {
+		// If the function has read a shard that prepare did not expect, the second look came too early.
 		if t.later == nil || t.looks != t.rows.looks() {
 			if err := t.closeLater(); err != nil {
 				return err
@@ -236,7 +242,8 @@ func (r *rows) pin(reads map[*core.Partition]*partitionReads) {
 	all.Wait()
 	snapshot := sync.OnceValue(r.tables.core.Store.RowView)
 	for i, p := range parts {
-		if r.views[p.Shard] = nil; current[i] {
+		r.views[p.Shard] = nil
+		if current[i] {
 			r.views[p.Shard] = snapshot()
 		}
 	}
@@ -244,11 +251,13 @@ func (r *rows) pin(reads map[*core.Partition]*partitionReads) {
 
 // look takes the first look at a partition.
 func (t *readTx) look(r *partitionReads) (err error) {
-	if r.newest, err = t.rows.Newest(r.in.Handle()); err != nil {
+	r.newest, err = t.rows.Newest(r.in.Handle())
+	if err != nil {
 		return err
 	}
 	snapshot, stored := t.viewFor(r.in)
-	if r.local = nil; snapshot != nil {
+	r.local = nil
+	if snapshot != nil {
 		r.local = stored
 	}
 	return nil
@@ -266,7 +275,8 @@ func (t *readTx) note(in engine.Partition, keys store.KeyRange) (*partitionReads
 		}
 		t.reads[p] = r
 	}
-	if r.bytes += rangeOverheadBytes + len(keys.From) + len(keys.To); r.bytes > readSetBytesMax {
+	r.bytes += rangeOverheadBytes + len(keys.From) + len(keys.To)
+	if r.bytes > readSetBytesMax {
 		r.ranges = append(r.ranges[:0], store.KeyRange{})
 		return r, -1, nil
 	}
@@ -293,7 +303,8 @@ func (t *readTx) Rows(in engine.Partition, keys store.KeyRange) iter.Seq2[store.
 		}
 		var last []byte // the caller may modify the row's key
 		for row, err := range t.rows.Rows(in, keys) {
-			if last = append(last[:0], row.Key...); yield(row, err) {
+			last = append(last[:0], row.Key...)
+			if yield(row, err) {
 				continue
 			}
 			if err == nil && r.bytes <= readSetBytesMax {
@@ -315,7 +326,8 @@ func (t *readTx) End() {}
 
 func (t *readTx) closeLater() error {
 	later := t.later
-	if t.later = nil; later == nil {
+	t.later = nil
+	if later == nil {
 		return nil
 	}
 	return later.Close()
@@ -344,7 +356,8 @@ type activityReply struct {
 // was read. Otherwise it asks the leader, because rows that came from there may be newer than second.
 func (tb *Tables) activity(ctx context.Context, p *core.Partition, read *partitionReads, second *rows) (a store.RowActivity, err error) {
 	if snapshot, stored := second.viewFor(p); snapshot != nil && stored == read.local {
-		if a, err = snapshot.Activity(stored, read.ranges, read.newest); !core.IsReplicaUnavailable(err) {
+		a, err = snapshot.Activity(stored, read.ranges, read.newest)
+		if !core.IsReplicaUnavailable(err) {
 			return a, err
 		}
 	}
@@ -357,7 +370,8 @@ func (tb *Tables) activity(ctx context.Context, p *core.Partition, read *partiti
 		reply, err = tb.activityHere(p, req)
 		return err
 	}, func(ctx context.Context, node base.NodeID) (err error) {
-		if reply, err = rpc.Ask[activityReply](ctx, tb.core.Transport, tb.core.RaftAddr(node), rpc.KindActivity, req); err != nil {
+		reply, err = rpc.Ask[activityReply](ctx, tb.core.Transport, tb.core.RaftAddr(node), rpc.KindActivity, req)
+		if err != nil {
 			return fmt.Errorf("topic %q partition %d: validating a read-only transaction on node %d: %w", p.Topic.Name, p.Number, node, p.CallError(tb.markUnsupported(node, err)))
 		}
 		return nil

@@ -269,7 +269,8 @@ func (tb *Tables) page(p *core.Partition, req rowsRequest) (page rowsReply, err 
 	}
 	v := tb.core.Store.RowView()
 	defer func() { err = errors.Join(err, v.Close()) }()
-	if page.Newest, err = v.Newest(stored); err != nil {
+	page.Newest, err = v.Newest(stored)
+	if err != nil {
 		return page, err
 	}
 	page.Reverse = req.Reverse
@@ -279,7 +280,8 @@ func (tb *Tables) page(p *core.Partition, req rowsRequest) (page rowsReply, err 
 			return page, err
 		}
 		if len(page.Rows) >= min(req.Most, rowsPage) || bytes >= rowsPageBytes {
-			if page.Next = row.Key; req.Reverse {
+			page.Next = row.Key
+			if req.Reverse {
 				page.Next = append(slices.Clip(row.Key), 0)
 			}
 			return page, nil

@@ -78,12 +78,13 @@ func (cm *Committer) TakeTurn(ctx context.Context, r turn.Request) (release func
 				release()
 				return nil, false
 			}
-			if asked[req.ID] != leader {
+			if asked[req.ID] != leader { // the first request, or a new leader, which knows nothing of the old one's queue
 				req.ID = turnID{cm.core.Self, rand.Uint64()}
 				asked[req.ID] = leader
 			}
 			var err error
-			if granted, err = cm.pollTurn(ctx, leader, req); err != nil {
+			granted, err = cm.pollTurn(ctx, leader, req)
+			if err != nil {
 				release()
 				return nil, false
 			}

@@ -51,12 +51,12 @@ func (cm *Committer) take(ctx context.Context) (*updater, error) {
 		return nil, engine.WithTopic(engine.TransactionsTopic, engine.ErrUnknownTopic)
 	}
 	parts := t.Partitions()
-	led, any := make([]bool, len(parts)), false
+	led, leadsAny := make([]bool, len(parts)), false
 	for i, p := range parts {
 		led[i] = p.Leader().Node == cm.core.Self
-		any = any || led[i]
+		leadsAny = leadsAny || led[i]
 	}
-	fits := func(id string) bool { return !any || led[eventloop.PartitionFor(id, int32(len(parts)))] }
+	fits := func(id string) bool { return !leadsAny || led[eventloop.PartitionFor(id, int32(len(parts)))] }
 	// A stretched timeout must not outlast this process. Other ids name no epoch, so that restarts reuse them.
 	var epoch base.RaftIndex
 	timeout := cm.core.Vitals.Stretch(updateTimeout)
@@ -68,7 +68,7 @@ func (cm *Committer) take(ctx context.Context) (*updater, error) {
 	for i, one := range slices.Backward(cm.idle) {
 		if one.epoch == epoch && fits(one.id) {
 			cm.idle = slices.Delete(cm.idle, i, i+1)
-			if one.wanted != timeout {
+			if one.wanted != timeout { // the disks' speed has changed, and only InitProducerID sets a timeout
 				one.producer, one.timeout, one.wanted = nil, timeout, timeout
 			}
 			return one, nil
@@ -105,6 +105,7 @@ func (cm *Committer) begin(ctx context.Context, u *updater, partitions []base.To
 				p.ID, p.Epoch, err = cm.core.Peers.InitProducer(ctx, node, u.id, u.timeout)
 				return err
 			})
+			// Slow disks have stretched the timeout beyond the coordinator's transaction.max.timeout.ms.
 			if errors.Is(err, txn.ErrTimeout) && u.timeout > updateTimeout {
 				u.timeout /= 2
 				continue
@@ -122,6 +123,7 @@ func (cm *Committer) begin(ctx context.Context, u *updater, partitions []base.To
 		}, func(ctx context.Context, node base.NodeID) error {
 			return cm.core.Peers.Admit(ctx, node, coordinators.AdmitRequest(&req))
 		})
+		// The coordinator may have expired or fenced a producer that was idle in the pool. The next round gets a new one.
 		if fresh || !isAborted(err) {
 			return p, err
 		}

@@ -88,7 +88,8 @@ func fitsValidation(ranges []store.KeyRange) bool {
 func (all validations) checkLocally() error {
 	for p, v := range all {
 		stored := p.Complete()
-		if stored == nil || v.Ranges == nil || stored.HighWatermark() <= v.Ranges.Newest { // older than the read
+		newerThanRead := stored != nil && v.Ranges != nil && stored.HighWatermark() > v.Ranges.Newest
+		if !newerThanRead {
 			continue
 		}
 		if err := stored.Validate(store.Validation{Producer: -1, Ranges: v.Ranges}); errors.Is(err, store.ErrRowChanged) {
@@ -202,7 +203,11 @@ func (r *rows) LastRecord(in engine.Partition, expected base.Offset) (last store
 	}
 	if v, stored := r.viewFor(p); v != nil {
 		last, err := v.LastRecord(stored)
-		if err == nil && (r.current || last.Offset == expected) || err != nil && !core.IsReplicaUnavailable(err) {
+		// A lagging replica that shows the expected offset is good enough, because the commit checks it again. One
+		// that shows another offset would fail the update without cause, so the leader decides.
+		reliable := err == nil && (r.current || last.Offset == expected)
+		failed := err != nil && !core.IsReplicaUnavailable(err)
+		if reliable || failed {
 			return last, err
 		}
 	}
