@@ -110,14 +110,18 @@ func (c *Core) RaftAddr(node base.NodeID) string {
 // ctx ends. The address "" means this node.
 func (c *Core) AskController(ctx context.Context, ask func(addr string) error) error {
 	var last error
-	hint := ""
+	hint, previous := "", base.NodeID(0)
 	for attempt := range c.Attempts(ctx) {
 		if !attempt.First() && c.Ctx.Err() != nil {
 			return engine.ErrClosed
 		}
 		addr, node := "", c.Leaders.Get(raftmeta.MetadataShard).Node
+		// During an election, a seed may still name the isolated former controller. If this node has learned of a
+		// controller since it got that hint, the hint is the older news.
+		elected := node != 0 && node != previous
+		previous = node
 		switch {
-		case hint != "":
+		case hint != "" && !elected:
 			addr = hint
 		case node != 0 && node != c.Self:
 			addr = c.RaftAddr(node)

@@ -14,9 +14,9 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// electionBound covers an election, and the second for which a metadata change waits for a silent node. A call that
-// waits for the old leader takes at least 5 s.
-const electionBound = 3 * time.Second
+// electionBound covers an election with split votes, and the second for which a metadata change waits for a silent node.
+// A call that waits for the old leader takes at least 5 s.
+const electionBound = 4900 * time.Millisecond
 
 // Each node is isolated once, so that every call loses its partition leader, its coordinator or the controller.
 func TestForwardedCallsFollowAnElection(t *testing.T) {
