@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -14,29 +15,39 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// electionBound covers an election with split votes, and the second for which a metadata change waits for a silent node.
-// A call that waits for the old leader takes at least 5 s.
-const electionBound = 4900 * time.Millisecond
+// afterElection is how long a call may take once all shards have new leaders. It includes the second for which a metadata
+// change waits for a silent node. An election usually takes a second, and a call that waits for the old leader at least five.
+const afterElection = 2500 * time.Millisecond
 
 // Each node is isolated once, so that every call loses its partition leader, its coordinator or the controller.
 func TestForwardedCallsFollowAnElection(t *testing.T) {
 	for isolated := 1; isolated <= 3; isolated++ {
 		t.Run(fmt.Sprint("node ", isolated), func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *cluster) {
-				calls := forwardedCalls(t, c, c.Node(isolated%3+1))
+				caller := isolated%3 + 1
+				calls := forwardedCalls(t, c, c.Node(caller))
 				for name, call := range calls { // creates the internal topics, and opens the connections
 					require.NoError(t, call(c.ctx), name)
 				}
 				c.roles("rows")
 				c.Isolate(isolated)
-				began := time.Now()
+				ctx, cancel := context.WithCancel(c.ctx)
+				defer cancel()
 				var all sync.WaitGroup
 				for name, call := range calls {
 					all.Go(func() {
-						assert.NoError(t, call(c.ctx), name)
-						assert.Less(t, time.Since(began), electionBound, name)
+						assert.NoError(t, call(ctx), name)
+						assert.NoError(t, ctx.Err(), "%s returned too late", name)
 					})
 				}
+				began := time.Now()
+				awaitsLeader := func(s leat.ShardInfo) bool { return s.Leader == 0 || s.Leader == uint64(isolated) }
+				for slices.ContainsFunc(c.info(caller).Shards, awaitsLeader) { // split votes are a matter of chance
+					time.Sleep(50 * time.Millisecond)
+				}
+				t.Log("the elections took", time.Since(began))
+				time.Sleep(afterElection)
+				cancel()
 				all.Wait()
 			})
 		})
