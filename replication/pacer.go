@@ -16,7 +16,7 @@ import (
 // A pacer's durations are in election timeouts.
 const (
 	// hungSave is the duration from which a save counts as a hang, which extends no timeout. It is 2.5 s by default,
-	// and affects only elections. The cluster reports a hung disk later; see package vitals.
+	// and affects only elections. The cluster reports a hung disk later; see package health.
 	hungSave = 5
 	// sharedHungSave replaces it while no quorum has fast disks. The ticks and messages of a longer save could overflow
 	// a replica's queue in dragonboat.

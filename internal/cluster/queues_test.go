@@ -214,7 +214,7 @@ func TestQueueEffectsHappenOnceAcrossCrashes(t *testing.T) {
 			l := c.Node(id)
 			workers.Go(func() {
 				err := l.Work(working, "q", []string{"t"}, func(ctx context.Context, j *leat.Job) error {
-					for turn := runs.Add(1); turn > allowed.Load() && ctx.Err() == nil; {
+					for run := runs.Add(1); run > allowed.Load() && ctx.Err() == nil; {
 						time.Sleep(50 * time.Millisecond)
 					}
 					if strings.HasSuffix(string(j.Value), "7") && !redriven.Load() {

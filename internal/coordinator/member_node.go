@@ -45,8 +45,7 @@ type NodeState struct {
 	// Gone means that the node is fenced or has restarted. That moves no partition while the member sends
 	// heartbeats, because an overloaded cluster also fences nodes that work.
 	Gone bool
-	// Grace replaces NodeGrace for the session if it is longer. A member sends no heartbeat while the response to its
-	// last one waits for slow disks.
+	// Grace replaces NodeGrace for the session if it is longer. A dialed member needs that time to reach a restarted server.
 	Grace time.Duration
 	// ServerStart, unless 0, identifies the latest start of a server. A dialed member may have ended with its predecessor.
 	ServerStart uint64

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -187,12 +188,12 @@ func (ma *Members) moveObstacles(img *raftmeta.Image, s *raftmeta.Shard) []strin
 // faultOf returns a clause that says why a node cannot take part in a shard, with the remedy, or "" if it can.
 func (ma *Members) faultOf(img *raftmeta.Image, node base.NodeID, s *raftmeta.Shard) string {
 	const freeSpace = "enlarge its volume, or delete topics or records"
-	b, symptom, leader := img.Broker(node), ma.core.Vitals.All()[node], ma.health.CurrentLeader(s.ID).Node
+	b, table, leader := img.Broker(node), ma.core.Fitness.Table(), ma.health.CurrentLeader(s.ID).Node
 	replica, _ := s.On(node)
 	switch {
-	case ma.disks.Full(node) != nil:
+	case !table.May(node, fitness.StoreRecords):
 		return "whose disk is full: " + freeSpace
-	case slices.Contains(ma.health.LastReports().Hung(0), node):
+	case !table.May(node, fitness.Replicate):
 		return "whose disk hangs: repair the disk"
 	case b == nil || !b.Live():
 		return "which is down or unreachable: start it, or add a node to take its place"
@@ -200,10 +201,10 @@ func (ma *Members) faultOf(img *raftmeta.Image, node base.NodeID, s *raftmeta.Sh
 		return "which has too little free disk space for a replica: " + freeSpace
 	case replica.State == raftmeta.ReplicaDamaged:
 		return "whose replica is corrupt: its alert says when the replica is rebuilt"
-	case leader != 0 && ma.health.Links().CutAmong([]base.NodeID{leader, node}, false):
-		return fmt.Sprintf("whose link to node %d is cut: repair the network", leader)
-	case symptom != "" && !ma.core.Vitals.Recovering(node):
-		return fmt.Sprintf("which is sick because %s: repair it", symptom)
+	case leader != 0 && table.Cuts().Among(leader, node):
+		return fmt.Sprintf("whose link to node %d is cut, or has failed recently: repair the network", leader)
+	case table.Symptom(node) != "":
+		return fmt.Sprintf("which is sick because %s: repair it", table.Symptom(node))
 	}
 	return ""
 }

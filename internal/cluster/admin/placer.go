@@ -24,9 +24,9 @@ const (
 // A forecast affects only the balance: every command is validated when it is applied.
 type placer struct {
 	core *core.Core
-	// turn has capacity 1. It is held while a command is planned, and until it is committed if it creates shards,
+	// planning has capacity 1. It is held while a command is planned, and until it is committed if it creates shards,
 	// since the next commands may use them.
-	turn chan struct{}
+	planning chan struct{}
 
 	mu       sync.Mutex
 	pending  []raftmeta.Command
@@ -49,19 +49,20 @@ func (p *placer) commit(ctx context.Context, plan planFunc) error {
 
 func (p *placer) propose(ctx context.Context, plan planFunc) (*raftmeta.Image, error) {
 	select {
-	case p.turn <- struct{}{}:
+	case p.planning <- struct{}{}:
 	case <-ctx.Done():
 		return nil, p.core.OrClosed(context.Cause(ctx))
 	}
-	endTurn := sync.OnceFunc(func() { <-p.turn })
-	defer endTurn()
+	endPlanning := sync.OnceFunc(func() { <-p.planning })
+	defer endPlanning()
 	cmd, attempts := p.begin(plan), 0
 	defer p.end(cmd)
 	if !createsShards(cmd) {
-		endTurn()
+		endPlanning()
 	}
 	_, img, err := p.core.CommitMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
-		if attempts++; attempts == 1 && cmd != nil {
+		attempts++
+		if attempts == 1 && cmd != nil {
 			return cmd, nil
 		}
 		return plan(img)
@@ -78,7 +79,8 @@ func (p *placer) begin(plan planFunc) raftmeta.Command {
 		return nil
 	}
 	p.pending = append(p.pending, cmd)
-	if p.plans++; p.forecast != nil {
+	p.plans++
+	if p.forecast != nil {
 		assume(p.forecast, cmd)
 	}
 	return cmd

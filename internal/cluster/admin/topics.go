@@ -30,7 +30,7 @@ type Topics struct {
 
 // NewTopics returns the node's Topics.
 func NewTopics(c *core.Core, health *health.Monitor) *Topics {
-	return &Topics{core: c, health: health, placer: placer{core: c, turn: make(chan struct{}, 1)}}
+	return &Topics{core: c, health: health, placer: placer{core: c, planning: make(chan struct{}, 1)}}
 }
 
 var _ engine.Topics = (*Topics)(nil)
@@ -132,7 +132,8 @@ func awaitNodes(ctx context.Context, c *core.Core, factor int) bool {
 		img := c.Machine.Image()
 		known, active := 0, 0
 		for b := range img.Brokers() {
-			if known++; b.Eligible() {
+			known++
+			if b.Eligible() {
 				active++
 			}
 		}
@@ -172,7 +173,8 @@ func (ta *Topics) AlterTopic(ctx context.Context, id engine.TopicID, fn func(eng
 			return nil, engine.WithTopic(name, &engine.ConfigError{Property: "leat.table", Value: strconv.FormatBool(!is),
 				Rule: "cannot be altered in a cluster: create another topic and copy the records"})
 		}
-		if wanted = to.Properties; img.Settings().MetadataVersion < neededBy(wanted).version {
+		wanted = to.Properties
+		if img.Settings().MetadataVersion < neededBy(wanted).version {
 			return nil, errVersion
 		}
 		cmd := &raftmeta.SetTopicConfigs{Topic: now.ID, Version: now.Version, Set: core.StoredProperties(to.Properties)}
@@ -235,7 +237,8 @@ func (ta *Topics) ReserveProducerIDs(ctx context.Context) (first int64, err erro
 	res, err := ta.core.ChangeTopics(ctx, func(*raftmeta.Image) (raftmeta.Command, error) {
 		return &raftmeta.AllocateProducerIDs{BrokerEpoch: ta.core.BrokerEpoch()}, nil
 	})
-	if first = res.FirstProducerID; first < 1<<62 {
+	first = res.FirstProducerID
+	if first < 1<<62 {
 		first += rand.Int64N(producerIDRanges) * producerIDRange
 	}
 	return first, mapTopicError("", err)
@@ -289,7 +292,8 @@ func (ta *Topics) Infos(ctx context.Context, topic engine.TopicID, stored bool) 
 			continue
 		}
 		asked.Go(func() error {
-			if infos[i], errs[i] = ta.Info(ctx, p); errs[i] != nil {
+			infos[i], errs[i] = ta.Info(ctx, p)
+			if errs[i] != nil {
 				infos[i] = engine.Info{Number: p.Number, MaxTimestamp: -1}
 			}
 			return nil

@@ -86,7 +86,8 @@ func (ap *Appender) Append(appends []*engine.Append, hooks store.AppendHooks) er
 			a.Err = engine.ErrClosed
 			continue
 		}
-		if a.Err = ap.send(ctx, &s); a.Err == nil {
+		a.Err = ap.send(ctx, &s)
+		if a.Err == nil {
 			sent = append(sent, s)
 		}
 	}
@@ -95,7 +96,8 @@ func (ap *Appender) Append(appends []*engine.Append, hooks store.AppendHooks) er
 	}
 	for i := range sent {
 		s := &sent[i]
-		if ap.await(ctx, s); s.a.Err != nil && ctx.Err() != nil {
+		ap.await(ctx, s)
+		if s.a.Err != nil && ctx.Err() != nil {
 			s.a.Wait = func() { ap.await(ap.core.Host.Draining(), s) }
 		}
 	}
@@ -199,7 +201,8 @@ func (ap *Appender) loadLastTime(ctx context.Context, shard base.ShardID, epoch 
 	}
 	clock.Last = -1
 	if end := p.HighWatermark(); end > p.LogStart() {
-		if clock.Last, err = p.BatchTime(end - 1); err != nil {
+		clock.Last, err = p.BatchTime(end - 1)
+		if err != nil {
 			return err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/appends"
 	"github.com/leatlog/leat/internal/cluster/coordinators"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/join"
 	"github.com/leatlog/leat/internal/cluster/listen"
@@ -111,7 +112,7 @@ func (br *Broker) Locate(part engine.Partition) (kafka.Location, error) {
 	}
 	if at.Node == br.core.Self {
 		l.InSync = func() []int32 {
-			return slices.DeleteFunc(br.replicas.Readable(p.Shard), func(n int32) bool { return br.core.Vitals.Sick(base.NodeID(n)) })
+			return slices.DeleteFunc(br.replicas.Readable(p.Shard), func(n int32) bool { return !br.core.May(base.NodeID(n), fitness.ServeReads) })
 		}
 	}
 	return l, nil
@@ -120,14 +121,14 @@ func (br *Broker) Locate(part engine.Partition) (kafka.Location, error) {
 // isOutdated reports whether this node must assume that a shard has another leader. While an fsync hangs, it
 // learns of a successor only from other nodes, whose reports may be lost.
 func (br *Broker) isOutdated(shard base.ShardID) bool {
-	if !br.core.Hung() {
+	if br.core.May(br.core.Self, fitness.TrustItsMetadata) {
 		return false
 	}
 	s := br.core.Machine.Image().Shard(shard)
 	return s != nil && len(s.Replicas) > 1
 }
 
-// leaderlessMax is how long a follower serves fetches without a leader, or during one fsync. It is longer than an election.
+// leaderlessMax is how long a follower serves fetches without a leader. It is longer than an election.
 const leaderlessMax = 3 * time.Second
 
 // keepsUp reports whether this node's follower can expect a shard's new records. Otherwise it must reject
@@ -136,7 +137,7 @@ func (br *Broker) keepsUp(at routing.Leadership) bool {
 	if at.Node == 0 {
 		return br.core.Leaders.LeaderlessFor(at.Shard) < leaderlessMax
 	}
-	return !br.core.Vitals.Sick(br.core.Self) && br.core.Store.LogSyncs().Stalled() < leaderlessMax
+	return br.core.May(br.core.Self, fitness.ServeReads|fitness.Replicate)
 }
 
 // Resting implements engine.Broker. A cluster node has no unopened partitions.
@@ -156,7 +157,8 @@ func (br *Broker) AppendHere(ctx context.Context, batches []*kafka.Append, timeo
 		p := a.Replica.(engine.Replica).Partition
 		a.Partition = p
 		if a.AcksAll {
-			if a.Err = br.health.CheckStoredInSync(p); a.Err != nil {
+			a.Err = br.health.CheckStoredInSync(p)
+			if a.Err != nil {
 				continue
 			}
 		}
@@ -166,12 +168,14 @@ func (br *Broker) AppendHere(ctx context.Context, batches []*kafka.Append, timeo
 			continue
 		}
 		if a.Update != nil {
-			if a.Err = br.core.KafkaError(p.Shard(), br.admission.AdmitUpdate(from, p, a.Update, a.Batch)); a.Err != nil {
+			a.Err = br.core.KafkaError(p.Shard(), br.admission.AdmitUpdate(from, p, a.Update, a.Batch))
+			if a.Err != nil {
 				continue
 			}
 		}
 		pending, err := br.appender.ProposeBatch(ctx, p.Shard(), p.ID(), a.Epoch, &a.Append)
-		if a.Err = br.core.KafkaError(p.Shard(), err); err == nil {
+		a.Err = br.core.KafkaError(p.Shard(), err)
+		if err == nil {
 			all = append(all, sent{a, pending})
 		}
 	}

@@ -27,10 +27,9 @@ func (br *Broker) ElectLeaders(ctx context.Context, kind kafka.ElectionType, par
 	defer cancel()
 	ctx, end := br.core.RequestContext(ctx, core.Request{})
 	defer end()
-	img := br.core.Machine.Image()
 	all := partitions == nil
 	if all {
-		for t := range img.Topics() {
+		for t := range br.core.Machine.Image().Topics() {
 			for n := range t.Partitions {
 				partitions = append(partitions, kafka.TopicPartition{Topic: t.Name, Partition: int32(n)})
 			}
@@ -39,26 +38,29 @@ func (br *Broker) ElectLeaders(ctx context.Context, kind kafka.ElectionType, par
 	elected := make(map[base.ShardID]*error)
 	var elections errgroup.Group
 	elections.SetLimit(electionsMax)
-	for _, tp := range partitions {
-		p, ok := img.Partition(tp.Topic, tp.Partition)
-		if !ok || elected[p.Shard] != nil {
+	outcomes := make([]*error, len(partitions)) // nil for an unknown partition
+	for i, tp := range partitions {
+		t := br.core.Topic(tp.Topic)
+		if t == nil || t.Partition(tp.Partition) == nil {
 			continue
 		}
-		err := new(error)
-		elected[p.Shard] = err
-		elections.Go(func() error {
-			*err = br.replicas.Elect(ctx, kind, p.Shard)
-			return nil
-		})
+		p := t.Partition(tp.Partition)
+		if elected[p.Shard] == nil { // the partitions of a shard share one election
+			err := new(error)
+			elected[p.Shard] = err
+			elections.Go(func() error {
+				*err = br.replicas.Elect(ctx, kind, p)
+				return nil
+			})
+		}
+		outcomes[i] = elected[p.Shard]
 	}
-	_ = elections.Wait() // errors are stored in elected
+	_ = elections.Wait() // errors are stored in outcomes
 	var results []kafka.PartitionResult
-	for _, tp := range partitions {
-		r := kafka.PartitionResult{TopicPartition: tp}
-		if p, ok := img.Partition(tp.Topic, tp.Partition); ok {
-			r.Err = *elected[p.Shard]
-		} else {
-			r.Err = engine.WithTopic(tp.Topic, engine.ErrUnknownPartition)
+	for i, tp := range partitions {
+		r := kafka.PartitionResult{TopicPartition: tp, Err: engine.WithTopic(tp.Topic, engine.ErrUnknownPartition)}
+		if outcomes[i] != nil {
+			r.Err = *outcomes[i]
 		}
 		if code, _ := kafka.CodeOf(r.Err); !all || code != kafka.ElectionNotNeeded {
 			results = append(results, r)

@@ -20,11 +20,11 @@ func TestRemoteCompactionOutlastsRPC(t *testing.T) {
 		c := clustertest.Open(t, 2)
 		asking, busy := c.Nodes[0], c.Nodes[1]
 		topic := clustertest.CreateTopic(t, asking, engine.NewTopic{Name: "t", Number: 1})
-		turn := make(chan struct{})
+		proceed := make(chan struct{})
 		h := busy.Core.Host.(*clustertest.Host)
 		h.OnCompact = func(ctx context.Context) (engine.Compacted, error) {
 			select {
-			case <-turn:
+			case <-proceed:
 				return engine.Compacted{Partitions: 1}, nil
 			case <-ctx.Done():
 				return engine.Compacted{}, ctx.Err()
@@ -54,14 +54,14 @@ func TestRemoteCompactionOutlastsRPC(t *testing.T) {
 		require.True(t, reply.Running)
 		cleaner.Forget(id, first)
 		require.Eventually(t, func() bool { _, again := job(); return again != nil }, 20*time.Second, time.Millisecond)
-		close(turn)
+		close(proceed)
 		require.Equal(t, result{Compacted: engine.Compacted{Partitions: 1}}, <-done)
 		require.NoError(t, first.Wait())
 		_, last := job()
 		require.Nil(t, last)
 
 		// The compaction ends when the caller disappears or the node closes.
-		turn = nil
+		proceed = nil
 		ctx, cancel := context.WithCancel(t.Context())
 		go compact(ctx)
 		require.Eventually(t, func() bool { _, first = job(); return first != nil }, 20*time.Second, time.Millisecond)

@@ -33,7 +33,8 @@ func (cl *Cleaner) PollErasure(ctx context.Context, id string) ([]eraseapi.Statu
 	brokers := slices.Collect(cl.core.Machine.Image().Brokers()) // current, once this node has erased
 	all := make([]eraseapi.Status, len(brokers))
 	fanout.Each(len(brokers), func(i int) {
-		if all[i] = own; brokers[i].ID != cl.core.Self {
+		all[i] = own
+		if brokers[i].ID != cl.core.Self {
 			all[i] = cl.pollNode(ctx, brokers[i].RaftAddr, id)
 		}
 		all[i].Node = uint64(brokers[i].ID)
@@ -42,7 +43,7 @@ func (cl *Cleaner) PollErasure(ctx context.Context, id string) ([]eraseapi.Statu
 }
 
 func (cl *Cleaner) pollNode(ctx context.Context, addr, id string) eraseapi.Status {
-	ctx, cancel := context.WithTimeout(ctx, eraseapi.PollWait+2*cl.core.Vitals.RoundTrip())
+	ctx, cancel := context.WithTimeout(ctx, eraseapi.PollWait+2*cl.core.Pace().RoundTrip)
 	defer cancel()
 	s, err := rpc.Ask[eraseapi.Status](ctx, cl.core.Transport, addr, rpc.KindErase, id)
 	if remote, ok := errors.AsType[*replication.RemoteError](err); ok && remote.Code != rpc.CodeRetry {

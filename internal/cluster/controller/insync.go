@@ -74,7 +74,8 @@ func (t *syncTracker) observe(img *raftmeta.Image, node base.NodeID, applied hea
 			lagging = append(lagging, s.ID)
 		}
 	}
-	if delete(next, node); lagging != nil {
+	delete(next, node)
+	if lagging != nil {
 		next[node] = lagging
 	}
 	t.lagging = next

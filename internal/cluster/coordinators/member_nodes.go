@@ -2,11 +2,11 @@ package coordinators
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/coordinator"
 )
 
@@ -20,7 +20,7 @@ func (g *Groups) NewMemberID(endsWithNode bool) (id string, session time.Duratio
 }
 
 // Stretch implements engine.GroupBackend.
-func (g *Groups) Stretch(timeout time.Duration) time.Duration { return g.core.Vitals.Stretch(timeout) }
+func (g *Groups) Stretch(timeout time.Duration) time.Duration { return g.core.Pace().Stretch(timeout) }
 
 // MemberNode implements engine.GroupBackend.
 func (g *Groups) MemberNode(member string) coordinator.NodeState {
@@ -33,8 +33,8 @@ func (g *Groups) MemberNode(member string) coordinator.NodeState {
 	}
 	b := g.core.Machine.Image().Broker(node)
 	gone := b != nil && epoch != 0 && (b.Epoch > epoch || b.Epoch == epoch && !b.Live())
-	if g.core.Vitals.Sick(node) {
-		return coordinator.NodeState{Sick: true, Gone: gone, Grace: g.Stretch(coordinator.NodeGrace)}
+	if !g.core.May(node, fitness.TakeWork) {
+		return coordinator.NodeState{Sick: true, Gone: gone}
 	}
 	return coordinator.NodeState{Gone: gone}
 }
@@ -43,14 +43,14 @@ func (g *Groups) MemberNode(member string) coordinator.NodeState {
 func (g *Groups) followNodes() {
 	w := g.core.Machine.Watch(nil)
 	defer w.Close()
-	judged, moved := g.core.Vitals.Next(), g.core.Leaders.Next()
-	for sick := slices.Collect(maps.Keys(g.core.Vitals.All())); ; {
+	judged, moved := g.core.Fitness.Next(), g.core.Leaders.Next()
+	for sick := g.core.Fitness.Table().Unable(fitness.TakeWork); ; {
 		var changed []base.NodeID
 		select {
 		case <-judged:
-			judged = g.core.Vitals.Next()
+			judged = g.core.Fitness.Next()
 			before := sick
-			sick = slices.Collect(maps.Keys(g.core.Vitals.All()))
+			sick = g.core.Fitness.Table().Unable(fitness.TakeWork)
 			changed = slices.Concat(before, sick)
 		case <-moved:
 			moved = g.core.Leaders.Next()

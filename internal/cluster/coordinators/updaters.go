@@ -47,10 +47,10 @@ func NodeOfUpdater(id string) base.NodeID {
 	return base.NodeID(node)
 }
 
-// Orphaned implements txn.Log. The Update of a removed or restarted node cannot commit. That of a fenced or sick node
+// Orphaned implements txn.Log. The Update of a removed or restarted node cannot commit. That of a fenced node
 // still may, but does not get a stretched timeout.
 func (o *transactionLog) Orphaned(id string, age time.Duration) bool {
 	c := o.transactions.core
 	b := c.Machine.Image().Broker(NodeOfUpdater(id))
-	return b != nil && (b.Removed || predates(id, b.Epoch) || (b.Fenced || c.Vitals.Sick(b.ID)) && age >= UpdateTimeout)
+	return b != nil && (b.Removed || predates(id, b.Epoch) || b.Fenced && age >= UpdateTimeout)
 }

@@ -31,7 +31,8 @@ func (a *Abandoned) Add(shard base.ShardID) (end func(error)) {
 	return func(err error) {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		if c.err = err; err == nil { // Wait may be using the old slice
+		c.err = err
+		if err == nil { // Wait may be using the old slice
 			a.all = slices.DeleteFunc(slices.Clone(a.all), func(x *abandonedCommit) bool { return x == c })
 		}
 		close(c.ended)

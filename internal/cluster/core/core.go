@@ -9,12 +9,11 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/base/statelog"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
-	"github.com/leatlog/leat/internal/cluster/shun"
-	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
@@ -37,8 +36,7 @@ type Core struct {
 	Configs *Configs
 	Leaders routing.Leaders
 	Floors  routing.Floors
-	Vitals  vitals.Signal // the sick nodes
-	Shunned shun.Set
+	Fitness fitness.Current    // what each node may do
 	Shards  ShardTable[*Shard] // the running local replicas
 
 	Abandoned Abandoned
@@ -173,7 +171,10 @@ func (c *Core) ReportBlocked(what string, err error) {
 	c.Faults.Begin(slog.LevelWarn, what, err.Error(), err, what)
 }
 
-// Hung reports whether this node is sick, and an fsync of its Raft log hangs. Its metadata and replicas are then stale.
-func (c *Core) Hung() bool {
-	return c.Vitals.Sick(c.Self) && c.Store.LogSyncs().Stalled() >= c.Vitals.HangTime()
+// May reports whether a node may do all of the given duties, according to the latest fitness.Table.
+func (c *Core) May(node base.NodeID, duties fitness.Duty) bool {
+	return c.Fitness.Table().May(node, duties)
 }
+
+// Pace returns how slow the cluster is as a whole, according to the latest fitness.Table.
+func (c *Core) Pace() fitness.Pace { return c.Fitness.Table().Pace() }

@@ -54,7 +54,7 @@ func (c *Core) RequestContext(ctx context.Context, r Request) (context.Context, 
 	}
 	var cancel context.CancelFunc
 	if r.Timeout > 0 {
-		ctx, cancel = context.WithTimeout(ctx, c.Vitals.Stretch(r.Timeout))
+		ctx, cancel = context.WithTimeout(ctx, c.Pace().Stretch(r.Timeout))
 	} else {
 		ctx, cancel = context.WithCancel(ctx)
 	}
@@ -187,7 +187,7 @@ func (c *Core) tryBatch(ctx context.Context, to Role, b *leaderBatch, attempt Ba
 // remoteAttempt derives the context of an attempt at another node. Its RPCs get more time while disks are slow,
 // because the leader may have to write before it responds.
 func (c *Core) remoteAttempt(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithCancel(rpc.WithAttemptTimeout(ctx, c.Vitals.Stretch(rpc.Timeout)))
+	return context.WithCancel(rpc.WithAttemptTimeout(ctx, c.Pace().Stretch(rpc.Timeout)))
 }
 
 // retry repeats try, which returns an error and the partition that it concerns, until the request ends.

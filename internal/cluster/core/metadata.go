@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
@@ -95,7 +96,7 @@ const refreshTimeout = time.Second
 
 // RefreshMetadata waits until this node has the current metadata, if there is a controller.
 func (c *Core) RefreshMetadata(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, c.Vitals.Stretch(refreshTimeout))
+	ctx, cancel := context.WithTimeout(ctx, c.Pace().Stretch(refreshTimeout))
 	defer cancel()
 	if err := c.MetaShard().ReadIndex(ctx); err != nil {
 		c.Logger.Debug("metadata refresh failed; metadata may be stale", "err", err)
@@ -117,7 +118,7 @@ func (c *Core) OrClosed(err error) error {
 // propagateTimeout bounds how long a metadata change waits for a node to apply it. A sick node would use up the
 // whole time at every change.
 func (c *Core) propagateTimeout(node base.NodeID) time.Duration {
-	if c.Vitals.Sick(node) {
+	if !c.May(node, fitness.ServeReads) {
 		return 100 * time.Millisecond
 	}
 	return time.Second
@@ -247,7 +248,7 @@ func (c *Core) proposeAt(ctx context.Context, addr string, body []byte) (raftmet
 			}
 		}
 	case c.RaftAddr(at.Node) == addr:
-		timeout = c.Vitals.Stretch(timeout)
+		timeout = c.Pace().Stretch(timeout)
 	default:
 		at.Node = 0 // the call was redirected, so the leader table is outdated and must not end it
 	}

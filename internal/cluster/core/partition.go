@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -109,7 +110,8 @@ func (p *Partition) Bounds(ctx context.Context) (low, hw base.Offset, err error)
 	if local := p.Complete(); local != nil {
 		return local.LogStart(), local.HighWatermark(), nil
 	}
-	if low, hw, err = p.LeaderBounds(ctx); err == nil {
+	low, hw, err = p.LeaderBounds(ctx)
+	if err == nil {
 		p.Learn(low, hw)
 	}
 	return low, hw, err
@@ -237,7 +239,9 @@ func (p *Partition) Complete() *store.Partition {
 }
 
 // Bypassed reports whether reads should go to the leader, because this node is sick and its replica would delay them.
-func (p *Partition) Bypassed() bool { return p.c.Vitals.Sick(p.c.Self) && p.Leader().Node != p.c.Self }
+func (p *Partition) Bypassed() bool {
+	return !p.c.May(p.c.Self, fitness.ServeReads) && p.Leader().Node != p.c.Self
+}
 
 // Current returns this node's replica once it has applied every write that was acknowledged before the
 // call (Raft's ReadIndex), and the shard's Abandoned commits. It returns nil if that cannot be confirmed

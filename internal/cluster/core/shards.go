@@ -94,7 +94,7 @@ func (c *Core) ApplyFormer(ctx context.Context, at routing.Leadership) error {
 
 // AppendTimeout bounds one attempt to replicate a batch. An attempt whose leader is lost usually ends
 // sooner.
-func (c *Core) AppendTimeout() time.Duration { return c.Vitals.Stretch(5 * time.Second) }
+func (c *Core) AppendTimeout() time.Duration { return c.Pace().Stretch(5 * time.Second) }
 
 // ProposeAppend timestamps cmd and proposes it to a shard that this node leads in the command's
 // epoch.

@@ -21,13 +21,15 @@ import (
 // and callbacks; Listen adds the configuration.
 func (c *Core) Listen(name string, t replication.TransportConfig) (err error) {
 	t.NodeID, t.Call, t.Logger = c.Self, c.serveCall, c.Logger
-	if c.Traffic = (&Traffic{Network: replication.TCP{}, began: time.Now(), shunned: &c.Shunned, vitals: &c.Vitals}); c.Config.Network != nil {
+	c.Traffic = &Traffic{Network: replication.TCP{}, began: time.Now(), fitness: &c.Fitness}
+	if c.Config.Network != nil {
 		c.Traffic.Network = c.Config.Network
 	}
 	t.RaftAddr, t.ListenAddr, t.Network = c.Config.RaftAddr, c.Config.RaftListen, c.Traffic
 	t.TLS, t.Insecure = replication.TLSSource(c.Config.TLS), c.Config.Insecure
 	t.SnapshotBytesPerSecond = max(0, c.Config.SnapshotBytesPerSecond)
-	if c.Transport, err = replication.NewTransport(t); err != nil {
+	c.Transport, err = replication.NewTransport(t)
+	if err != nil {
 		return fmt.Errorf("leat: %w", err)
 	}
 	c.Transport.SetName(name)

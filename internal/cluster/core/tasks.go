@@ -28,7 +28,8 @@ func (t *Tasks) Go(f func()) {
 func (t *Tasks) done() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.running--; t.running == 0 {
+	t.running--
+	if t.running == 0 {
 		t.idle.Fire()
 	}
 }

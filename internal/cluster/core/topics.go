@@ -49,7 +49,8 @@ func (m partitionsByShard) add(p *Partition) {
 }
 
 func (m partitionsByShard) remove(p *Partition) {
-	if delete(m[p.Shard], p); len(m[p.Shard]) == 0 {
+	delete(m[p.Shard], p)
+	if len(m[p.Shard]) == 0 {
 		delete(m, p.Shard)
 	}
 }

@@ -6,19 +6,17 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/cluster/shun"
-	"github.com/leatlog/leat/internal/cluster/vitals"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/replication"
 )
 
 // Traffic is the transport's Network. It records the bytes that are exchanged with each node of the cluster, drops
-// the messages of shunned leaders, and passes the health signal to Raft. It is safe for concurrent use.
+// the messages of shunned leaders, and tells Raft how slow the disks are. It is safe for concurrent use.
 type Traffic struct {
 	replication.Network
 	began   time.Time
 	peers   sync.Map // from base.NodeID to *peerTraffic
-	shunned *shun.Set
-	vitals  *vitals.Signal
+	fitness *fitness.Current
 }
 
 type peerTraffic struct {
@@ -32,7 +30,8 @@ type peerTraffic struct {
 func (t *Traffic) Observe(node base.NodeID) func(received, sent int64) {
 	p := t.of(node)
 	return func(received, sent int64) {
-		if p.surplus.Add(sent - received); received > 0 {
+		p.surplus.Add(sent - received)
+		if received > 0 {
 			p.last.Store(int64(time.Since(t.began)))
 		}
 	}
@@ -61,14 +60,14 @@ func (t *Traffic) Surplus(node base.NodeID) int64 { return t.of(node).surplus.Lo
 
 // Ignores is called by the transport for each Raft message.
 func (t *Traffic) Ignores(node base.NodeID, shard base.ShardID) bool {
-	return t.shunned.Ignores(node, shard)
+	return t.fitness.Table().Ignores(node, shard)
 }
 
 // SlowQuorum is called by Raft's pacer.
-func (t *Traffic) SlowQuorum() bool { return t.vitals.SlowQuorum() }
+func (t *Traffic) SlowQuorum() bool { return t.fitness.Table().Pace().SlowQuorum }
 
 // Stretch is called for the timeout of each Raft request.
-func (t *Traffic) Stretch(d time.Duration) time.Duration { return t.vitals.Stretch(d) }
+func (t *Traffic) Stretch(d time.Duration) time.Duration { return t.fitness.Table().Pace().Stretch(d) }
 
 func (t *Traffic) of(node base.NodeID) *peerTraffic {
 	p, _ := t.peers.LoadOrStore(node, new(peerTraffic))

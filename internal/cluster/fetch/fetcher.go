@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
@@ -74,7 +75,7 @@ type fetchState struct {
 	pause      time.Duration // current backoff
 
 	holes []base.NodeID // the other nodes that cannot read the batch at the offset
-	turn  int           // counts failures, to try each node that may have that batch
+	tries int           // counts failures, to try each node that may have that batch
 }
 
 // source is the key by which readers share a fetch.
@@ -235,7 +236,7 @@ func (x *Fetcher) run() {
 	timer := x.core.Clock.NewTimer(time.Hour)
 	defer timer.Stop()
 	changed := x.core.Leaders.Next() // kept until it is handled, because select may prefer another case
-	judged, failing := x.core.Vitals.Next(), x.core.Failing.Done()
+	judged, failing := x.core.Fitness.Next(), x.core.Failing.Done()
 	for {
 		if next := x.dispatch(); next > 0 {
 			timer.Reset(next)
@@ -244,11 +245,12 @@ func (x *Fetcher) run() {
 		case <-x.wake:
 		case <-changed:
 			changed = x.core.Leaders.Next()
-			if x.leadersChanged(); x.core.Vitals.Sick(x.core.Self) {
+			x.leadersChanged()
+			if !x.core.May(x.core.Self, fitness.ServeReads) {
 				x.wakeReaders()
 			}
 		case <-judged:
-			judged = x.core.Vitals.Next()
+			judged = x.core.Fitness.Next()
 			x.wakeReaders()
 		case <-failing:
 			failing = nil
@@ -264,7 +266,7 @@ func (x *Fetcher) run() {
 // hangs does not learn that it has been replaced.
 func (x *Fetcher) bypasses(p *core.Partition) bool {
 	c := x.core
-	return (p.Bypassed() || c.Hung()) && x.nearest(p, true) != 0
+	return (p.Bypassed() || !c.May(c.Self, fitness.TrustItsMetadata)) && x.nearest(p, true) != 0
 }
 
 // wakeReaders has all readers choose their replica again.
@@ -356,7 +358,7 @@ func (x *Fetcher) dispatch() (next time.Duration) {
 func (s *fetchState) fail(now time.Time) {
 	s.pause = base.NextDelay(s.pause, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	s.notBefore = now.Add(s.pause)
-	s.turn++
+	s.tries++
 }
 
 func (x *Fetcher) sendLocked(f *flight) {
@@ -583,7 +585,7 @@ func (x *Fetcher) nearest(p *core.Partition, leaderOnly bool) base.NodeID {
 		if rep.Node == x.core.Self || b == nil || !b.Live() || !rep.State.Stays() {
 			continue
 		}
-		if x.core.Config.Rack != "" && b.Rack == x.core.Config.Rack && !x.core.Vitals.Sick(rep.Node) {
+		if x.core.Config.Rack != "" && b.Rack == x.core.Config.Rack && x.core.May(rep.Node, fitness.ServeReads) {
 			return rep.Node
 		}
 		any = rep.Node

@@ -76,7 +76,7 @@ func (x *Fetcher) nodeForLocked(r *reader) base.NodeID {
 	if len(nodes) == 0 {
 		return 0
 	}
-	return nodes[r.remote.turn%len(nodes)]
+	return nodes[r.remote.tries%len(nodes)]
 }
 
 // giveUpLocked fails a queued read, because no live node is left to ask.

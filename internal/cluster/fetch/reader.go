@@ -157,7 +157,8 @@ func (r *reader) ask(at base.Offset) {
 	r.asking = false
 	if err == nil {
 		r.reached = max(r.reached, end)
-		if r.outOfRange = 0; at > end {
+		r.outOfRange = 0
+		if at > end {
 			r.outOfRange = at
 		}
 	}

@@ -38,7 +38,8 @@ func (cl *Clocks) poll(all bool) (p clockguard.Poll) {
 		if b.ID == cl.core.Self {
 			continue
 		}
-		if p.Peers++; !all && !b.Live() {
+		p.Peers++
+		if !all && !b.Live() {
 			continue
 		}
 		calls.Go(func() {

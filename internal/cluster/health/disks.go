@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
@@ -28,6 +29,8 @@ import (
 type Disks struct {
 	core  *core.Core
 	tasks core.Tasks
+	// changed is called when a disk may have become full, or have space again. NewMonitor sets it.
+	changed func()
 
 	mu      sync.Mutex                                 // held to replace reports, and to use their Room
 	reports atomic.Pointer[map[base.NodeID]diskReport] // of the other nodes; nil for none
@@ -64,9 +67,7 @@ type diskReport struct {
 	expires time.Time
 }
 
-func (r *diskReport) isShort() bool { return r.Full || len(r.Rejected) > 0 }
-
-func (r *diskReport) isLow() bool { return r.isShort() || r.Room != nil }
+func (r *diskReport) isLow() bool { return r.Full || len(r.Rejected) > 0 || r.Room != nil }
 
 // reportDisk sends disk reports to the peers while this node is low on space.
 func (d *Disks) reportDisk() {
@@ -80,11 +81,11 @@ func (d *Disks) reportDisk() {
 		}
 		report.Rejected, report.Room = d.rejected(), d.core.Store.Room()
 		timer.Reset(d.core.Config.HeartbeatInterval)
+		if report.Full != last.Full {
+			d.changed()
+		}
 		if report.isLow() || last.isLow() {
 			d.sendDiskReport(report)
-		}
-		if report.isShort() || last.isShort() {
-			kickLeaders(d.core)
 		}
 		last = report
 		select {
@@ -118,8 +119,8 @@ func (d *Disks) sendDiskReport(report diskReport) {
 // serveDisk records a report. It expires with the node's session, so a stopped node blocks nothing.
 func (d *Disks) serveDisk(_ context.Context, report diskReport) (struct{}, error) {
 	now := d.core.Clock.Now()
-	if last := d.diskReportOf(report.Node); report.isShort() || last.isShort() {
-		defer kickLeaders(d.core)
+	if report.Full != d.diskReportOf(report.Node).Full {
+		defer d.changed()
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -138,9 +139,22 @@ func (d *Disks) serveDisk(_ context.Context, report diskReport) (struct{}, error
 	return struct{}{}, nil
 }
 
-// Full returns a *store.DiskFullError if node's disk is full, according to the local store or
+// fullNodes returns the nodes whose disks are full. It does no I/O.
+func (d *Disks) fullNodes() (nodes []base.NodeID) {
+	if d.core.Store.Full() {
+		nodes = append(nodes, d.core.Self)
+	}
+	for b := range d.core.Machine.Image().Brokers() {
+		if d.diskReportOf(b.ID).Full {
+			nodes = append(nodes, b.ID)
+		}
+	}
+	return nodes
+}
+
+// fullError returns a *store.DiskFullError if node's disk is full, according to the local store or
 // the node's report.
-func (d *Disks) Full(node base.NodeID) error {
+func (d *Disks) fullError(node base.NodeID) error {
 	if node == d.core.Self {
 		if full, _ := d.core.Store.DiskFull(); full != nil {
 			return d.onThisNode(full)
@@ -192,7 +206,7 @@ func (d *Disks) stalled(node base.NodeID) bool {
 // Alerts describes the full disks in the cluster.
 func (d *Disks) Alerts(img *raftmeta.Image) (alerts []string) {
 	for b := range img.Brokers() {
-		if full, ok := errors.AsType[*store.DiskFullError](d.Full(b.ID)); ok {
+		if full, ok := errors.AsType[*store.DiskFullError](d.fullError(b.ID)); ok {
 			// Without the free bytes, so that the alerts of all nodes are equal and clients can merge them.
 			alerts = append(alerts, fmt.Sprintf("disk full: %s on node %d; delete topics or records, or enlarge the volume", full.Dir, b.ID))
 		}
@@ -210,24 +224,11 @@ func (d *Disks) onThisNode(err error) error {
 	return err
 }
 
-// VotersWithSpace returns a shard's live voters whose disks are not full, in leader preference
-// order with the sick ones last. If full disks leave the shard without a quorum, the error describes one of those disks.
-func (d *Disks) VotersWithSpace(img *raftmeta.Image, shard base.ShardID) (nodes []base.NodeID, err error) {
-	voters := img.LeaderPreference(shard)
-	var sick []base.NodeID
-	for _, node := range voters {
-		if full := d.Full(node); full != nil {
-			err = full
-		} else if b := img.Broker(node); b != nil && b.Live() && d.core.Vitals.Sick(node) {
-			sick = append(sick, node)
-		} else if b != nil && b.Live() {
-			nodes = append(nodes, node)
-		}
-	}
-	if nodes = append(nodes, sick...); 2*len(nodes) > len(voters) {
-		err = nil
-	}
-	return nodes, err
+// quorumHasSpace reports whether a majority of a shard's voters is on live nodes whose disks are not full.
+func (d *Disks) quorumHasSpace(shard base.ShardID) bool {
+	img := d.core.Machine.Image()
+	s := img.Shard(shard)
+	return s != nil && routing.HasQuorum(img, s, d.fullNodes()...)
 }
 
 // AdmitRecords returns an error if a shard that this node leads cannot store producers' batches, and otherBytes beside
@@ -242,15 +243,18 @@ func (d *Disks) AdmitRecords(shard base.ShardID, batches []*store.Append, otherB
 		return nil
 	}
 	if store.OnlyDelete(batches) {
-		if err = d.admit(shard, bytes, true); err == nil {
+		// Tombstones may use space that records may not, so that deleting rows can free a full disk.
+		err = d.admit(shard, bytes, true)
+		if err == nil {
 			return nil
 		}
 	}
-	full := d.Full(d.core.Self)
+	full := d.fullError(d.core.Self)
 	if full == nil {
 		return err
 	}
-	if nodes, err := d.VotersWithSpace(d.core.Machine.Image(), shard); err == nil && len(nodes) > 0 {
+	if d.quorumHasSpace(shard) {
+		// Only this leader is full. It is about to step aside, and its successor will accept the producer's retry.
 		return fmt.Errorf("%w: leadership transfer in progress: %v", replication.ErrDropped, full)
 	}
 	return full
@@ -332,11 +336,4 @@ func (d *Disks) lacksMajority(img *raftmeta.Image, voters []base.NodeID, bytes i
 		return nil
 	}
 	return err
-}
-
-// kickLeaders makes the local shard leaders reevaluate their leadership.
-func kickLeaders(c *core.Core) {
-	for _, sh := range c.Shards.All() {
-		sh.Kick()
-	}
 }

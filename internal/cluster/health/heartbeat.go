@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/reach"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/cluster/shun"
 	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/replication"
 )
@@ -32,6 +33,9 @@ type Monitor struct {
 	// serveHeartbeat serves a heartbeat while this node is the controller.
 	serveHeartbeat func(context.Context, HeartbeatRequest) (HeartbeatReply, error)
 
+	judging sync.Mutex // held by judge
+	shunned shun.Set
+
 	offline  offlineTracker
 	fenced   fencedTracker
 	suspects *routing.Suspects
@@ -47,6 +51,7 @@ func NewMonitor(c *core.Core, joiner *join.Joiner, disks *Disks) *Monitor {
 	mon := &Monitor{core: c, joiner: joiner, disks: disks, links: reach.New(c), suspects: routing.NewSuspects(),
 		beatNow: make(chan struct{}, 1), elected: make(chan struct{}, 1)}
 	mon.vitals = newVitals(mon)
+	disks.changed = mon.judge
 	return mon
 }
 
@@ -58,7 +63,6 @@ func (mon *Monitor) Start(local func(context.Context, HeartbeatRequest) (Heartbe
 	mon.tasks.Go(mon.announceLeaders)
 	mon.tasks.Go(mon.links.Run)
 	mon.tasks.Go(mon.runVitals)
-	mon.tasks.Go(mon.shunLateNodes)
 }
 
 // Elected makes the other nodes learn promptly that this node leads another shard. It does not block.
@@ -67,8 +71,8 @@ func (mon *Monitor) Elected() {
 	base.Signal(mon.elected)
 }
 
-// Links returns the source of the cut links between nodes.
-func (mon *Monitor) Links() *reach.Prober { return mon.links }
+// LinkAlerts describes the cut links between nodes.
+func (mon *Monitor) LinkAlerts() []string { return mon.links.Alerts() }
 
 // NoQuorum reports whether no heartbeat was acknowledged for a SessionTimeout.
 func (mon *Monitor) NoQuorum() bool { return mon.noQuorum.Load() }
@@ -162,6 +166,7 @@ func (mon *Monitor) heartbeat(ctx context.Context) error {
 		if err == nil {
 			mon.lagging.Store(&reply.Lagging)
 			mon.offline.reports.Store(&reply.Reports)
+			mon.judge() // the reports name the hung disks
 			for _, l := range reply.Leaders {
 				mon.core.Hear(l)
 			}
@@ -204,9 +209,11 @@ func (mon *Monitor) announceLeaders() {
 			}
 			var news core.AwaitRequest
 			for _, l := range led {
-				if s := img.Shard(l.Shard); s == nil {
+				s := img.Shard(l.Shard)
+				if s == nil {
 					continue
-				} else if _, replicates := s.On(b.ID); replicates {
+				}
+				if _, replicates := s.On(b.ID); replicates {
 					news.Led = append(news.Led, l)
 				} else {
 					news.Leaders = append(news.Leaders, l)

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -9,7 +10,7 @@ import (
 func (mon *Monitor) CollectMetrics(m *engine.ClusterMetrics) {
 	img := mon.core.Machine.Image()
 	m.NoQuorum = mon.noQuorum.Load()
-	m.SickNodes, m.ShunnedNodes = len(mon.core.Vitals.All()), mon.core.Shunned.Len()
+	m.SickNodes, m.ShunnedNodes = len(mon.vitals.Verdicts().Sick), len(mon.core.Fitness.Table().Unable(fitness.TakeLocks))
 	m.Controller = mon.core.Leaders.Get(raftmeta.MetadataShard).Node == mon.core.Self
 	for b := range img.Brokers() {
 		m.Nodes++
@@ -48,7 +49,8 @@ func (mon *Monitor) countShard(m *engine.ClusterMetrics, img *raftmeta.Image, s 
 	}
 	m.ShardLeaders++
 	m.PartitionLeaders += s.Partitions
-	if liveReplicas(img, s, func(n raftmeta.NodeID) bool { return n != mon.core.Self && mon.Lags(n, s.ID) || mon.disks.stalled(n) }) >= fullReplicas(s) {
+	outOfSync := func(n raftmeta.NodeID) bool { return n != mon.core.Self && mon.Lags(n, s.ID) || mon.disks.stalled(n) }
+	if liveReplicas(img, s, outOfSync) >= fullReplicas(s) {
 		return
 	}
 	m.UnderReplicatedPartitions += s.Partitions

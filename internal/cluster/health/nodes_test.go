@@ -181,7 +181,7 @@ func TestBrokenConnectionsKeepLiveLeader(t *testing.T) {
 	})
 }
 
-func TestSuccessorsOmitSuspectAndFullDisks(t *testing.T) {
+func TestSuccessorsOmitSuspectAndPutFullDisksLast(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.Open(t, 3)
@@ -193,7 +193,7 @@ func TestSuccessorsOmitSuspectAndFullDisks(t *testing.T) {
 		node := c.Nodes[third.Node-1]
 		require.Equal(t, []base.ReplicaID{second.ID, third.ID}, node.Parts.Health.Successors(img, s, s.Preferred[0]))
 		require.NoError(t, node.Parts.Disks.ReportFull(t.Context(), second.Node))
-		require.Equal(t, []base.ReplicaID{third.ID}, node.Parts.Health.Successors(img, s, s.Preferred[0]))
+		require.Equal(t, []base.ReplicaID{third.ID, second.ID}, node.Parts.Health.Successors(img, s, s.Preferred[0]))
 	})
 }
 

@@ -69,10 +69,7 @@ func (mon *Monitor) surveyLeaders() {
 		since[condition] = began
 		return now.Sub(began) >= mon.core.Config.SessionTimeout/2
 	}
-	report := routing.Report{Leaderless: make(map[base.ShardID]uint64), Leading: make(map[base.ShardID]uint64)}
-	if stalled := mon.core.Store.LogSyncs().Stalled(); stalled >= mon.core.Vitals.HangTime() {
-		report.Hung = stalled
-	}
+	report := routing.Report{Leaderless: make(map[base.ShardID]uint64), Leading: make(map[base.ShardID]uint64), Hung: mon.hungFor()}
 	hung := mon.LastReports().Hung(0)
 	var offline []base.ShardID
 	for s := range img.Shards() {
@@ -85,9 +82,13 @@ func (mon *Monitor) surveyLeaders() {
 		if at.Node == mon.core.Self && !leads && mon.core.Store.KnownCorrupt(s.ID) {
 			report.Leaderless[s.ID] = at.Term // the replica is lost, and an only voter has no successor
 		}
-		if leads && !routing.HasQuorum(img, s, hung...) && lasts(shardCondition{s.ID, true}) {
+		switch {
+		case leads && !routing.HasQuorum(img, s, hung...) && lasts(shardCondition{s.ID, true}):
+			// The metadata says that the shard has no quorum, but Raft has kept this leader. So its fenced followers
+			// are cut off only from the controller, and the shard works.
 			report.Leading[s.ID] = at.Term
-		} else if mon.CurrentLeader(s.ID).Node == 0 && lasts(shardCondition{s.ID, false}) {
+		case mon.CurrentLeader(s.ID).Node == 0 && lasts(shardCondition{s.ID, false}):
+			// Nodes without a replica may still take this node for the leader, until the controller passes this report on.
 			if _, here := s.On(mon.core.Self); here && at.Node == 0 {
 				report.Leaderless[s.ID] = at.Term
 			}
@@ -156,7 +157,7 @@ const quorumCheckTimeout = 3 * time.Second
 // CheckQuorum returns engine.ErrNoQuorum unless a ReadIndex on the metadata shard succeeds.
 func (mon *Monitor) CheckQuorum(ctx context.Context) error {
 	if !mon.noQuorum.Load() {
-		check, cancel := context.WithTimeout(ctx, mon.core.Vitals.Stretch(quorumCheckTimeout))
+		check, cancel := context.WithTimeout(ctx, mon.core.Pace().Stretch(quorumCheckTimeout))
 		defer cancel()
 		defer context.AfterFunc(mon.core.Changing, cancel)()
 		if mon.core.MetaShard().ReadIndex(check) == nil {

@@ -36,7 +36,8 @@ func kafkaNodes(nodes []base.NodeID) []int32 {
 // otherwise lastLeader. fresh reports that the shard has not elected its first leader, but can.
 func (mon *Monitor) advertisedLeader(img *raftmeta.Image, shard base.ShardID) (at routing.Leadership, fresh bool) {
 	fresh = mon.core.Leaders.Newest(shard).Node == 0 // read first, because a leader may be elected in between
-	if at = mon.ifOnline(img, mon.lastLeader(shard)); at.Node != 0 {
+	at = mon.ifOnline(img, mon.lastLeader(shard))
+	if at.Node != 0 {
 		return at, false
 	}
 	s := img.Shard(shard)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/leadership"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/raftmeta"
@@ -70,13 +71,10 @@ func (mon *Monitor) replaceLeader(raft *replication.Shard, suspect base.NodeID) 
 	}
 }
 
-// successors returns the replicas that may take over a shard from its leader, in preference order.
+// successors returns the replicas that campaign for a shard whose leader has died, in the order in which they do.
 func (mon *Monitor) successors(img *raftmeta.Image, s *raftmeta.Shard, leader base.NodeID) (ids []base.ReplicaID) {
-	nodes, _ := mon.disks.VotersWithSpace(img, s.ID) // a shard that rejects records still needs a leader
-	for _, node := range nodes {
-		if r, ok := s.On(node); ok && node != leader {
-			ids = append(ids, r.ID)
-		}
+	for _, r := range leadership.Successors(img, mon.core.Fitness.Table(), s.ID, leader) {
+		ids = append(ids, r.ID)
 	}
 	return ids
 }

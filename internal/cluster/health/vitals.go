@@ -13,38 +13,36 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// newVitals returns the source of the core's health signal, and registers the call that it serves.
+// newVitals returns the detector of sick nodes, and registers the call that it serves.
 func newVitals(mon *Monitor) *vitals.Monitor {
 	c := mon.core
-	v := vitals.NewMonitor(vitals.Options{Self: c.Self, Dir: c.Dir, Node: vitalsNode{mon}, Signal: &c.Vitals, Faults: c.Faults})
+	v := vitals.NewMonitor(vitals.Options{Self: c.Self, Dir: c.Dir, Node: vitalsNode{mon}, Faults: c.Faults, Judged: mon.judge})
 	c.Handle(rpc.KindVitals, rpc.ToMembers, rpc.JSONHandler(v.Serve))
 	return v
 }
 
-// runVitals runs the health signal until the node closes or fails. It reports the deposed leaders of the local
-// replicas, and has the local leaders follow the signal.
+// runVitals runs the detector of sick nodes until the node closes or fails. It tells the detector whenever a local replica
+// loses its leader.
 func (mon *Monitor) runVitals() {
 	ctx, cancel := context.WithCancel(mon.core.Ctx)
 	defer cancel()
 	defer context.AfterFunc(mon.core.Failing, cancel)()
 	mon.tasks.Go(func() { mon.vitals.Run(ctx) })
 	var leaders map[base.ShardID]base.NodeID
-	for judged := mon.core.Vitals.Next(); ; {
+	for {
 		elected, before := mon.core.Leaders.Next(), leaders
 		leaders = make(map[base.ShardID]base.NodeID)
 		var deposed []base.NodeID
 		for _, sh := range mon.core.Shards.All() {
-			leader, _, _ := sh.Raft.Leader() // not the table, which also has hearsay
-			if leaders[sh.ID] = mon.core.NodeOf(sh.ID, leader); before[sh.ID] != 0 && before[sh.ID] != leaders[sh.ID] {
-				deposed = append(deposed, before[sh.ID])
+			leader, _, _ := sh.Raft.Leader() // not Core.Leaders, which also has hearsay
+			leaders[sh.ID] = mon.core.NodeOf(sh.ID, leader)
+			if last := before[sh.ID]; last != 0 && last != leaders[sh.ID] {
+				deposed = append(deposed, last)
 			}
 		}
 		mon.vitals.Deposed(ctx, deposed)
 		select {
 		case <-elected:
-		case <-judged:
-			judged = mon.core.Vitals.Next()
-			kickLeaders(mon.core)
 		case <-ctx.Done():
 			return
 		}
@@ -71,8 +69,7 @@ func (n vitalsNode) Exchange(ctx context.Context, with base.NodeID, own vitals.S
 	return s, err
 }
 
-// Behind confirms the controller's last response, which may be old. It ignores replicas that are being built or
-// replaced, and those without a leader to follow, unless a cut link may hide the leader.
+// Behind confirms the controller's last response, which may be old.
 func (n vitalsNode) Behind(ctx context.Context) vitals.Symptom {
 	if n.disks.stalled(n.core.Self) {
 		return vitals.FullDisk
@@ -82,10 +79,17 @@ func (n vitalsNode) Behind(ctx context.Context) vitals.Symptom {
 		if sh == nil || s == nil {
 			continue
 		}
-		if n.core.Leaders.Get(id).Node == 0 && !slices.ContainsFunc(s.Replicas, func(r raftmeta.Replica) bool { return n.isCutOff(r.Node) }) {
+		// A replica that is being built or replaced is expected to lag.
+		if r, ok := s.On(n.core.Self); !ok || r.State != raftmeta.ReplicaVoter {
 			continue
 		}
-		if r, ok := s.On(n.core.Self); ok && r.State == raftmeta.ReplicaVoter && sh.Raft.ReadIndex(ctx) != nil {
+		// So is one without a leader to follow, unless the shard may have a leader behind a cut link.
+		cutOff := n.CutOff()
+		mayHaveLeader := slices.ContainsFunc(s.Replicas, func(r raftmeta.Replica) bool { return slices.Contains(cutOff, r.Node) })
+		if n.core.Leaders.Get(id).Node == 0 && !mayHaveLeader {
+			continue
+		}
+		if sh.Raft.ReadIndex(ctx) != nil {
 			return vitals.Lagging
 		}
 	}
@@ -99,18 +103,15 @@ func (n vitalsNode) Unsteady() []base.NodeID { return n.links.Unsteady() }
 func (n vitalsNode) Congested() []base.NodeID { return n.links.Congested() }
 
 func (n vitalsNode) CutOff() []base.NodeID {
-	return slices.DeleteFunc(n.Peers(), func(id base.NodeID) bool { return !n.isCutOff(id) })
-}
-
-func (n vitalsNode) isCutOff(id base.NodeID) bool {
-	return n.links.CutAmong([]base.NodeID{n.core.Self, id}, true)
+	cuts := n.links.Cuts()
+	return slices.DeleteFunc(n.Peers(), func(id base.NodeID) bool { return !cuts.Among(n.core.Self, id) })
 }
 
 func (n vitalsNode) Writes() *base.Meter { return n.core.Store.LogSyncs() }
 
 // Sync spares a full disk, whose last space the probes would use up.
 func (n vitalsNode) Sync() error {
-	if err := n.disks.Full(n.core.Self); err != nil {
+	if err := n.disks.fullError(n.core.Self); err != nil {
 		return err
 	}
 	return n.core.Store.ProbeSync()

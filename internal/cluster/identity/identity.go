@@ -90,7 +90,8 @@ func Load(s *store.Store, dir string, cfg Config) (id Identity, err error) {
 			return err
 		}
 		if ok {
-			if id, err = Parse(v); err != nil {
+			id, err = Parse(v)
+			if err != nil {
 				return err
 			}
 			member := id.ClusterID != "" || id.Rejoins

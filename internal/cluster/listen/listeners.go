@@ -163,20 +163,6 @@ func MissingListener(img *raftmeta.Image, node raftmeta.NodeID) string {
 	return ""
 }
 
-// PreferListeners returns order from its first eligible node that misses no listener, if the first node
-// misses one.
-func PreferListeners(img *raftmeta.Image, order []raftmeta.NodeID) []raftmeta.NodeID {
-	if len(order) == 0 || MissingListener(img, order[0]) == "" {
-		return order
-	}
-	for i, node := range order {
-		if b := img.Broker(node); b != nil && b.Eligible() && MissingListener(img, node) == "" {
-			return order[i:]
-		}
-	}
-	return order
-}
-
 // Alerts describes the live nodes that the clients of some listener cannot reach.
 func Alerts(img *raftmeta.Image) (alerts []string) {
 	var live []*raftmeta.Broker

@@ -106,7 +106,8 @@ func CheckCertificate(c *core.Config) error {
 		}
 		var bad *engine.ConfigError
 		for i := range conf.Certificates {
-			if bad = certificateError(conf, &conf.Certificates[i], a.field, host); bad == nil {
+			bad = certificateError(conf, &conf.Certificates[i], a.field, host)
+			if bad == nil {
 				break
 			}
 		}

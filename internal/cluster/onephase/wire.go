@@ -55,7 +55,8 @@ type wireOffsets struct {
 func (r *request) encode() (b []byte, err error) {
 	var more []byte
 	if len(r.Acks) > 0 || r.Offsets != nil || len(r.AheadMax) > 0 {
-		if more, err = json.Marshal(r.extras); err != nil {
+		more, err = json.Marshal(r.extras)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -82,7 +83,8 @@ func decodeRequest(b []byte) (r *request, err error) {
 	if more := d.Bytes(); d.Failed() || len(more) > 0 && json.Unmarshal(more, &r.extras) != nil {
 		return nil, errRequest
 	}
-	if r.commit, err = store.DecodeShardCommit(d.Rest()); err != nil {
+	r.commit, err = store.DecodeShardCommit(d.Rest())
+	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errRequest, err)
 	}
 	return r, nil

@@ -75,7 +75,8 @@ func (f *shareForwarder) send(ctx context.Context, node base.NodeID, p *core.Par
 	}
 	ctx, cancel := rpc.AttemptContext(ctx)
 	defer cancel()
-	if body, err = f.core.Transport.Ask(ctx, f.core.RaftAddr(node), rpc.KindShare, body); err != nil {
+	body, err = f.core.Transport.Ask(ctx, f.core.RaftAddr(node), rpc.KindShare, body)
+	if err != nil {
 		return reply, p.CallError(err)
 	}
 	if len(body) < 8 {
@@ -129,11 +130,13 @@ func (f *shareForwarder) serve(ctx context.Context, from base.NodeID, body []byt
 		req.notify = func() { f.notify(from, waiter) }
 	}
 	reply, err := f.serveRequest(ctx, &req)
-	if reply.Err = rpc.EncodeError(err); reply.Err != nil && reply.Err.Kind == "" {
+	reply.Err = rpc.EncodeError(err)
+	if reply.Err != nil && reply.Err.Kind == "" {
 		return nil, &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	id := binary.BigEndian.AppendUint64(nil, rand.Uint64())
-	if body, err = reply.appendTo(slices.Clip(id)); err != nil || len(body) <= replyPartBytes {
+	body, err = reply.appendTo(slices.Clip(id))
+	if err != nil || len(body) <= replyPartBytes {
 		return body, err
 	}
 	head := append(binary.BigEndian.AppendUint64(nil, req.Call), id...)
@@ -194,7 +197,8 @@ func (f *shareForwarder) notify(node base.NodeID, waiter uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	due, sending := f.due[node]
-	if f.due[node] = append(due, waiter); !sending {
+	f.due[node] = append(due, waiter)
+	if !sending {
 		f.tasks.Go(func() { f.sendNotifications(node) })
 	}
 }
@@ -205,7 +209,8 @@ func (f *shareForwarder) sendNotifications(node base.NodeID) {
 	for {
 		f.mu.Lock()
 		req := notifyRequest{f.due[node]}
-		if f.due[node] = nil; len(req.Waiters) == 0 {
+		f.due[node] = nil
+		if len(req.Waiters) == 0 {
 			delete(f.due, node)
 			f.mu.Unlock()
 			return

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/coordinator"
@@ -74,12 +75,13 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 	case exchange:
 		r := share.Request{Request: req.Request, Acks: req.Acks, Independent: req.Independent, Leave: req.Leave, Notify: req.notify}
 		node, _ := coordinator.NodeOfMember(r.Member.ID)
-		if r.MaxRecords > 0 && h.withholdsJobs(subscription{group, p.Topic.Name}, node, r.Member.Embedded && h.shuns(node)) {
+		if r.MaxRecords > 0 && h.withholdsJobs(subscription{group, p.Topic.Name}, node, r.Member.Embedded && !h.core.May(node, fitness.TakeLocks)) {
 			return exchangeWithoutJobs(ctx, local, r)
 		}
 		reply.result, err = exchangeAt(ctx, local, r)
 	case hold:
-		if reply.Hold, err = local.Hold(ctx, req.Request.Member, req.Owner, req.Acks); err == nil {
+		reply.Hold, err = local.Hold(ctx, req.Request.Member, req.Owner, req.Acks)
+		if err == nil {
 			err = backend.checkHold(reply.Hold)
 		}
 	case alter:
@@ -99,12 +101,6 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 		err = fmt.Errorf("operation %q on a share partition is not supported by this version", req.Op)
 	}
 	return reply, err
-}
-
-// shuns reports whether a node is the last choice for jobs. While all disks are slow, a request takes far longer than
-// sickDelay, which then gives the healthy nodes no head start.
-func (h *shareHost) shuns(node base.NodeID) bool {
-	return h.core.Shunned.Has(node) || h.core.Vitals.Sick(node) && h.core.Vitals.SlowQuorum()
 }
 
 // askedMax is how long a request for jobs shows that a queue has a member that can take them.
@@ -128,7 +124,8 @@ func (h *shareHost) withholdsJobs(s subscription, node base.NodeID, shunned bool
 // exchangeWithoutJobs applies a worker's acknowledgements, and makes it ask for jobs again after a pause.
 func exchangeWithoutJobs(ctx context.Context, local *share.Local, r share.Request) (reply shareReply, err error) {
 	r.MaxRecords, r.Notify = 0, nil
-	if reply.result, err = exchangeAt(ctx, local, r); err != nil {
+	reply.result, err = exchangeAt(ctx, local, r)
+	if err != nil {
 		return reply, err
 	}
 	reply.result.More = true

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/internal/cluster/coordinators"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
@@ -37,7 +38,7 @@ func NewRouter(c *core.Core, groups *coordinators.Groups, disks *health.Disks, m
 	q := &Router{core: c, groups: groups}
 	q.shares = shareHost{core: c, disks: disks, manager: manager, loaded: make(map[ledPartition]struct{}), asked: make(map[subscription]requests)}
 	q.forwarder = newShareForwarder(c, &q.shares, &q.tasks)
-	groups.OnNodeStart(func() { manager.ServerStarted(c.Vitals.Stretch(base.ReclaimTimeout)) })
+	groups.OnNodeStart(func() { manager.ServerStarted(c.Pace().Stretch(base.ReclaimTimeout)) })
 	c.Handle(rpc.KindShare, rpc.ToMembersOnceServing, q.forwarder.serve)
 	c.Handle(rpc.KindReplyPart, rpc.ToMembers, q.forwarder.serveReplyPart)
 	c.Handle(rpc.KindNotify, rpc.ToMembers, rpc.JSONHandler(q.forwarder.serveNotify))
@@ -156,7 +157,7 @@ func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Resul
 	}
 	ctx, cancel := l.router.core.RequestContext(ctx, core.Request{Timeout: exchangeTimeout})
 	defer cancel()
-	if c := l.router.core; acquiresForWorker && c.Vitals.Sick(c.Self) {
+	if c := l.router.core; acquiresForWorker && !c.May(c.Self, fitness.TakeWork) {
 		if err := base.Sleep(ctx, base.SystemClock{}, sickDelay); err != nil {
 			return share.Result{}, err
 		}

@@ -144,7 +144,8 @@ func (r *shareReply) decode(b []byte, acks int) error {
 		var d queue.Delivery
 		d.Offset, d.Timestamp, d.Lock = base.Offset(in.Varlong()), in.Varlong(), in.Varlong()
 		d.LeaderEpoch, d.Count, d.NumHeaders = base.LeaderEpoch(in.Varint()), int(in.Varint()), int(in.Varint())
-		if d.Attributes, d.Suspect = in.Int8(), in.Bool(); d.Suspect {
+		d.Attributes, d.Suspect = in.Int8(), in.Bool()
+		if d.Suspect {
 			d.Losses, w.Losses = w.Losses, 0
 		}
 		d.Key, d.Value, d.RawHeaders, d.LastError = in.VarintBytes(), in.VarintBytes(), in.VarintBytes(), in.VarintString()

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/queue"
@@ -21,8 +22,8 @@ func (q *Router) NewWorkerID() string { return coordinator.NodeMemberID(q.core.S
 
 // Sickness implements engine.Queues.
 func (q *Router) Sickness() (sick, hung bool, changed <-chan struct{}) {
-	changed = q.core.Vitals.Next()
-	return q.core.Vitals.Sick(q.core.Self), q.core.Hung(), changed
+	changed = q.core.Fitness.Next()
+	return !q.core.May(q.core.Self, fitness.TakeWork), !q.core.May(q.core.Self, fitness.TrustItsMetadata), changed
 }
 
 // followNodes ends the locks of the workers whose process has ended, until the node closes.
@@ -57,7 +58,8 @@ func (q *Router) runningEpochs() map[base.NodeID]base.RaftIndex {
 	fanout.Each(len(brokers), func(i int) { exited[i] = brokers[i].Fenced && q.refuses(brokers[i].ID) })
 	oldest := make(map[base.NodeID]base.RaftIndex)
 	for i, b := range brokers {
-		if oldest[b.ID] = b.Epoch; exited[i] {
+		oldest[b.ID] = b.Epoch
+		if exited[i] {
 			oldest[b.ID]++
 		}
 	}

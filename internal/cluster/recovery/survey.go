@@ -27,7 +27,8 @@ func (r *recovery) loadState() error {
 	case !ok:
 		return r.refuse("directory belongs to a standalone Log, which has no quorum to lose: open it as it is")
 	}
-	if r.id, err = identity.Parse(v); err != nil {
+	r.id, err = identity.Parse(v)
+	if err != nil {
 		return err
 	}
 	_, pending, err := r.store.Get(ForgetSetting)
@@ -90,7 +91,8 @@ func (r *recovery) checkLost(ctx context.Context) error {
 		r.lost = append(r.lost, id)
 	}
 	slices.Sort(r.lost)
-	if r.lost = slices.Compact(r.lost); len(r.lost) == 0 {
+	r.lost = slices.Compact(r.lost)
+	if len(r.lost) == 0 {
 		return fmt.Errorf("no lost node specified; the cluster has %s", NodeList(slices.Sorted(maps.Keys(addrs))))
 	}
 	if left, certain := survivingQuorum(img, r.lost); certain {
@@ -262,7 +264,8 @@ func (r *recovery) survey() error {
 			continue // a new replica that is still empty
 		}
 		out := RemainingShard{Shard: s.ID, Replica: here.ID, Standing: stand}
-		if out.Partitions, err = r.partitions(img, s.ID); err != nil {
+		out.Partitions, err = r.partitions(img, s.ID)
+		if err != nil {
 			return err
 		}
 		f.Shards = append(f.Shards, out)

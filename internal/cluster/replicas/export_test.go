@@ -11,8 +11,8 @@ const PreferredLeaderDelay = preferredLeaderDelay
 
 func (mgr *Manager) ApplyImage(img *raftmeta.Image) { mgr.applyImage(img) }
 
-func (mgr *Manager) Follows(ctx context.Context, id base.ShardID, r raftmeta.Replica) (bool, error) {
-	return mgr.shards.Get(id).follows(ctx, r)
+func (mgr *Manager) CheckReady(ctx context.Context, id base.ShardID, r raftmeta.Replica) error {
+	return mgr.checkReady(ctx, mgr.shards.Get(id).Raft.Shard, r)
 }
 
 // ReconcileAsNewLeader stops a shard's reconciliation loop, and reconciles its partitions with img once.

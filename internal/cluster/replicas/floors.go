@@ -35,7 +35,8 @@ func (mgr *Manager) saveFloors(write func(changes map[string][]uint64) error) {
 		case <-mgr.core.Ctx.Done():
 			closing = true
 		}
-		if maps.Copy(unsaved, mgr.core.Floors.TakeChanges()); len(unsaved) == 0 {
+		maps.Copy(unsaved, mgr.core.Floors.TakeChanges())
+		if len(unsaved) == 0 {
 			continue
 		}
 		// unsaved cannot keep growing: the deletion of a topic reaches this node only through the same store.

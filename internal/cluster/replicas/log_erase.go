@@ -25,9 +25,10 @@ const (
 func (lr *LogRetainer) CatchUp(ctx context.Context, partitions []base.PartitionID, report step.Reporter) error {
 	current, knowsTopics := make(map[*managedShard]bool), false
 	return report.Await(ctx, "waiting for replicas to catch up", erasePatience, func() (left []string, err error) {
-		ctx, cancel := context.WithTimeout(ctx, lr.core.Vitals.Stretch(rpc.Timeout))
+		ctx, cancel := context.WithTimeout(ctx, lr.core.Pace().Stretch(rpc.Timeout))
 		defer cancel()
-		if knowsTopics = knowsTopics || lr.core.CatchUp(ctx) == nil; !knowsTopics {
+		knowsTopics = knowsTopics || lr.core.CatchUp(ctx) == nil
+		if !knowsTopics {
 			return []string{"the metadata has no reachable leader"}, nil
 		}
 		shards := slices.DeleteFunc(lr.shardsOf(partitions), func(s *managedShard) bool { return current[s] })
@@ -88,7 +89,8 @@ func (lr *LogRetainer) ReleaseLogs(ctx context.Context, partitions []base.Partit
 	for i, s := range shards {
 		s.erasing.Add(1)
 		defer s.erasing.Add(-1)
-		if upTo[i], err = lr.core.Store.AppliedIndex(s.ID); err != nil && s.ctx.Err() == nil {
+		upTo[i], err = lr.core.Store.AppliedIndex(s.ID)
+		if err != nil && s.ctx.Err() == nil {
 			return err
 		}
 	}
@@ -102,7 +104,8 @@ func (lr *LogRetainer) ReleaseLogs(ctx context.Context, partitions []base.Partit
 				failed = s.compactLogTo(ctx, upTo[i])
 				first, _, err = s.Raft.RetainedLog()
 			}
-			if states[i], failures[i] = "", nil; s.ctx.Err() == nil && (err != nil || first <= upTo[i]) { // a removed replica has no log
+			states[i], failures[i] = "", nil
+			if s.ctx.Err() == nil && (err != nil || first <= upTo[i]) { // a removed replica has no log
 				states[i], failures[i] = fmt.Sprintf("the log of shard %d begins at index %d", s.ID, first), cmp.Or(err, failed)
 			}
 		})

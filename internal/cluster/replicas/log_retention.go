@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/health"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
@@ -25,7 +25,6 @@ import (
 type LogRetainer struct {
 	core     *core.Core
 	replicas *Manager
-	disks    *health.Disks
 	tasks    core.Tasks
 
 	// retainedBytes is the space held back by the Raft logs that retain entries for other replicas.
@@ -35,8 +34,8 @@ type LogRetainer struct {
 }
 
 // NewLogRetainer returns a LogRetainer.
-func NewLogRetainer(c *core.Core, replicas *Manager, disks *health.Disks) *LogRetainer {
-	return &LogRetainer{core: c, replicas: replicas, disks: disks}
+func NewLogRetainer(c *core.Core, replicas *Manager) *LogRetainer {
+	return &LogRetainer{core: c, replicas: replicas}
 }
 
 // Start starts releasing log entries.
@@ -114,7 +113,7 @@ func (lr *LogRetainer) LogReaders(ctx context.Context, id base.ShardID, first ba
 	// A replica on a full disk may be unable to store the entries, and a Raft snapshot omits what
 	// was deleted.
 	others := slices.DeleteFunc(slices.Clone(meta.Replicas), func(r raftmeta.Replica) bool {
-		return r.Node == lr.core.Self || !r.State.Runs() || lr.disks.Full(r.Node) != nil
+		return r.Node == lr.core.Self || !r.State.Runs() || !lr.core.May(r.Node, fitness.StoreRecords)
 	})
 	replies := make([]*progressReply, len(others))
 	var probes sync.WaitGroup
@@ -136,7 +135,7 @@ func (lr *LogRetainer) LogReaders(ctx context.Context, id base.ShardID, first ba
 	if s.erasing.Load() > 0 {
 		limit = min(limit, eraseRetainMax)
 	}
-	now, full := time.Now(), lr.disks.Full(lr.core.Self) != nil
+	now, full := time.Now(), !lr.core.May(lr.core.Self, fitness.StoreRecords)
 	known := make(map[base.ReplicaID]logReader, len(others))
 	var indexes []base.RaftIndex
 	for i, r := range others {
@@ -148,7 +147,8 @@ func (lr *LogRetainer) LogReaders(ctx context.Context, id base.ShardID, first ba
 			reader = logReader{applied: first - 1} // until it responds, it may need the whole log
 		}
 		reader.observe(replies[i], own, now)
-		if reader.fenced = fenced; !fenced.IsZero() && fenced.Before(reader.stalled) {
+		reader.fenced = fenced
+		if !fenced.IsZero() && fenced.Before(reader.stalled) {
 			reader.stalled = fenced
 		}
 		known[r.ID] = reader
@@ -278,7 +278,7 @@ var errRetainLimit = errors.New("too little free disk space; the replicas will r
 // retainLimit returns the space that the retained logs may hold back.
 func (lr *LogRetainer) retainLimit() int64 {
 	switch room := lr.core.Raft.Room(); {
-	case lr.disks.Full(lr.core.Self) != nil:
+	case !lr.core.May(lr.core.Self, fitness.StoreRecords):
 		return 0
 	case room < 0:
 		return retainBytesDefault
@@ -333,7 +333,8 @@ func (s *managedShard) releaseSpace(ctx context.Context, bytesMin int64) error {
 		return err
 	}
 	if bytes < bytesMin {
-		if index, err = s.agedIndex(); err != nil || index == 0 {
+		index, err = s.agedIndex()
+		if err != nil || index == 0 {
 			return err
 		}
 	}

@@ -25,7 +25,6 @@ type Manager struct {
 	core     *core.Core
 	joiner   *join.Joiner
 	health   *health.Monitor
-	disks    *health.Disks
 	repairer *repair.Repairer
 	tasks    core.Tasks
 
@@ -45,8 +44,8 @@ type Manager struct {
 }
 
 // NewManager returns a Manager, and registers the calls that it serves.
-func NewManager(c *core.Core, joiner *join.Joiner, health *health.Monitor, disks *health.Disks, repairer *repair.Repairer) *Manager {
-	mgr := &Manager{core: c, joiner: joiner, health: health, disks: disks, repairer: repairer,
+func NewManager(c *core.Core, joiner *join.Joiner, health *health.Monitor, repairer *repair.Repairer) *Manager {
+	mgr := &Manager{core: c, joiner: joiner, health: health, repairer: repairer,
 		arrivals: newArrivals(), again: make(chan struct{}, 1), adopted: make(chan struct{}, 1), verify: make(chan struct{}, 1), leftovers: true}
 	mgr.forcer.core, mgr.forcer.manager = c, mgr
 	c.Handle(rpc.KindProgress, rpc.ToMembers, rpc.JSONHandler(mgr.serveProgress))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
+	"github.com/leatlog/leat/internal/cluster/leadership"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -25,32 +26,46 @@ func (mgr *Manager) nextStep(ctx context.Context, raft *replication.Shard, meta 
 	if leader, _, ok := raft.Leader(); ok {
 		members.Leader = leader
 	}
-	ranked := *meta // a hung node is not fenced, and would never take over
-	ranked.Preferred = mgr.fittestFirst(meta.Preferred, meta.ID)
+	// NextStep hands the leadership to the first working voter in the preferred order. That could be a node whose disk hangs,
+	// which is not fenced and would never take over. So the order begins with the rank.
+	table, ranked := mgr.core.Fitness.Table(), *meta
+	ranked.Preferred = nil
+	for _, r := range leadership.Rank(mgr.core.Machine.Image(), table, meta.ID) {
+		ranked.Preferred = append(ranked.Preferred, r.Node)
+	}
+	ranked.Preferred = append(ranked.Preferred, meta.Preferred...)
 
+	// Each check below is more expensive than the one before, and runs only if the step so far would drop a voter. A voter
+	// that fails a check counts as down, and the step is chosen again.
 	var cause error
 	isMetadata := meta.Kind == raftmeta.ShardMetadata
 	members.Down, cause = mgr.downVoters(ctx, meta, m, isMetadata && slices.ContainsFunc(meta.Replicas, departs))
 	step := raftmeta.NextStep(&ranked, members)
 	if !isMetadata && departs(step.Replica) && slices.Contains(members.Voters, step.Replica.ID) {
+		// The nodes of the other voters must respond, and have applied the latest metadata.
 		members.Down, cause = mgr.downVoters(ctx, meta, m, true)
 		step = raftmeta.NextStep(&ranked, members)
 	}
 	if dropped, ok := droppedVoter(meta, members, step); ok && !isMetadata {
+		// Their replicas must run.
 		stopped, err := mgr.stoppedVoters(ctx, meta, members, dropped)
 		members.Down, cause = append(members.Down, stopped...), errors.Join(cause, err)
 		step = raftmeta.NextStep(&ranked, members)
 	}
 	if dropped, ok := droppedVoter(meta, members, step); ok && !isMetadata {
+		// One of them must have an intact copy of the data.
 		if intact, err := mgr.hasIntactCopy(ctx, meta, members, dropped); !intact {
 			step, cause = raftmeta.Step{}, err
 		}
 	}
-	// A corrupt leader without a successor removes itself, and the others must then elect one.
-	if r := step.Replica; step.Kind == raftmeta.StepPropose && r.ID == members.Leader && r.State == raftmeta.ReplicaDamaged &&
-		mgr.cutAmongOthers(r.Node, meta.ID, false) {
+	// A corrupt leader without a successor removes itself. The others must then elect one, and so must reach each other.
+	r := step.Replica
+	removesItself := step.Kind == raftmeta.StepPropose && r.ID == members.Leader && r.State == raftmeta.ReplicaDamaged
+	others := slices.DeleteFunc(mgr.core.Machine.Image().LeaderPreference(meta.ID), func(n base.NodeID) bool { return n == r.Node })
+	if removesItself && table.Cuts().Among(others...) {
 		step, cause = raftmeta.Step{}, errCut
 	}
+
 	if step.Kind != raftmeta.StepNone || cause == nil {
 		mgr.blocked.end(meta.ID)
 	} else if mgr.blocked.due(meta, mgr.core.Machine.Image().Index()) {

@@ -35,16 +35,10 @@ func TestLeadershipTransferRequiresServingFollower(t *testing.T) {
 			r, ok := img.Shard(p.Shard).On(other.Core.Self)
 			require.True(t, ok)
 			require.Equal(t, raftmeta.ReplicaVoter, r.State)
-			follows := func() bool {
-				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-				defer cancel()
-				ok, err := leader.Parts.Replicas.Follows(ctx, p.Shard, r)
-				require.NoError(t, err)
-				return ok
-			}
-			require.Eventually(t, follows, 5*time.Second, 10*time.Millisecond)
+			check := func() error { return leader.Parts.Replicas.CheckReady(t.Context(), p.Shard, r) }
+			require.Eventually(t, func() bool { return check() == nil }, 5*time.Second, 10*time.Millisecond)
 			other.Core.SetServing(false)
-			require.False(t, follows())
+			require.ErrorContains(t, check(), "does not serve clients")
 			other.Core.SetServing(true)
 		}
 	})

@@ -37,37 +37,10 @@ type progressReply struct {
 	Unverified bool `json:"unverified,omitempty"`
 }
 
-// follows reports whether a replica recognizes this leader and its node accepts requests. A
-// transfer to a replica that has only just started would leave the shard leaderless until the
-// transfer times out.
-func (s *managedShard) follows(ctx context.Context, r raftmeta.Replica) (bool, error) {
-	leader, term, ok := s.Raft.Leader()
-	if !ok || leader != s.Replica {
-		return false, nil
-	}
-	reply, err := rpc.Ask[progressReply](ctx, s.core.Transport, s.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{Shard: s.ID, Replica: r.ID})
-	return reply.Serves && reply.Leader == leader && reply.Term == term, err
-}
-
 // pollTimeout is the time after which a candidate for a leadership counts as unreachable. A call on a new connection takes
 // up to four round trips.
 func (mgr *Manager) pollTimeout() time.Duration {
-	return 500*time.Millisecond + 4*mgr.core.Vitals.RoundTrip()
-}
-
-// readyToLead returns a function that checks whether a replica has applied everything that this
-// node has.
-func (mgr *Manager) readyToLead(id base.ShardID, r raftmeta.Replica) func(context.Context) (bool, error) {
-	return func(ctx context.Context) (bool, error) {
-		ctx, cancel := context.WithTimeout(ctx, mgr.pollTimeout())
-		defer cancel()
-		own, err := mgr.core.Applied(id)
-		if err != nil {
-			return false, err
-		}
-		reply, err := rpc.Ask[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{Shard: id, Replica: r.ID})
-		return err == nil && reply.Applied >= own, err
-	}
+	return 500*time.Millisecond + 4*mgr.core.Pace().RoundTrip
 }
 
 // promotion is the pending promotion of an observer.
@@ -83,13 +56,6 @@ func (p *promotion) awaited(s *raftmeta.Shard, latest base.RaftIndex) base.RaftI
 		*p = promotion{s.Version, latest}
 	}
 	return p.index
-}
-
-// caughtUp reports whether a replica has applied minIndex and is within caughtUpEntries of this
-// node.
-func (mgr *Manager) caughtUp(ctx context.Context, id base.ShardID, r raftmeta.Replica, minIndex base.RaftIndex) (bool, error) {
-	reply, near, err := mgr.progressOf(ctx, id, r)
-	return near && reply.Applied >= minIndex, err
 }
 
 // progressOf asks a replica for its progress. near is set if it is within caughtUpEntries of this node.
@@ -139,7 +105,9 @@ func checkApplied(applied, index base.RaftIndex) error {
 // serveProgress returns the progress of a local replica.
 func (mgr *Manager) serveProgress(_ context.Context, req progressRequest) (progressReply, error) {
 	s := mgr.shards.Get(req.Shard)
-	if own := req.Shard == raftmeta.MetadataShard && mgr.joiner.MetaReplica() == req.Replica || s != nil && s.Replica == req.Replica; !own {
+	isMetadata := req.Shard == raftmeta.MetadataShard && mgr.joiner.MetaReplica() == req.Replica
+	isData := s != nil && s.Replica == req.Replica
+	if !isMetadata && !isData {
 		return progressReply{}, replication.ErrShardStopped
 	}
 	at, err := mgr.core.Applied(req.Shard)

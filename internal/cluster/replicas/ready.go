@@ -3,13 +3,13 @@ package replicas
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
@@ -25,11 +25,11 @@ func (mgr *Manager) CheckCaughtUp(ctx context.Context) error {
 	if b := img.Broker(mgr.core.Self); b != nil && b.Fenced {
 		return mgr.core.OrClosed(fmt.Errorf("%w: node %d is fenced", engine.ErrNotReady, mgr.core.Self))
 	}
-	check, cancel := context.WithTimeout(ctx, mgr.core.Vitals.Stretch(readyLagMax))
+	check, cancel := context.WithTimeout(ctx, mgr.core.Pace().Stretch(readyLagMax))
 	defer cancel()
 	defer context.AfterFunc(mgr.core.Changing, cancel)()
 	// A ReadIndex that needs the vote of one of these nodes says nothing about this one.
-	unwell := slices.AppendSeq(mgr.health.LastReports().Hung(0), maps.Keys(mgr.core.Vitals.All()))
+	unwell := mgr.core.Fitness.Table().Unable(fitness.Replicate | fitness.ServeReads)
 	unwell = slices.DeleteFunc(unwell, func(n base.NodeID) bool { return n == mgr.core.Self })
 	var behind atomic.Int64
 	var checks sync.WaitGroup

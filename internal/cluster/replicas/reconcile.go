@@ -11,7 +11,6 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -84,6 +83,8 @@ func (s *managedShard) reconcile(ctx context.Context) (again bool, err error) {
 	_, term, _ := s.Raft.Leader()
 	floor, above := s.core.Floors.Above(s.ID, term)
 	if above && floor.Due() {
+		// A deleted topic has been created again in this shard, whose term is lower than that of its former shard. Kafka
+		// clients remember the former term as the leader epoch, and would take this leader for a stale one.
 		if s.Raft.IsLeader() || time.Since(floor.Since) >= floorWait {
 			s.Raft.RaiseTerm(floor.Term)
 		}
@@ -116,6 +117,8 @@ func (s *managedShard) reconcileRoles(ctx context.Context, img *raftmeta.Image) 
 	if left {
 		return true, nil
 	}
+	// A move continues even if no fitter voter is ready. The preferred leader may be among the replicas that it builds, and
+	// returns only afterwards.
 	if meta.Moving() {
 		return true, errors.Join(stuck, s.manager.Advance(ctx, s.Raft.Shard, meta))
 	}
@@ -145,8 +148,11 @@ func (s *managedShard) reconcilePartitions(ctx context.Context, img *raftmeta.Im
 	var missing, extra []base.PartitionID
 	if last.img != nil && last.additions == additions {
 		missing, extra = changedPartitions(raftmeta.Delta{From: last.img, To: img}, s.ID)
-	} else if missing, extra, err = s.comparePartitions(img); err != nil {
-		return err
+	} else {
+		missing, extra, err = s.comparePartitions(img)
+		if err != nil {
+			return err
+		}
 	}
 	newest := img
 	if len(missing) > 0 {
@@ -179,7 +185,8 @@ func (s *managedShard) reconcilePartitions(ctx context.Context, img *raftmeta.Im
 		}
 		work.Go(func() error { return s.Raft.DropPartition(ctx, id) })
 	}
-	if err = work.Wait(); err == nil && matches {
+	err = work.Wait()
+	if err == nil && matches {
 		s.matched = matchedImage{img, additions + uint64(len(missing))}
 	}
 	return err
@@ -228,56 +235,6 @@ func changedPartitions(d raftmeta.Delta, shard base.ShardID) (added, removed []b
 // partitionChangesMax is how many partitions are created or dropped at a time.
 const partitionChangesMax = 64
 
-// restorePreferredLeader transfers leadership to the first node in the shard's preference order
-// that is live and fit and, if possible, has all listeners.
-func (s *managedShard) restorePreferredLeader(ctx context.Context, img *raftmeta.Image) (again bool, err error) {
-	order := slices.DeleteFunc(img.LeaderPreference(s.ID), func(n base.NodeID) bool { return s.manager.fitness(n, s.ID) != fit })
-	if order = listen.PreferListeners(img, order); len(order) == 0 || order[0] == s.core.Self {
-		s.transferTarget = 0
-		return false, nil
-	}
-	if b := img.Broker(order[0]); b == nil || !b.Eligible() {
-		s.transferTarget = 0
-		return false, nil
-	}
-	// Without a healthy majority, a slow node is not sick. Each transfer to it would leave the shard without a leader,
-	// and then without its coordinators, for many fsyncs. A leader that some clients cannot reach is worse.
-	if s.core.Vitals.HasSlowDisk(order[0]) && listen.MissingListener(img, s.core.Self) == "" {
-		s.transferTarget = 0
-		return true, nil
-	}
-	r, ok := img.Shard(s.ID).On(order[0])
-	if !ok || r.State != raftmeta.ReplicaVoter {
-		return false, nil
-	}
-	if ready, err := s.canTakeOver(ctx, r); err != nil || !ready {
-		return true, err
-	}
-	// A node that has just restarted is still busy for a moment.
-	now := s.core.Clock.Now()
-	if s.transferTarget != r.ID {
-		s.transferTarget, s.targetReadySince = r.ID, now
-	}
-	if now.Sub(s.targetReadySince) < preferredLeaderDelay {
-		return true, nil
-	}
-	s.transferTarget = 0 // whatever the outcome, the next transfer waits again
-	return true, s.Raft.Transfer(ctx, r.ID, s.manager.readyToLead(s.ID, r))
-}
-
-// canTakeOver reports whether a replica is not known to be corrupt, has caught up with this leader and
-// recognizes it as the leader.
-func (s *managedShard) canTakeOver(ctx context.Context, r raftmeta.Replica) (bool, error) {
-	if reply, near, err := s.manager.progressOf(ctx, s.ID, r); !near || reply.Corrupt {
-		return false, err
-	}
-	return s.follows(ctx, r)
-}
-
-// preferredLeaderDelay is how long the preferred replica must be ready before leadership is
-// transferred back to it.
-const preferredLeaderDelay = 2 * time.Second
-
 // Advance performs the next step of a reassignment of a shard that this node leads.
 func (mgr *Manager) Advance(ctx context.Context, raft *replication.Shard, meta *raftmeta.Shard) error {
 	m, err := raft.Membership(ctx)
@@ -294,41 +251,52 @@ func (mgr *Manager) Advance(ctx context.Context, raft *replication.Shard, meta *
 		}
 		return raft.AddNonVoting(ctx, step.Replica.ID, mgr.core.RaftAddr(step.Replica.Node), m.Version)
 	case raftmeta.StepPromote:
-		least := base.RaftIndex(1)
-		if meta.Kind == raftmeta.ShardMetadata {
-			least = mgr.promotion.awaited(meta, mgr.core.Machine.Image().Index())
-		} else if sh := mgr.shards.Get(meta.ID); sh != nil {
-			if least, err = mgr.core.Applied(meta.ID); err != nil {
-				return err
-			}
-			least = sh.promotion.awaited(meta, least)
-		}
-		near, err := mgr.caughtUp(ctx, meta.ID, step.Replica, least)
-		if err != nil {
-			return err
-		}
-		if !near {
-			raft.Heard(step.Replica.ID)
-			return nil
-		}
-		return raft.Promote(ctx, step.Replica.ID, mgr.core.RaftAddr(step.Replica.Node), m.Version)
+		return mgr.promote(ctx, raft, meta, step.Replica, m)
 	case raftmeta.StepRemove:
 		return raft.RemoveReplica(ctx, step.Replica.ID, m.Version)
 	case raftmeta.StepTransfer:
-		return raft.Transfer(ctx, step.Replica.ID, mgr.readyToLead(meta.ID, step.Replica))
+		return mgr.transfer(ctx, raft, step.Replica)
 	case raftmeta.StepPropose:
-		res, _, err := mgr.core.Propose(ctx, step.Command)
-		if err == nil {
-			if err = res.Err(); errors.Is(err, raftmeta.Stale) {
-				err = nil // lost a race with another proposal
-			}
-		}
-		if err == nil {
-			_, err = mgr.core.Machine.Wait(ctx, res.Index)
-		}
-		return err
+		return mgr.proposeStep(ctx, step.Command)
 	}
 	return nil
+}
+
+// promote gives an observer its vote if it has caught up, and otherwise does nothing.
+func (mgr *Manager) promote(ctx context.Context, raft *replication.Shard, meta *raftmeta.Shard, r raftmeta.Replica, m replication.Membership) error {
+	least := base.RaftIndex(1)
+	if meta.Kind == raftmeta.ShardMetadata {
+		least = mgr.promotion.awaited(meta, mgr.core.Machine.Image().Index())
+	} else if sh := mgr.shards.Get(meta.ID); sh != nil {
+		own, err := mgr.core.Applied(meta.ID)
+		if err != nil {
+			return err
+		}
+		least = sh.promotion.awaited(meta, own)
+	}
+	reply, near, err := mgr.progressOf(ctx, meta.ID, r)
+	if err != nil {
+		return err
+	}
+	if !near || reply.Applied < least {
+		raft.Heard(r.ID)
+		return nil
+	}
+	return raft.Promote(ctx, r.ID, mgr.core.RaftAddr(r.Node), m.Version)
+}
+
+// proposeStep records a step of a move in the metadata, and waits until this node has applied it.
+func (mgr *Manager) proposeStep(ctx context.Context, cmd raftmeta.Command) error {
+	res, _, err := mgr.core.Propose(ctx, cmd)
+	if err != nil {
+		return err
+	}
+	// A stale step has lost a race with another proposal. The next one is chosen from the newer metadata.
+	if err := res.Err(); err != nil && !errors.Is(err, raftmeta.Stale) {
+		return err
+	}
+	_, err = mgr.core.Machine.Wait(ctx, res.Index)
+	return err
 }
 
 // rebuildBytes is the shard size from which a new replica is built from a Raft snapshot instead of

@@ -104,7 +104,8 @@ func (f *Floors) Created(topic string, partition int32, shard base.ShardID) (del
 			f.shards = make(map[base.ShardID]Floor)
 		}
 		s, now := f.shards[shard], time.Now()
-		if s.Term = terms[partition]; now.Sub(s.Since) >= raiseTime {
+		s.Term = terms[partition]
+		if now.Sub(s.Since) >= raiseTime {
 			debt := max(s.rested.Sub(now), 0) + raiseInterval
 			delay = max(debt-raiseBurst*raiseInterval, 0)
 			s.rested, s.Since = now.Add(debt), now.Add(delay)

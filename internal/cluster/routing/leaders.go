@@ -126,7 +126,8 @@ func (t *Leaders) setLocked(l Leadership) {
 	if t.by == nil {
 		t.by, t.lost = make(map[base.ShardID]Leadership), make(map[base.ShardID]time.Time)
 	}
-	if t.by[l.Shard] = l; l.Node != 0 {
+	t.by[l.Shard] = l
+	if l.Node != 0 {
 		delete(t.lost, l.Shard)
 	} else if t.lost[l.Shard].IsZero() {
 		t.lost[l.Shard] = time.Now()
@@ -144,7 +145,8 @@ func (t *Leaders) LeaderlessFor(shard base.ShardID) time.Duration {
 }
 
 func (t *Leaders) announceLocked() {
-	if t.changed.Fire(); t.Changed != nil {
+	t.changed.Fire()
+	if t.Changed != nil {
 		t.Changed()
 	}
 }

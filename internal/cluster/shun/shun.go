@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -19,8 +18,6 @@ import (
 )
 
 const (
-	// Interval is the time between calls of Update.
-	Interval = time.Second
 	// punctualTime is how long a node must respond in time before it is no longer shunned. It covers two probes.
 	punctualTime = 5 * time.Second
 	// transferTime is how long the node has to transfer its leaderships. Its followers then ignore it, and elect another.
@@ -45,14 +42,8 @@ type Cluster interface {
 	Replaceable(base.NodeID) []base.ShardID
 }
 
-// Set holds the shunned peers. The zero value has none. It is safe for concurrent use, but calls of Update must not overlap.
-type Set struct{ state atomic.Pointer[state] }
-
-// state is immutable.
-type state struct {
-	periods map[base.NodeID]period
-	ignored map[base.ShardID]base.NodeID
-}
+// Set holds the shunned peers. The zero value has none. It is not safe for concurrent use.
+type Set struct{ periods map[base.NodeID]period }
 
 // period is when a node was first shunned, and last late.
 type period struct{ began, late time.Time }
@@ -60,49 +51,45 @@ type period struct{ began, late time.Time }
 // faultKey identifies a shunned node in a statelog.Log.
 type faultKey base.NodeID
 
-func (s *Set) load() state {
-	if current := s.state.Load(); current != nil {
-		return *current
+// Update returns the shunned peers, and the shards that should now drop the Raft messages of such a peer. Call it about
+// once a second, or more often.
+func (s *Set) Update(c Cluster, faults *statelog.Log, now time.Time) (shunned []base.NodeID, ignored map[base.ShardID]base.NodeID) {
+	if s.periods == nil {
+		s.periods = make(map[base.NodeID]period)
 	}
-	return state{}
-}
-
-// Has reports whether a node is shunned. It should then get no jobs, and take no locks.
-func (s *Set) Has(node base.NodeID) bool {
-	_, ok := s.load().periods[node]
-	return ok
-}
-
-// Len returns the number of shunned nodes.
-func (s *Set) Len() int { return len(s.load().periods) }
-
-// Ignores reports whether to drop a node's Raft messages to a shard.
-func (s *Set) Ignores(node base.NodeID, shard base.ShardID) bool {
-	return node != 0 && s.load().ignored[shard] == node
-}
-
-// Update shuns a late node once it is unfit, and for as long as it is late: being fenced and being sick alternate, with gaps.
-// A node that does not reach a majority in time shuns no other, since the fault is its own or everyone's.
-func (s *Set) Update(c Cluster, faults *statelog.Log, now time.Time) {
-	next := state{make(map[base.NodeID]period), make(map[base.ShardID]base.NodeID)}
-	maps.Copy(next.periods, s.load().periods)
-	for _, node := range slices.DeleteFunc(c.Late(), func(base.NodeID) bool { return !c.ReachesMajority() }) {
-		if p, ok := next.periods[node]; ok {
-			next.periods[node] = period{p.began, now}
+	var late []base.NodeID
+	if c.ReachesMajority() { // otherwise the fault is this node's own, or everyone's
+		late = c.Late()
+	}
+	for _, node := range late {
+		// A late node is fenced at one moment and sick at another, with gaps in between. So it must be unfit only at the
+		// beginning, and then stays shunned for as long as it is late.
+		if p, ok := s.periods[node]; ok {
+			s.periods[node] = period{p.began, now}
 		} else if c.Unfit(node) {
-			next.periods[node] = period{now, now}
+			s.periods[node] = period{now, now}
 			faults.Begin(slog.LevelWarn, faultKey(node), "", errLate, "node responds too late; denying it locks, jobs and leaderships", "peer", node)
 		}
 	}
-	for node, p := range next.periods {
+
+	ignored = make(map[base.ShardID]base.NodeID)
+	for node, p := range s.periods {
 		if now.Sub(p.late) >= punctualTime {
-			delete(next.periods, node)
+			delete(s.periods, node)
 			faults.End(faultKey(node))
-		} else if phase := now.Sub(p.began) % ignorePeriod; phase >= transferTime && phase < transferTime+ignoreTime {
+			continue
+		}
+		if p.ignores(now) {
 			for _, shard := range c.Replaceable(node) {
-				next.ignored[shard] = node
+				ignored[shard] = node
 			}
 		}
 	}
-	s.state.Store(&next)
+	return slices.Sorted(maps.Keys(s.periods)), ignored
+}
+
+// ignores reports whether the node's followers should ignore it at this point of the period.
+func (p period) ignores(now time.Time) bool {
+	phase := now.Sub(p.began) % ignorePeriod
+	return phase >= transferTime && phase < transferTime+ignoreTime
 }

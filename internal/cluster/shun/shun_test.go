@@ -43,10 +43,10 @@ func TestUpdate(t *testing.T) {
 			var got, logged strings.Builder
 			faults := statelog.New(slog.New(slog.NewTextHandler(&logged, nil)), base.SystemClock{})
 			for i, second := range tc.seconds {
-				s.Update(states[second], faults, time.Unix(int64(i), 0))
-				require.Equal(t, s.Len() == 1, s.Has(2))
-				require.False(t, s.Has(3) || s.Ignores(3, 7) || s.Ignores(2, 8) || s.Ignores(0, 8))
-				got.WriteByte("Is."[slices.Index([]bool{s.Ignores(2, 7), s.Has(2), true}, true)])
+				shunned, ignored := s.Update(states[second], faults, time.Unix(int64(i), 0))
+				require.Subset(t, []base.NodeID{2}, shunned)
+				require.Subset(t, map[base.ShardID]base.NodeID{7: 2}, ignored)
+				got.WriteByte("Is."[slices.Index([]bool{len(ignored) > 0, len(shunned) > 0, true}, true)])
 			}
 			require.Equal(t, tc.want, got.String())
 			require.Equal(t, strings.Contains(tc.want, "s"), strings.Contains(logged.String(), "peer=2"), logged.String())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/tx/turn"
@@ -40,7 +41,8 @@ var errTurnHeld = fmt.Errorf("%w: another node has the turn for the row", store.
 
 // serveTurn does not confirm that this node leads: the turns of a former leader only have no effect.
 func (ad *Admission) serveTurn(ctx context.Context, req turnRequest) (turnReply, error) {
-	if ad.endStaleTurns(); ad.core.Shunned.Has(req.ID.Node) {
+	ad.endStaleTurns()
+	if !ad.core.May(req.ID.Node, fitness.TakeLocks) {
 		return turnReply{}, fmt.Errorf("node %d has poor contact with node %d, and could not use a turn in time", req.ID.Node, ad.core.Self)
 	}
 	t := ad.turns.Find(func(o *turnOwner) bool { return o.turnID == req.ID })
@@ -51,7 +53,8 @@ func (ad *Admission) serveTurn(ctx context.Context, req turnRequest) (turnReply,
 		return turnReply{}, nil
 	}
 	if t == nil {
-		if t = ad.turns.Enter(req.Claim.Merge(nil), &turnOwner{turnID: req.ID, lease: req.Lease}); t == nil {
+		t = ad.turns.Enter(req.Claim.Merge(nil), &turnOwner{turnID: req.ID, lease: req.Lease})
+		if t == nil {
 			return turnReply{}, fmt.Errorf("turn queue of node %d is full", ad.core.Self)
 		}
 	}
@@ -73,7 +76,7 @@ func (ad *Admission) serveTurn(ctx context.Context, req turnRequest) (turnReply,
 
 // leaseOf returns how long a turn may last under the current conditions. That of a fenced node is not stretched.
 func (ad *Admission) leaseOf(o *turnOwner) time.Duration {
-	stretch := ad.core.Vitals.Stretch
+	stretch := ad.core.Pace().Stretch
 	if b := ad.core.Machine.Image().Broker(o.Node); b != nil && b.Fenced {
 		return min(o.lease, turn.LeaseMax)
 	}
@@ -89,7 +92,7 @@ func (ad *Admission) endStaleTurns() {
 	for now := time.Now(); ; {
 		t := ad.turns.Find(func(o *turnOwner) bool {
 			granted := o.granted.Load()
-			return ad.core.Shunned.Has(o.Node) || granted != nil && now.Sub(*granted) > ad.leaseOf(o)
+			return !ad.core.May(o.Node, fitness.TakeLocks) || granted != nil && now.Sub(*granted) > ad.leaseOf(o)
 		})
 		if t == nil {
 			return
@@ -123,7 +126,7 @@ func (ad *Admission) checkTurn(from base.NodeID, in base.PartitionID, reads *sto
 // AdmitTransaction is the leader's check of a node that writes in an update's transaction. Until that ends, it blocks its
 // rows and the readers of committed records.
 func (ad *Admission) AdmitTransaction(from base.NodeID) error {
-	if ad.core.Shunned.Has(from) {
+	if !ad.core.May(from, fitness.TakeLocks) {
 		return fmt.Errorf("node %d has poor contact with node %d, and could not end its transaction in time", from, ad.core.Self)
 	}
 	return nil

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/appends"
 	"github.com/leatlog/leat/internal/cluster/coordinators"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/onephase"
 	"github.com/leatlog/leat/internal/cluster/queues"
 	"github.com/leatlog/leat/internal/cluster/routing"
@@ -366,7 +367,7 @@ func (cm *Committer) partitionsOf(ctx context.Context, batches []*engine.Append,
 // reachIfHung waits until the leaders of a transaction respond, if this node's disk hangs. Its metadata is then
 // stale, so it may never find a leader that has moved, and each attempt would lock the other rows until it times out.
 func (cm *Committer) reachIfHung(ctx context.Context, to []*core.Partition, unlocked validations) error {
-	if !cm.core.Hung() {
+	if cm.core.May(cm.core.Self, fitness.TrustItsMetadata) {
 		return nil
 	}
 	for _, p := range slices.AppendSeq(slices.Clone(to), maps.Keys(unlocked)) {
@@ -476,7 +477,7 @@ func (cm *Committer) awaitUpdate(ctx context.Context, batches []*engine.Append, 
 		}
 		if changed == nil {
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, cm.core.Vitals.Stretch(settleTimeout))
+			ctx, cancel = context.WithTimeout(ctx, cm.core.Pace().Stretch(settleTimeout))
 			defer cancel()
 			changed = make(chan struct{}, 1)
 		}

@@ -51,7 +51,7 @@ func (cm *Committer) LocksReads() bool { return true }
 
 // Stretch implements engine.Committer.
 func (cm *Committer) Stretch(timeout time.Duration) time.Duration {
-	return cm.core.Vitals.Stretch(timeout)
+	return cm.core.Pace().Stretch(timeout)
 }
 
 // TakeTurn implements engine.Committer. All nodes visit the shards in the same order, so their waits
@@ -73,7 +73,7 @@ func (cm *Committer) TakeTurn(ctx context.Context, r turn.Request) (release func
 		for granted := false; !granted; {
 			leader := cm.core.Leading(shard).Node
 			// A turn whose grant arrives after turnTimeout would block its rows, unused, for the whole lease.
-			tooFar := leader != cm.core.Self && cm.core.Vitals.RoundTrip() >= turnTimeout
+			tooFar := leader != cm.core.Self && cm.core.Pace().RoundTrip >= turnTimeout
 			if leader == 0 || tooFar || cm.core.Host.Draining().Err() != nil {
 				release()
 				return nil, false

@@ -59,7 +59,7 @@ func (cm *Committer) take(ctx context.Context) (*updater, error) {
 	fits := func(id string) bool { return !leadsAny || led[eventloop.PartitionFor(id, int32(len(parts)))] }
 	// A stretched timeout must not outlast this process. Other ids name no epoch, so that restarts reuse them.
 	var epoch base.RaftIndex
-	timeout := cm.core.Vitals.Stretch(updateTimeout)
+	timeout := cm.core.Pace().Stretch(updateTimeout)
 	if b := cm.core.Machine.Image().Broker(cm.core.Self); b != nil && timeout > updateTimeout {
 		epoch = b.Epoch
 	}
@@ -141,7 +141,7 @@ func (cm *Committer) end(ctx context.Context, u *updater, p txn.Producer, commit
 	var next txn.Producer
 	const finishing = true // a node that closes or has failed must still unlock its rows
 	err := cm.transactions.AskCoordinator(ctx, u.id, finishing, func(ctx context.Context, coord *txn.Coordinator) (err error) {
-		next, err = coord.End(ctx, txn.EndRequest{TransactionalID: u.id, Producer: p, Commit: commit, TV2: true, Settle: cm.core.Vitals.Stretch(settleTimeout)})
+		next, err = coord.End(ctx, txn.EndRequest{TransactionalID: u.id, Producer: p, Commit: commit, TV2: true, Settle: cm.core.Pace().Stretch(settleTimeout)})
 		return err
 	}, func(ctx context.Context, node base.NodeID) (err error) {
 		next.ID, next.Epoch, err = cm.core.Peers.EndTransaction(ctx, node, peer.EndRequest{TransactionalID: u.id, ProducerID: p.ID, Epoch: p.Epoch,

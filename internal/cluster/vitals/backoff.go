@@ -11,6 +11,19 @@ const (
 	forgetAfter = 30 * time.Minute
 )
 
+// verdict says why a node is sick while its backoff runs.
+type verdict struct {
+	symptom Symptom
+	backoff backoff
+}
+
+func (v *verdict) fail(symptom Symptom, now time.Time) {
+	if !v.backoff.running(now) { // one fault has several symptoms, and the first is closest to its cause
+		v.symptom = symptom
+	}
+	v.backoff.fail(now)
+}
+
 // backoff decides when a sick node returns.
 type backoff struct {
 	length time.Duration

@@ -17,11 +17,15 @@ func (j *judge) observeDistance(roundTrip time.Duration, now time.Time) {
 	near := j.count(func(p *peer) bool {
 		return p.current(now) && !p.status.Distant && p.status.RoundTrip < roundTrip/slowFactor
 	})
-	// An earlier version reports no round trip, and would return the leaderships.
+	// A node of release 0.4.0 reports no round trip, and would hand the leaderships straight back.
 	unknown := j.count(func(p *peer) bool { return p.legacy || p.current(now) && p.status.RoundTrip == 0 })
-	if roundTrip < slowMin || unknown > 0 || !j.isMajority(near) {
+	far := roundTrip >= slowMin && j.isMajority(near) && unknown == 0
+	if !far {
 		j.farSamples = 0
-	} else if j.farSamples = min(j.farSamples+1, distantSamples); j.farSamples == distantSamples {
+		return
+	}
+	j.farSamples = min(j.farSamples+1, distantSamples)
+	if j.farSamples == distantSamples {
 		j.distance.fail(now)
 	}
 }
@@ -38,13 +42,4 @@ func (j *judge) distant(now time.Time) (nodes []base.NodeID) {
 	}
 	slices.Sort(nodes)
 	return nodes
-}
-
-// isFar reports whether a node is distant and still has long round trips.
-func (j *judge) isFar(id base.NodeID, now time.Time) bool {
-	if id == j.self {
-		return j.distance.running(now) && j.last.roundTrip >= slowMin
-	}
-	p := j.peer(id)
-	return p.current(now) && p.status.Distant && p.status.RoundTrip >= slowMin
 }

@@ -28,8 +28,8 @@ func TestDistance(t *testing.T) {
 				require.Empty(t, c[1].Alerts(), "it may be a burst")
 				time.Sleep(10 * time.Second)
 				for _, n := range c {
-					require.Equal(t, tc.want, n.signal.allDistant())
-					require.Empty(t, n.signal.All())
+					require.Equal(t, tc.want, n.Verdicts().Distant)
+					require.Empty(t, n.sick())
 					require.False(t, n.status().Measured, "the disk is probed")
 				}
 			})

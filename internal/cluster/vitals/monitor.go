@@ -1,6 +1,7 @@
 package vitals
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,7 +41,7 @@ type Node interface {
 	Unsteady() []base.NodeID
 	// Congested returns the peers whose link does not carry in time what this node sends. It does not block.
 	Congested() []base.NodeID
-	// CutOff returns the running peers whose link with this node is cut or slow. It does not block.
+	// CutOff returns the running peers whose link with this node is cut. It does not block.
 	CutOff() []base.NodeID
 	// Writes returns the meter of the Raft log's fsyncs.
 	Writes() *base.Meter
@@ -53,16 +54,18 @@ type Options struct {
 	Self   base.NodeID
 	Dir    string
 	Node   Node
-	Signal *Signal // which the Monitor sets
 	Faults *statelog.Log
+	// Judged is called after each sample and each exchange, when the Verdicts may have changed. Calls can overlap.
+	Judged func()
 }
 
-// Monitor measures a node, compares it with its peers, and sets its Signal. It is safe for concurrent use.
+// Monitor measures a node, compares it with its peers, and publishes its Verdicts. It is safe for concurrent use.
 type Monitor struct {
 	o        Options
 	probes   base.Meter
 	lastSync atomic.Int64  // see Status.LastSync
 	probeNow chan struct{} // capacity 1; never closed
+	verdicts atomic.Pointer[Verdicts]
 
 	mu        sync.Mutex
 	judge     judge
@@ -73,8 +76,13 @@ type Monitor struct {
 
 // NewMonitor returns a Monitor that has no samples until Run.
 func NewMonitor(o Options) *Monitor {
-	return &Monitor{o: o, probeNow: make(chan struct{}, 1), judge: judge{self: o.Self, dir: o.Dir, peers: make(map[base.NodeID]*peer)}}
+	m := &Monitor{o: o, probeNow: make(chan struct{}, 1), judge: judge{self: o.Self, dir: o.Dir, peers: make(map[base.NodeID]*peer)}}
+	m.verdicts.Store(new(Verdicts))
+	return m
 }
+
+// Verdicts returns the latest verdicts. It does not block.
+func (m *Monitor) Verdicts() *Verdicts { return m.verdicts.Load() }
 
 // Run samples the node until ctx ends. It then waits for a running fsync.
 func (m *Monitor) Run(ctx context.Context) {
@@ -99,7 +107,7 @@ func (m *Monitor) Run(ctx context.Context) {
 	}
 }
 
-// scheduled returns the time once the goroutine has waited its turn for a CPU. Go runs a goroutine that a timer wakes
+// scheduled returns the time once the goroutine has waited for a CPU like any other. Go runs a goroutine that a timer wakes
 // ahead of the others, so the timer alone does not show that the host program keeps every CPU busy.
 func scheduled() time.Time {
 	runtime.Gosched()
@@ -118,7 +126,8 @@ func (m *Monitor) probe(ctx context.Context) {
 			began := m.probes.Begin()
 			err := m.o.Node.Sync()
 			m.lastSync.Store(int64(time.Since(began)))
-			if m.probes.End(began); err != nil {
+			m.probes.End(began)
+			if err != nil {
 				m.o.Faults.Logger().Debug("disk probe failed", "err", err) // the store reports a full or failed disk
 			}
 		}
@@ -140,14 +149,19 @@ func (m *Monitor) sample(ctx context.Context, scheduling time.Duration) (announc
 			s.fsync, s.probed = j.last.fsync, j.last.probed
 		}
 		j.observe(s, now)
+
+		// If the disk has long been slow, and so have those of the peers, further probes would only add to its load. They
+		// become rare, until a real write is fast again.
+		slowLikePeers := j.diskScore == scoreMax && j.score == 0
 		recovered := wrote && s.writes < slowMin && m.o.Node.Writes().Stalled() == 0
-		m.resting = !recovered && j.diskScore == scoreMax && j.score == 0 && now.Sub(m.probed) < slowProbeInterval
+		m.resting = slowLikePeers && !recovered && now.Sub(m.probed) < slowProbeInterval
 		if j.needsProbes(now) && !m.resting {
 			m.probed = now
 			base.Signal(m.probeNow)
 		}
-		news := j.suspicious(now) || len(j.verdicts(now))+len(j.declared(now))+len(j.poorContacts())+len(j.congested()) > 0 || s.roundTrip >= slowMin || j.distance.running(now)
-		news = news || len(j.slowDisks(now)) > 0 // only a poll shows whether a quorum is left without them
+
+		// One more status follows the last news, so that the peers learn at once that it is over.
+		news := j.hasNews(now)
 		announce, m.announced = news || m.announced, news
 	})
 	return announce
@@ -175,7 +189,9 @@ func (m *Monitor) poll(ctx context.Context, deposed []base.NodeID) {
 	for _, id := range m.o.Node.Peers() {
 		calls.Go(func() { m.exchange(limited, id) })
 	}
-	if calls.Wait(); ctx.Err() == nil && !m.stalled() {
+	calls.Wait()
+	// While this node's own disk stalls, Raft loses its leaders although they are fine.
+	if ctx.Err() == nil && !m.stalled() {
 		cut := m.o.Node.CutOff()
 		m.update(func(j *judge, now time.Time) { j.observePoll(deposed, cut, began, now) })
 	}
@@ -206,7 +222,7 @@ func (m *Monitor) Serve(_ context.Context, s Status) (Status, error) {
 func (m *Monitor) hear(s Status) {
 	m.update(func(j *judge, now time.Time) {
 		if s.Suspicious && !j.needsProbes(now) {
-			base.Signal(m.probeNow)
+			base.Signal(m.probeNow) // the peer's next sample needs this node's fsync time
 		}
 		j.hear(s, now)
 	})
@@ -227,40 +243,40 @@ type sickKey base.NodeID
 
 // update changes the judge, and then publishes and logs its verdicts.
 func (m *Monitor) update(change func(j *judge, now time.Time)) {
+	defer m.o.Judged()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	j, now := &m.judge, time.Now()
 	j.setLive(m.o.Node.Peers(), now)
 	change(j, now)
+
+	before, sick := m.Verdicts(), j.sick(now)
+	v := &Verdicts{Sick: sick.all, Acute: sick.acute, Distant: j.distant(now), SlowDirs: j.slowDirs(now),
+		RoundTrip: cmp.Or(j.last.roundTrip, before.RoundTrip), SlowQuorum: j.slowQuorum(m.stalled(), now), Doublings: j.doublings(now)}
+	m.verdicts.Store(v)
+	m.logLocked(before, v)
+}
+
+// logLocked logs the beginning and the end of each verdict.
+func (m *Monitor) logLocked(before, v *Verdicts) {
+	j := &m.judge
 	if message := "disk is slow"; j.slowDisk {
 		m.o.Faults.Begin(slog.LevelWarn, message, "", fmt.Errorf("an fsync takes %v", j.last.fsync.Round(time.Millisecond)), message, "dir", j.dir)
 	} else {
 		m.o.Faults.End(message)
 	}
-	if message := "node is distant; moving its leaderships to other nodes"; j.distance.running(now) {
+	if message := "node is distant; moving its leaderships to other nodes"; slices.Contains(v.Distant, j.self) {
 		m.o.Faults.Begin(slog.LevelWarn, message, "", fmt.Errorf("a round trip takes %v", j.last.roundTrip.Round(time.Millisecond)), message)
 	} else {
 		m.o.Faults.End(message)
 	}
-	m.o.Signal.setNodes(&m.o.Signal.distant, j.distant(now))
-	m.o.Signal.setNodes(&m.o.Signal.recovering, j.waiting(now))
-	slow := j.slowDisks(now)
-	m.o.Signal.slow.Store(&slow)
-	if j.last.roundTrip > 0 {
-		m.o.Signal.trip.Store(int64(j.last.roundTrip))
+	for id, why := range v.Sick {
+		if why != before.Sick[id] {
+			m.o.Faults.Begin(slog.LevelWarn, sickKey(id), string(why), errors.New(string(why)), "node is sick; moving its work to other nodes", "sick", id)
+		}
 	}
-	m.o.Signal.stretch.Store(j.stretch(now))
-	m.o.Signal.slowQuorum.Store(j.slowQuorum(m.stalled(), now))
-	before := m.o.Signal.All()
-	sick, _ := j.sick(now)
-	if !m.o.Signal.Set(sick) {
-		return
-	}
-	for id, why := range sick {
-		m.o.Faults.Begin(slog.LevelWarn, sickKey(id), string(why), errors.New(string(why)), "node is sick; moving its work to other nodes", "sick", id)
-	}
-	for id := range before {
-		if sick[id] == "" {
+	for id := range before.Sick {
+		if v.Sick[id] == "" {
 			m.o.Faults.End(sickKey(id))
 		}
 	}
@@ -268,13 +284,14 @@ func (m *Monitor) update(change func(j *judge, now time.Time)) {
 
 // Alerts describes the sick and the distant nodes. The texts are equal on all nodes, so that clients can merge them.
 func (m *Monitor) Alerts() (alerts []string) {
-	sick := m.o.Signal.All()
+	v := m.Verdicts()
+	sick := v.Sick
 	for _, id := range slices.Sorted(maps.Keys(sick)) {
 		if sick[id] != FullDisk { // which has its own alert
 			alerts = append(alerts, fmt.Sprintf("node %d is sick: %s; other nodes do its work until it has stayed healthy for a while", id, sick[id]))
 		}
 	}
-	for _, id := range m.o.Signal.allDistant() {
+	for _, id := range v.Distant {
 		alerts = append(alerts, fmt.Sprintf("node %d is distant: its round trips take %v or longer, so closer nodes lead; check its network unless it is meant to be remote", id, slowMin))
 	}
 	return alerts
@@ -282,19 +299,9 @@ func (m *Monitor) Alerts() (alerts []string) {
 
 // DiskAlerts is like Alerts for the slow disks, whether or not their nodes are sick.
 func (m *Monitor) DiskAlerts() (alerts []string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	now := time.Now()
-	dirs := map[base.NodeID]string{m.o.Self: m.judge.status(now).SlowDir}
-	for id, p := range m.judge.peers {
-		if p.current(now) {
-			dirs[id] = p.status.SlowDir
-		}
-	}
+	dirs := m.Verdicts().SlowDirs
 	for _, id := range slices.Sorted(maps.Keys(dirs)) {
-		if dirs[id] != "" {
-			alerts = append(alerts, fmt.Sprintf("slow disk: fsyncs in %s on node %d take %v or longer; check the volume and its I/O limits", dirs[id], id, alertMin))
-		}
+		alerts = append(alerts, fmt.Sprintf("slow disk: fsyncs in %s on node %d take %v or longer; check the volume and its I/O limits", dirs[id], id, alertMin))
 	}
 	return alerts
 }

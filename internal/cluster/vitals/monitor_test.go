@@ -27,7 +27,6 @@ type fakeCluster map[base.NodeID]*fakeNode
 type fakeNode struct {
 	*Monitor
 	all                     fakeCluster
-	signal                  Signal
 	writes                  base.Meter
 	fsync, stalledUntil, io atomic.Int64
 	roundTrip               atomic.Int64
@@ -35,6 +34,29 @@ type fakeNode struct {
 	unsteady, congested     atomic.Pointer[[]base.NodeID]
 	cutOff                  atomic.Pointer[[]base.NodeID]
 	unknown                 atomic.Uint64 // a peer that is missing from the node's metadata
+	watcher                 atomic.Pointer[func(*Verdicts)]
+}
+
+func (n *fakeNode) onVerdicts(watch func(*Verdicts)) { n.watcher.Store(&watch) }
+
+func (n *fakeNode) judged() {
+	if watch := n.watcher.Load(); watch != nil {
+		(*watch)(n.Verdicts())
+	}
+}
+
+// sick returns the nodes that n finds sick, or nil.
+func (n *fakeNode) sick() map[base.NodeID]Symptom {
+	if sick := n.Verdicts().Sick; len(sick) > 0 {
+		return sick
+	}
+	return nil
+}
+
+func (n *fakeNode) findsSick(id base.NodeID) bool { return n.sick()[id] != "" }
+
+func (n *fakeNode) findsRecovering(id base.NodeID) bool {
+	return n.findsSick(id) && n.Verdicts().Acute[id] == ""
 }
 
 func (n *fakeNode) Peers() (ids []base.NodeID) {
@@ -96,7 +118,7 @@ func run(t *testing.T, test func(t *testing.T, c fakeCluster)) {
 		c := make(fakeCluster)
 		for id := base.NodeID(1); id <= 5; id++ {
 			n := &fakeNode{all: c}
-			n.Monitor = NewMonitor(Options{Self: id, Dir: "/d", Node: n, Signal: &n.signal, Faults: statelog.New(slog.New(slog.DiscardHandler), base.SystemClock{})})
+			n.Monitor = NewMonitor(Options{Self: id, Dir: "/d", Node: n, Judged: n.judged, Faults: statelog.New(slog.New(slog.DiscardHandler), base.SystemClock{})})
 			c[id] = n
 		}
 		var tasks sync.WaitGroup
@@ -183,16 +205,16 @@ func TestVerdicts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, c fakeCluster) {
-				changed := c[3].signal.Next()
+				var accused atomic.Bool
+				c[3].onVerdicts(func(v *Verdicts) { accused.CompareAndSwap(false, len(v.Sick) > 0) })
 				tc.fault(c)
-				select {
-				case <-changed:
-					require.NotNil(t, tc.want, "sick: %v", c[3].signal.All())
-				case <-time.After(30 * time.Second):
+				for began := time.Now(); !accused.Load() && time.Since(began) < 30*time.Second; {
+					time.Sleep(interval / 10)
 				}
+				require.Equal(t, tc.want != nil, accused.Load(), "sick: %v", c[3].sick())
 				time.Sleep(3 * interval)
 				for _, n := range c {
-					require.Equal(t, tc.want, n.signal.All())
+					require.Equal(t, tc.want, n.sick())
 				}
 			})
 		})
@@ -205,7 +227,7 @@ func TestNodeWithPoorContactAccusesNoOther(t *testing.T) {
 			c.outage(1, 2, 1)
 			time.Sleep(backoffMin) // the last outage is a relapse, and so has a long backoff
 		}
-		require.Equal(t, map[base.NodeID]Symptom{1: Flapping}, c[3].signal.All())
+		require.Equal(t, map[base.NodeID]Symptom{1: Flapping}, c[3].sick())
 		for id, n := range c {
 			if n.unsteady.Store(&[]base.NodeID{2}); id == 2 {
 				n.unsteady.Store(&[]base.NodeID{1, 3, 4, 5})
@@ -213,7 +235,7 @@ func TestNodeWithPoorContactAccusesNoOther(t *testing.T) {
 		}
 		time.Sleep(10 * interval)
 		for _, n := range c {
-			require.Equal(t, map[base.NodeID]Symptom{2: PoorContact}, n.signal.All())
+			require.Equal(t, map[base.NodeID]Symptom{2: PoorContact}, n.sick())
 		}
 	})
 }
@@ -228,7 +250,7 @@ func TestCongestedNodeCountsNoOutages(t *testing.T) {
 		c[3].congested.Store(nil)
 		time.Sleep(2 * backoffMin)
 		c.outage(1, 2, 1)
-		require.Empty(t, c[4].signal.All())
+		require.Empty(t, c[4].sick())
 	})
 }
 
@@ -241,7 +263,7 @@ func TestRecurringSymptomAddsUp(t *testing.T) {
 				time.Sleep(3500 * time.Millisecond)
 				c.setFsync(0, 1)
 				time.Sleep(2 * interval)
-				sick = sick || c[2].signal.Sick(1)
+				sick = sick || c[2].findsSick(1)
 				time.Sleep(pause - 2*interval)
 			}
 			require.Equal(t, want, sick, "pauses of %v", pause)
@@ -254,11 +276,11 @@ func TestBackoffGrowsAndIsForgotten(t *testing.T) {
 		relapse := func() (seconds float64) {
 			c.setFsync(slow, 1)
 			time.Sleep(15 * time.Second)
-			require.True(t, c[2].signal.Sick(1))
+			require.True(t, c[2].findsSick(1))
 			c.setFsync(0, 1)
 			repaired := time.Now()
-			for changed := c[2].signal.Next(); c[2].signal.Sick(1); changed = c[2].signal.Next() {
-				<-changed // also when the node is only recovering
+			for c[2].findsSick(1) {
+				time.Sleep(interval / 10)
 			}
 			return time.Since(repaired).Seconds()
 		}
@@ -292,11 +314,11 @@ func TestRecoveringNodesYieldToASickOne(t *testing.T) {
 			}
 			fault(c)
 			for _, n := range c {
-				require.Equal(t, map[base.NodeID]Symptom{3: want}, n.signal.All())
+				require.Equal(t, map[base.NodeID]Symptom{3: want}, n.sick())
 			}
 			time.Sleep(2 * backoffMin)
 			for _, n := range c {
-				require.Equal(t, map[base.NodeID]Symptom{1: SlowDisk, 2: SlowDisk}, n.signal.All())
+				require.Equal(t, map[base.NodeID]Symptom{1: SlowDisk, 2: SlowDisk}, n.sick())
 			}
 		})
 	}
@@ -314,24 +336,16 @@ func TestEveryNodeKnowsWhoOnlyWaitsForItsBackoff(t *testing.T) {
 			time.Sleep(8 * interval)
 			c[2].congested.Store(nil)
 		},
-		"distance": func(c fakeCluster) {
-			c[1].roundTrip.Store(int64(slow))
-			time.Sleep(2 * distantSamples * interval)
-			c[1].roundTrip.Store(int64(time.Millisecond))
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, c fakeCluster) {
-				for _, n := range c {
-					n.roundTrip.Store(int64(time.Millisecond))
-				}
 				for range 2 { // the second backoff takes 40 s
 					fault(c)
-					require.False(t, c[3].signal.Recovering(1))
+					require.False(t, c[3].findsRecovering(1))
 					time.Sleep(backoffMin + 5*interval)
 				}
 				for id, n := range c {
-					require.True(t, n.signal.Recovering(1), "node %d", id)
+					require.True(t, n.findsRecovering(1), "node %d", id)
 				}
 			})
 		})
@@ -363,7 +377,7 @@ func TestSchedulingDelayIsRelative(t *testing.T) {
 		for range int(scoreMax) {
 			j.observe(sample{fsync: slow, probed: true, scheduling: slow}, now)
 		}
-		sick, _ := j.sick(now)
+		sick := j.sick(now).all
 		require.Equal(t, want, sick[1])
 		require.False(t, j.slowDisk)
 	}
@@ -373,8 +387,8 @@ func TestFencedNodeIsSickWhileItSaysSo(t *testing.T) {
 	j, now := judge{self: 1, peers: make(map[base.NodeID]*peer)}, time.Now()
 	j.hear(Status{Node: 3, Sick: map[base.NodeID]Symptom{3: SlowDisk, 2: Flapping}}, now)
 	j.setLive([]base.NodeID{2}, now)
-	sick, _ := j.sick(now)
+	sick := j.sick(now).all
 	require.Equal(t, map[base.NodeID]Symptom{3: SlowDisk}, sick)
-	sick, _ = j.sick(now.Add(statusLifetime))
+	sick = j.sick(now.Add(statusLifetime)).all
 	require.Empty(t, sick)
 }

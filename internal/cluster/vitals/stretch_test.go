@@ -10,7 +10,7 @@ import (
 )
 
 func TestStretchFollowsTheFastestQuorum(t *testing.T) {
-	for millis, want := range map[[3]time.Duration]int64{
+	for millis, want := range map[[3]time.Duration]int{
 		{1, 1, 1}: 0, {700, 1, 1}: 0, {1, 700, 1}: 0, {12000, 12000, 12000}: 0,
 		{3000, 1, 1}: 0, {3000, 3000, 3000}: 4, {8000, 8000, 8000}: 5,
 		{300, 300, 300}: 2, {700, 300, 1}: 2, {1, 700, 700}: 3, {700, 700, 700}: 3,
@@ -24,7 +24,7 @@ func TestStretchFollowsTheFastestQuorum(t *testing.T) {
 				own.hear(j.status(now), now)
 			}
 		}
-		require.Equal(t, want, own.stretch(now), "%d", millis)
+		require.Equal(t, want, own.doublings(now), "%d", millis)
 	}
 }
 
@@ -32,30 +32,29 @@ func TestHungDisksStretchNothing(t *testing.T) {
 	now, j := time.Unix(1000, 0), judge{self: 1, dir: "d"}
 	for waited := time.Second; waited < 2*hungMax; waited += time.Second {
 		j.observe(sample{fsync: waited, lastSync: time.Millisecond, probed: true}, now)
-		require.Zero(t, j.stretch(now), "after %v", waited)
+		require.Zero(t, j.doublings(now), "after %v", waited)
 	}
 }
 
 func TestSilentPeerIsInNoQuorum(t *testing.T) {
 	for name, tc := range map[string]struct {
-		fsync          time.Duration
-		silent, cutOff []base.NodeID
-		slow           bool
+		fsync  time.Duration
+		silent []base.NodeID
+		slow   bool
 	}{
 		"slow disk, peers not polled": {fsync: time.Second},
 		"slow disk, dead peer":        {fsync: time.Second, silent: []base.NodeID{2}, slow: true},
 		"fast disk, dead peer":        {fsync: time.Millisecond, silent: []base.NodeID{2}},
-		"slow disk, cut link":         {fsync: time.Second, silent: []base.NodeID{2}, cutOff: []base.NodeID{2}},
 		"slow disk, isolated":         {fsync: time.Second, silent: []base.NodeID{2, 3}},
 	} {
 		now, j := time.Unix(1000, 0), judge{self: 1, dir: "d", live: []base.NodeID{2, 3}, peers: make(map[base.NodeID]*peer)}
 		for range 20 {
-			j.observe(sample{fsync: tc.fsync, lastSync: tc.fsync, probed: true, cutOff: tc.cutOff}, now)
+			j.observe(sample{fsync: tc.fsync, lastSync: tc.fsync, probed: true}, now)
 		}
 		for _, id := range tc.silent {
 			j.peer(id).missed = now
 		}
 		require.Equal(t, tc.slow, j.slowQuorum(false, now), name)
-		require.Equal(t, tc.slow, j.stretch(now) > 0, name)
+		require.Equal(t, tc.slow, j.doublings(now) > 0, name)
 	}
 }

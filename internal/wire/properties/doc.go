@@ -11,7 +11,7 @@
 //
 // Special cases of single properties:
 //   - Whatever auto.leader.rebalance.enable says, leadership returns to a partition's preferred replica
-//     once that replica has caught up. A sick or distant node does not get leadership back.
+//     once that replica has caught up. A node that is sick, distant, full or at a cut link does not get leadership back.
 //   - In place of log.cleaner.enable, .threads and .dedupe.buffer.size, up to four compactions run at a
 //     time, with 32 MiB of memory each.
 //   - log.index.* and log.preallocate do not apply, because leat has no segment files.

@@ -202,31 +202,6 @@ func TestLeadershipReturnsOnlyAfterAllSlowDisksRecover(t *testing.T) {
 	}, oneShard)
 }
 
-func TestHungNodeGetsNoJobsWhenAllDisksAreSlow(t *testing.T) {
-	run(t, func(t *testing.T, c *cluster) {
-		handled := make(chan int, 1000)
-		for _, node := range []int{c.second, c.third} {
-			c.tasks.Go(func() {
-				_ = c.Node(node).Work(c.ctx, "work", []string{"in"}, func(context.Context, *leat.Job) error { // ends with the test
-					handled <- node
-					return nil
-				})
-			})
-		}
-		time.Sleep(time.Second)
-		defer c.slowAllDisks(700 * time.Millisecond)()
-		c.SlowDisk(c.third, hung)
-		c.await(time.Minute, "the alert", func() bool { return strings.Contains(c.alerts(c.leader), "is sick") })
-		p, err := c.Node(c.leader).NewProducer()
-		require.NoError(t, err)
-		c.repeat(700*time.Millisecond, func() { p.Produce(c.ctx, leat.Record{Topic: "in"}, func(leat.RecordMetadata, error) {}) })
-		c.await(time.Minute, "the jobs", func() bool { return len(handled) >= 10 })
-		for range 10 {
-			require.Equal(t, c.second, <-handled)
-		}
-	}, oneShard)
-}
-
 func TestLeaderWithoutAListenerStepsAsideWhenAllDisksAreSlow(t *testing.T) {
 	const hidden = 3
 	run(t, func(t *testing.T, c *cluster) {

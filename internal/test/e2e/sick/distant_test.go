@@ -63,3 +63,21 @@ func TestDistantNodeOnlyStopsLeading(t *testing.T) {
 		c.await(time.Minute, "the return", func() bool { return c.Leader("rows", 0) == c.leader && c.alerts(c.second) == "" })
 	})
 }
+
+func TestDistantNodeLeadsAcrossACutLink(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		defer c.Fast()
+		for _, peer := range []int{c.second, c.third} {
+			c.Slow(c.leader, peer, leattest.Link{Latency: 75 * time.Millisecond})
+		}
+		c.await(30*time.Second, "another leader", func() bool { return c.Leader("rows", 0) != c.leader })
+		c.Cut(c.second, c.third)
+		defer c.Heal()
+		time.Sleep(15 * time.Second)
+		for range 3 {
+			require.Equal(t, c.leader, c.Leader("rows", 0))
+			require.Less(t, max(c.update(c.second), c.update(c.third)), 5*time.Second)
+			time.Sleep(4 * time.Second)
+		}
+	})
+}

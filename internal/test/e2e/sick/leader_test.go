@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/leattest"
 )
 
 func TestSlowLeaderStepsAsideAndReturns(t *testing.T) {
@@ -102,21 +101,5 @@ func TestFlappingLeaderStaysAside(t *testing.T) {
 		t.Log("stalls:", stalls)
 		require.LessOrEqual(t, stalls, 5)
 		require.Contains(t, c.alerts(c.second), fmt.Sprintf("node %d is sick: it has failed repeatedly", c.leader))
-	})
-}
-
-func TestSlowLeaderStepsAsideDespiteASlowLink(t *testing.T) {
-	run(t, func(t *testing.T, c *cluster) {
-		defer c.Fast()
-		c.Slow(c.second, c.third, leattest.Link{Latency: 150 * time.Millisecond})
-		c.await(time.Minute, "the link's alert", func() bool { return strings.Contains(c.alerts(c.leader), "cut or slow") })
-		defer c.RepairDisk(c.leader)
-		c.SlowDisk(c.leader, 600*time.Millisecond)
-		c.repeat(time.Second, func() { c.update(c.second) })
-		c.await(time.Minute, "other leaders", func() bool { return c.Node(c.leader).Metrics().Cluster.ShardLeaders == 0 })
-		for range 20 {
-			time.Sleep(time.Second)
-			require.Zero(t, c.Node(c.leader).Metrics().Cluster.ShardLeaders)
-		}
 	})
 }

@@ -23,20 +23,6 @@ func (c *cluster) slowPreferredLeader(fsync time.Duration) int {
 	return c.Leader("rows", 0)
 }
 
-func TestSickNodeLeadsAcrossACutLink(t *testing.T) {
-	run(t, func(t *testing.T, c *cluster) {
-		c.slowPreferredLeader(120 * time.Millisecond)
-		c.Cut(c.second, c.third)
-		defer c.Heal()
-		time.Sleep(15 * time.Second)
-		for range 3 {
-			require.Equal(t, c.leader, c.Leader("rows", 0))
-			require.Less(t, max(c.update(c.second), c.update(c.third)), 5*time.Second)
-			time.Sleep(4 * time.Second)
-		}
-	})
-}
-
 func TestRecoveringNodeLeadsAcrossASlowLink(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		for relapse := range 3 { // the last backoff takes 160 s

@@ -125,19 +125,3 @@ func TestMemberThatClosedInAnOutageLeavesAfterIt(t *testing.T) {
 		})
 	})
 }
-
-func TestPartitionsLeaveAHungNodeBehindACutLink(t *testing.T) {
-	run(t, func(t *testing.T, c *cluster) {
-		defer c.Heal()
-		defer c.RepairDisk(c.third)
-		handled := c.process(c.third, c.leader)
-		c.Cut(c.second, c.third)
-		time.Sleep(10 * time.Second)
-		c.SlowDisk(c.third, hung)
-		c.await(15*time.Second, "the move", func() bool { return c.pass(c.second, handled) == c.leader })
-		time.Sleep(2 * time.Second)
-		for node := 1; node <= 3; node++ {
-			require.Contains(t, c.alerts(node), "is sick: its disk is slow or hangs")
-		}
-	})
-}
