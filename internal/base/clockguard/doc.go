@@ -1,25 +1,20 @@
-// Package clockguard provides the confirmed time, on which every deletion by age is based.
+// Package clockguard decides when data is old enough to delete, although the wall clock may be wrong.
 //
-// The confirmed time advances with monotonic time. When the wall clock advances further, through a step, a sleep or
-// downtime, the difference is a gap, which the confirmed time includes only after [Grace]. A step back applies at once,
-// and cancels the newest gaps. The state is stored with the data.
+// A Guard compares the wall clock with monotonic time. A difference of more than [Tolerance] is a jump. A jump while
+// the Log runs is a step. A jump ahead while the Log is closed, or while Linux is suspended, is downtime.
+// [Reading.Due] applies two rules:
 //
-// A clock that is behind produces timestamps that look old once it is corrected. A [Correction] remembers their range,
-// and likewise that of a clock that was ahead.
+//  1. The confirmed time is the lowest time that the readings of the last hour imply. A jump ahead therefore makes
+//     nothing due for [Grace], and a jump back applies at once. See window.go.
+//  2. A step ends a stretch of timestamps, and does not change their age. If the clock steps ahead by a year, a record
+//     that was an hour old is still an hour old, whichever of the two times was right. Downtime adds to the age,
+//     unless a step suggests that it was an error of the clock. See history.go.
 //
-// In a cluster, the confirmed time is the median of the nodes' confirmed times.
+// One case cannot be told from downtime: a clock that moves ahead while the Log is closed, to a time that the Guard has
+// no reason to doubt. Rule 1 then leaves an hour to set the clock back.
 //
-// A clock with neither an Elapsed method nor monotonic readings has no detectable steps, and is trusted.
+// In a cluster, both rules apply to the median of the nodes' clocks; see agreement.go and poll.go. A dialed Log uses
+// the readings of its server; see follow.go. The state is stored with the data; see stored.go and legacy.go.
 //
-// # Special cases
-//
-// While the disk is full, the grace period is only 15 minutes for an event that raises an alert: a forward step of over a
-// minute or, except on Linux, a sleep of over a minute. Other events then get no grace period.
-//
-// On Linux, even a correction days after the boot is safe for an open, standalone Log, under three conditions. The
-// correction is the clock's first forward jump since Open. At Open, the clock showed a time within an hour of the Log's
-// last shutdown. The machine has not slept for an hour or more since Open.
-//
-// After a jump back and its correction, leat may treat all data as newly written, and keep it for another full retention
-// period.
+// A clock with neither an Elapsed method nor monotonic readings has no detectable jumps, and is trusted.
 package clockguard

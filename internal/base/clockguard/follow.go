@@ -19,7 +19,8 @@ type followed struct {
 func (g *Guard) Follow(r Reading, age time.Duration) {
 	now, steady := g.source.read()
 	a := &agreement{wall: now.UnixMilli(), steady: steady}
-	if offset := r.Wall - a.wall; abs(offset) > (age + followSlack).Milliseconds() {
+	offset := r.Wall - a.wall
+	if abs(offset) > (age + followSlack).Milliseconds() { // a smaller difference may be the delay of the response
 		a.offset = offset
 	}
 	if abs(a.offset) > tolerance {

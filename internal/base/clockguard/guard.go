@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Guard keeps the confirmed time of one Log. It sets no timer on its clock, and is safe for concurrent use.
+// Guard applies the rules of the package for one Log. It sets no timer on its clock, and is safe for concurrent use.
 type Guard struct {
 	source  source
 	logger  *slog.Logger
@@ -19,19 +19,22 @@ type Guard struct {
 	started int64 // the monotonic time at New
 
 	wake     chan struct{} // asks Run for a poll or a Save; capacity 1, never closed
-	polling  chan struct{} // a mutex for polls, poll and decided; acquired before mu
+	polling  chan struct{} // a mutex for polls and poll; acquired before mu
 	poll     func(all bool) Poll
-	decided  int64                     // the monotonic time of the last decisive poll, or of New
-	agreed   atomic.Pointer[agreement] // nil before Join
+	agreed   atomic.Pointer[agreement] // nil before Join; a poll replaces it under mu, together with history
 	followed atomic.Pointer[followed]  // nil before Follow
 
-	mu     sync.Mutex
-	line   timeline
-	steady int64         // the monotonic time of line.Wall
-	slept  time.Duration // source.sleep at that time
-	swept  int64         // see Swept
-	steps  int           // of the wall clock, since New
-	saved  savedState
+	mu      sync.Mutex
+	window  window
+	history history
+	opened  history       // history before this machine's clock affected it; see apply
+	steady  int64         // the monotonic time of window.Wall and history.Wall
+	slept   time.Duration // source.slept at that time
+	swept   int64         // see Swept
+	steps   int           // of the wall clock or of the cluster's time, since New
+	saved   savedState
+	// uncounted is the last downtime that history took for a correction of the clock, and the monotonic time of that.
+	uncounted struct{ size, steady int64 }
 }
 
 // New returns a Guard that takes the clock's present time as confirmed, unless Load is called. logger may be nil.
@@ -40,56 +43,39 @@ func New(clock base.Clock, logger *slog.Logger) *Guard {
 		logger = slog.New(slog.DiscardHandler)
 	}
 	g := &Guard{source: newSource(clock), logger: logger, wake: make(chan struct{}, 1), polling: make(chan struct{}, 1)}
-	wall, steady := g.source.read()
-	g.line.Wall, g.steady, g.started, g.decided = wall.UnixMilli(), steady, steady, steady
-	g.swept = g.line.Wall
-	g.line.Uncorrected.include(g.line.Wall-tolerance, g.line.Wall)
-	g.slept, _ = g.source.sleep()
+	now, steady := g.source.read()
+	wall := now.UnixMilli()
+	g.window.Wall, g.history.Wall, g.swept = wall, wall, wall
+	g.opened = history{Wall: wall, Closed: true, New: true}
+	g.steady, g.started = steady, steady
+	g.slept = g.source.slept()
 	return g
 }
 
-// Read returns the confirmed time. After the clock of a cluster node has leapt, it waits for a poll.
+// Read returns the confirmed time and the corrections. After the clock of a cluster node has leapt, it waits for a poll.
 func (g *Guard) Read() Reading {
 	if f := g.followed.Load(); f != nil {
 		_, steady := g.source.read()
 		return f.at(steady)
 	}
-	r := g.read()
+	if a := g.agreed.Load(); a != nil {
+		now, steady := g.source.read()
+		if a.outdated(now.UnixMilli(), steady) {
+			g.renew(a)
+		}
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	t := &g.line
-	t.Ahead = t.Ahead.beyond(r.Confirmed)
-	// While the clock may be behind, true timestamps look like those of a clock that was ahead.
-	if a := g.agreed.Load(); len(t.Ahead) > 0 && (!t.mayBeBehind() || a != nil && !a.partial) {
-		r.Corrections = slices.Concat(r.Corrections, t.Ahead.beyond(r.Wall))
-	}
-	return r
-}
-
-func (g *Guard) read() Reading {
-	g.mu.Lock()
 	v := g.voteLocked()
-	steady := g.steady
-	r := Reading{Wall: v.Wall, Confirmed: v.Wall - v.lag(v.Full), Resumed: v.Wall - v.Age, Reached: v.Wall, Corrections: g.line.Corrections}
-	if s, ok := g.line.recentSetback(); ok {
-		r.Reached = max(r.Wall, s.Reached)
-	}
-	g.mu.Unlock()
+	r := Reading{Wall: v.Wall, Confirmed: v.Wall - v.lag(v.Full), Resumed: v.Wall - v.Age, Reached: v.Wall + g.window.shortfall()}
 	a := g.agreed.Load()
-	if a == nil {
-		return r
+	if a != nil {
+		r = a.overrule(r, g.steady)
 	}
-	if a.outdated(r.Wall, steady) {
-		g.renew(a)
+	r.Corrections = g.history.corrections(r.Wall)
+	if a != nil && len(a.borrowed) > 0 {
+		r.Corrections = slices.Concat(r.Corrections, a.borrowed)
 	}
-	// The clock may have stepped between the reading and the poll.
-	if a = g.agreed.Load(); a.outdated(r.Wall, steady) {
-		r.Wall = a.wall
-	}
-	if r.Wall += a.offset; a.offset != 0 || r.Reached < r.Wall {
-		r.Reached = r.Wall
-	}
-	r.Confirmed, r.Resumed = r.Wall-a.lag, a.resumed
 	return r
 }
 
@@ -116,57 +102,80 @@ func (g *Guard) Overdue(d time.Duration) bool {
 	return abs(now-g.swept) >= d.Milliseconds()
 }
 
-// observeLocked brings the timeline up to date.
-func (g *Guard) observeLocked() {
-	now, steady := g.source.read()
-	wall, t := now.UnixMilli(), &g.line
-	if g.source.trusted {
-		t.Wall, g.steady = wall, steady
-		return
-	}
-	t.run(steady - g.steady)
-	g.steady = steady
-	if wall-t.Wall > tolerance {
-		slept, known := g.source.sleep()
-		t.move(min(wall, t.Wall+(slept-g.slept).Milliseconds()), false)
-		g.slept = slept
-		if !known || g.agreed.Load() != nil { // the step may be a sleep, or an error that the other nodes outvote
-			t.Uncorrected = span{}
-		}
-		// A step soon after the start is a time server's first correction, unless it may be a sleep.
-		if ran := steady - g.started; wall-t.Wall > tolerance && (known && ran < grace || t.Wall < UnsetBefore) {
-			t.suspect(t.Wall - ran - tolerance)
-		}
-	}
-	if d := wall - t.Wall; abs(d) > tolerance {
-		g.logger.Warn("wall clock stepped", "by", duration(d))
-		g.steps++
-		base.Signal(g.wake)
-	}
-	t.move(wall, true)
-	if !g.source.manual && g.outdatedLocked() { // a test does not expect a write from advancing its clock
-		base.Signal(g.wake)
-	}
-}
-
-// Alerts describes a step of the clock during its grace period, or a disagreement with other nodes.
+// Alerts describes the steps of the last hour, or a disagreement with other nodes.
 func (g *Guard) Alerts() (alerts []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if a := g.agreed.Load(); a != nil && a.alert != "" {
 		return []string{a.alert}
 	}
-	if ahead := g.voteLocked().LagSteps; ahead > 0 {
-		alerts = append(alerts, fmt.Sprintf("clock stepped ahead by %v; unless it is corrected within an hour of the step, "+
-			"data that has expired by the new time is deleted", duration(ahead)))
+	g.observeLocked()
+	if ahead := g.window.lagSteps(); ahead > 0 {
+		alerts = append(alerts, fmt.Sprintf("clock stepped ahead by %v; check the system time. "+
+			"The step does not add to the age of data, so data may outlast its retention", duration(ahead)))
 	}
-	if s, ok := g.line.recentSetback(); ok && s.Reached-s.Low > tolerance {
-		alerts = append(alerts, fmt.Sprintf("clock stepped back by %v; check the system time", duration(s.Reached-s.Low)))
+	if back := g.window.shortfall(); back > tolerance {
+		alerts = append(alerts, fmt.Sprintf("clock stepped back by %v; check the system time", duration(back)))
+	}
+	if u := g.uncounted; u.size > 0 && g.steady-u.steady < grace {
+		alerts = append(alerts, fmt.Sprintf("clock may have been corrected while the Log was closed; "+
+			"%v of downtime does not add to the age of data, so data may outlast its retention", duration(u.size)))
 	}
 	return alerts
+}
+
+// observeLocked reads the clock, and brings the window and the history up to date.
+func (g *Guard) observeLocked() {
+	now, steady := g.source.read()
+	wall, ran := now.UnixMilli(), steady-g.steady
+	g.steady = steady
+	if g.source.trusted {
+		g.window.Wall = wall
+		return
+	}
+	g.window.run(ran)
+	g.history.run(ran)
+	g.opened.run(ran)
+	if jump := wall - g.window.Wall; jump > tolerance {
+		// Monotonic time stops while the machine is suspended. As much of the jump as the system has slept is downtime.
+		slept := g.source.slept()
+		asleep := min(jump, (slept - g.slept).Milliseconds())
+		g.slept = slept
+		g.window.move(g.window.Wall+asleep, false)
+		uncounted := g.history.move(g.history.Wall+asleep, ran, true)
+		g.noteUncountedLocked(uncounted)
+	}
+	if step := wall - g.window.Wall; abs(step) > tolerance {
+		g.logger.Warn("wall clock stepped", "by", duration(step))
+		g.noteStepLocked()
+	}
+	g.window.move(wall, true)
+	// A cluster node takes its timestamps from the cluster's time, so only polls show the steps that affect them.
+	if g.agreed.Load() == nil {
+		g.history.observe(wall, ran)
+	}
+	if !g.source.manual && g.outdatedLocked() { // a test does not expect a write from advancing its clock
+		base.Signal(g.wake)
+	}
+}
+
+// noteStepLocked asks for a Save that reaches the backup.
+func (g *Guard) noteStepLocked() {
+	g.steps++
+	base.Signal(g.wake)
+}
+
+func (g *Guard) noteUncountedLocked(downtime int64) {
+	if downtime > 0 {
+		g.uncounted.size, g.uncounted.steady = downtime, g.steady
+	}
 }
 
 // duration converts milliseconds for a message.
 func duration(ms int64) time.Duration {
 	return time.UnixMilli(ms).Sub(time.UnixMilli(0)).Round(time.Second) // Sub saturates
 }
+
+func near(a, b int64) bool { return abs(a-b) <= tolerance }
+
+func abs(d int64) int64 { return max(d, -d) }

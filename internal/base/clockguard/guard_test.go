@@ -94,7 +94,7 @@ func TestStepIsConfirmedAfterGrace(t *testing.T) {
 func TestFrequentSleep(t *testing.T) {
 	for _, awake := range []time.Duration{10 * time.Minute, 10 * time.Second} {
 		m, slept := newMachine(t, memStore{}), time.Duration(0)
-		m.source.sleep = func() (time.Duration, bool) { return slept, true }
+		m.source.slept = func() time.Duration { return slept }
 		for range 2000 {
 			slept += time.Hour
 			m.step(time.Hour)
@@ -170,7 +170,6 @@ func TestClockBehindKeepsLifetime(t *testing.T) {
 		},
 		"at the time of the shutdown": func(m *machine) time.Duration {
 			m.restart(0)
-			m.source.sleep = func() (time.Duration, bool) { return 0, true }
 			return 30 * day
 		},
 	} {
@@ -211,7 +210,6 @@ func TestTimestampsOfUnobservedStepKeepLifetime(t *testing.T) {
 
 func TestMistakenCorrectionKeepsNothing(t *testing.T) {
 	m := newMachine(t, memStore{})
-	m.source.sleep = func() (time.Duration, bool) { return 0, true }
 	m.step(year)
 	m.step(-year)
 	m.clock.Advance(day)
@@ -288,6 +286,8 @@ func TestClusterConfirmsDowntimeOfOneNode(t *testing.T) {
 
 func FuzzLoad(f *testing.F) {
 	f.Add([]byte(`{"wall":1,"gaps":[{"size":5,"age":2}],"setbacks":[{"reached":7}],"corrections":[{"to":3}],"steady":-4}`))
+	f.Add([]byte(storedBehind))
+	f.Add([]byte(`{"wall":1,"dip":{"depth":9},"history":{"wall":3,"setback":8,"stretches":[{"to":3,"by":-70000,"down":4}]}}`))
 	f.Fuzz(func(t *testing.T, value []byte) {
 		m := newMachine(t, memStore{existed: true, value: value})
 		m.Alerts()

@@ -5,17 +5,18 @@ import (
 	"time"
 )
 
-// Reading is what a Guard knows at one moment. All times are Unix milliseconds.
+// Reading is what a Guard knows at one moment. All times are Unix milliseconds. Its fields are part of the dial protocol.
 type Reading struct {
 	// Wall is the time of the wall clock, or of the other nodes if they outvote it.
 	Wall int64
-	// Confirmed is a time that has passed. It can move back, and is near 0 while nothing is confirmed. Compare
+	// Confirmed is a time that has passed, by rule 1 of the package. It can move back, and is near 0 while nothing is confirmed. Compare
 	// timestamps with it, but never store it as one.
 	Confirmed int64
 	// Resumed is when the newest gap ended. Monotonic time has measured the age of later timestamps.
 	Resumed int64
 	// Reached is Wall or, soon after a step back, the time without that step. Timestamps up to it are not in the future.
 	Reached int64
+	// Corrections translate the timestamps from before a step, by rule 2 of the package.
 	Corrections
 }
 
@@ -32,6 +33,7 @@ func (r Reading) Due(ms int64, age time.Duration) bool {
 // ConfirmedFor returns the time with which to compare the deadline of something that was written at ms.
 func (r Reading) ConfirmedFor(ms int64) int64 {
 	if min(ms, r.Latest(ms)) >= r.Resumed {
+		// A row with a TTL of a minute was written after the Log opened. It need not wait for the downtime to be confirmed.
 		return r.Wall
 	}
 	return r.Confirmed
@@ -45,7 +47,8 @@ func (r Reading) Skipped(deadline int64) bool { return r.Confirmed < deadline &&
 func (r Reading) IdleBefore(d time.Duration) int64 {
 	before := r.Confirmed - d.Milliseconds()
 	for _, c := range r.Corrections {
-		if c.By > 0 && r.Wall < c.End+grace {
+		recentlyCorrected := c.By > 0 && r.Wall < c.End+grace
+		if recentlyCorrected {
 			before = min(before, c.From)
 		}
 	}
@@ -58,6 +61,8 @@ func (g *Guard) BeforeSteps() int64 {
 		g.Read() // renews an outdated agreement
 		return g.Unstepped(g.source.clock.Now())
 	}
-	v := g.Vote()
-	return v.Wall - v.LagSteps
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.observeLocked()
+	return g.window.Wall - g.window.lagSteps()
 }

@@ -6,11 +6,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// systemSleep returns how long the machine has been suspended since it booted.
-func systemSleep() (d time.Duration, known bool) {
+// Slept returns how long the machine has been suspended since it booted, or 0 if the system does not report that.
+func Slept() time.Duration {
 	var awake, total unix.Timespec
-	if unix.ClockGettime(unix.CLOCK_MONOTONIC, &awake) != nil || unix.ClockGettime(unix.CLOCK_BOOTTIME, &total) != nil {
-		return 0, false
+	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &awake); err != nil {
+		return 0
 	}
-	return time.Duration(total.Nano() - awake.Nano()), true
+	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &total); err != nil {
+		return 0
+	}
+	return time.Duration(total.Nano() - awake.Nano())
 }

@@ -4,5 +4,5 @@ package clockguard
 
 import "time"
 
-// systemSleep reports that a sleep cannot be distinguished from a step.
-func systemSleep() (d time.Duration, known bool) { return 0, false }
+// Slept returns 0, because the system does not report how long it was suspended. A sleep then looks like a step.
+func Slept() time.Duration { return 0 }

@@ -10,17 +10,17 @@ import (
 type source struct {
 	clock   base.Clock
 	start   time.Time
-	elapsed func() time.Duration         // nil if the clock has no such method
-	sleep   func() (time.Duration, bool) // see systemSleep
-	trusted bool                         // the clock has no monotonic time
-	manual  bool                         // a test advances the clock, also while the Log is closed
+	elapsed func() time.Duration // nil if the clock has no such method
+	slept   func() time.Duration // see Slept
+	trusted bool                 // the clock has no monotonic time
+	manual  bool                 // a test advances the clock, also while the Log is closed
 }
 
 func newSource(c base.Clock) source {
-	s := source{clock: c, start: c.Now(), sleep: func() (time.Duration, bool) { return 0, false }}
+	s := source{clock: c, start: c.Now(), slept: func() time.Duration { return 0 }}
 	switch c := c.(type) {
 	case base.SystemClock:
-		s.sleep = systemSleep
+		s.slept = Slept
 	case interface{ Elapsed() time.Duration }:
 		s.elapsed = c.Elapsed
 		_, s.manual = c.(interface{ Advance(time.Duration) })

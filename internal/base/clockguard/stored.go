@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// Setting is the store setting that holds the state. Earlier releases ignore it.
+	// Setting is the store setting that holds the state. Releases before 0.5.0 ignore it.
 	Setting = "confirmed-time"
 	// checkInterval is the time between background readings of the clock.
 	checkInterval = time.Minute
@@ -28,22 +28,41 @@ type Store interface {
 
 // stored is the value of Setting.
 type stored struct {
-	timeline
-	Swept int64 `json:"swept"`
+	window
+	History *history `json:"history,omitempty"` // nil if release 0.5.0 wrote the value
+	Swept   int64    `json:"swept"`
 	// Steady is the monotonic time of a manual clock.
 	Steady *int64 `json:"steady,omitempty"`
+	legacyState
 }
 
 func decode(value []byte) (s stored, ok bool) {
-	const limit = 1 << 53 // sums cannot overflow
-	valid := func(gaps []gap) bool {
-		return len(gaps) <= gapsMax && !slices.ContainsFunc(gaps, func(g gap) bool { return g.Size < 0 || g.Size > limit })
+	if err := json.Unmarshal(value, &s); err != nil {
+		return s, false
 	}
-	inRange := func(ms int64) bool { return -limit < ms && ms < limit }
-	invalid := func(s setback) bool { return !inRange(s.Reached) || !valid(s.Gaps) }
-	ok = json.Unmarshal(value, &s) == nil && inRange(s.Wall) && valid(s.Gaps) && max(len(s.Corrections), len(s.Ahead)) <= correctionsMax &&
-		len(s.Setbacks) <= setbacksMax && !slices.ContainsFunc(s.Setbacks, invalid) && (s.Steady == nil || inRange(*s.Steady))
-	return s, ok
+	if s.History == nil && s.legacyState.valid() {
+		s.upgrade()
+	}
+	validSteady := s.Steady == nil || inRange(*s.Steady)
+	return s, validSteady && s.window.valid() && s.History != nil && s.History.valid()
+}
+
+// inRange reports whether all values are so small that sums of them cannot overflow.
+func inRange(values ...int64) bool {
+	const limit = 1 << 53
+	return !slices.ContainsFunc(values, func(ms int64) bool { return ms <= -limit || ms >= limit })
+}
+
+func (w *window) valid() bool {
+	invalid := func(g gap) bool { return g.Size < 0 || !inRange(g.Size) }
+	bounded := max(len(w.Gaps), len(w.Dip.Gaps)) <= gapsMax
+	return bounded && inRange(w.Wall, w.Dip.Depth) && !slices.ContainsFunc(slices.Concat(w.Gaps, w.Dip.Gaps), invalid)
+}
+
+func (h *history) valid() bool {
+	invalid := func(s stretch) bool { return !inRange(s.From, s.To, s.By, s.End, s.Down) }
+	bounded := len(h.Stretches) <= stretchesMax && len(h.Inherited) <= correctionsMax
+	return bounded && inRange(h.Wall, h.From, h.To, h.Down, h.Setback) && !slices.ContainsFunc(h.Stretches, invalid)
 }
 
 // Load continues from the state in s, and writes nothing. Existing data without a valid state has no confirmed time
@@ -58,33 +77,43 @@ func (g *Guard) Load(s Store) error {
 		return nil
 	}
 	g.observeLocked()
-	wall := g.line.Wall
-	switch old, ok := decode(value); {
+	wall := g.window.Wall
+	old, ok := decode(value)
+	switch {
 	case ok:
-		g.line, g.swept = old.timeline, old.Swept
-		if g.source.manual && old.Steady != nil {
-			advanced := max(0, g.steady-*old.Steady)
-			g.line.run(advanced)
-			g.swept += advanced // tests expect passes only when a timer fires
-		}
-		g.line.resume(wall)
+		g.resume(old, wall)
 	case found || !s.Created():
-		g.line.Gaps, g.swept = []gap{{Size: max(wall, 0)}}, 0
+		// The state is damaged, or an earlier release wrote the data. Nothing shows that this clock is right.
+		g.window.Gaps, g.swept = []gap{{Size: max(wall, 0)}}, 0
 	}
-	if wall < UnsetBefore {
-		g.line.suspect(wall)
-	}
-	if lag := g.line.lag(false); lag > grace {
-		var confirmed any = "never" // as in a directory of a release without the guard
+	if lag := g.window.lag(); lag > grace {
+		var confirmed any = "never"
 		if wall-lag >= UnsetBefore {
 			confirmed = time.UnixMilli(wall - lag).UTC()
 		}
 		g.logger.Info("deletion by age is deferred until the clock is confirmed", "confirmed", confirmed, "grace", Grace)
 	}
-	if s, ok := g.line.recentSetback(); ok && s.Reached-wall > tolerance {
-		g.logger.Warn("wall clock stepped", "by", duration(wall-s.Reached))
+	if back := g.window.shortfall(); back > tolerance {
+		g.logger.Warn("wall clock stepped", "by", duration(-back))
 	}
 	return nil
+}
+
+// resume continues from a stored state at the time wall.
+func (g *Guard) resume(old stored, wall int64) {
+	g.window, g.history, g.swept = old.window, *old.History, old.Swept
+	if g.source.manual && old.Steady != nil {
+		// A test has advanced its clock while the Log was closed. That time has passed for certain.
+		advanced := max(0, g.steady-*old.Steady)
+		g.window.run(advanced)
+		g.history.run(advanced)
+		g.swept += advanced // tests expect passes only when a timer fires
+	}
+	g.window.resume(wall)
+	g.history.reopen()
+	g.opened = g.history
+	uncounted := g.history.observe(wall, 0)
+	g.noteUncountedLocked(uncounted)
 }
 
 // Save stores the state. After a step it also reaches the backup, because a restore needs the corrections. A failure
@@ -99,12 +128,12 @@ func (g *Guard) SaveWith(set func(name string, value []byte) error) {
 	if steps != g.saved.steps {
 		set = g.store.Set
 	}
-	s := stored{timeline: g.line, Swept: g.swept}
+	s := stored{window: g.window, History: &g.history, Swept: g.swept, legacyState: newLegacyState(&g.history)}
 	if g.source.manual {
 		s.Steady = &g.steady
 	}
 	value, err := json.Marshal(s)
-	g.saved.steady, g.saved.settled = g.steady, g.line.settled()
+	g.saved.steady, g.saved.settled = g.steady, g.window.settled()
 	g.mu.Unlock()
 	if err == nil {
 		err = set(Setting, value)
@@ -129,7 +158,10 @@ type savedState struct {
 // Grace otherwise.
 func (g *Guard) outdatedLocked() bool {
 	since := g.steady - g.saved.steady
-	return since >= grace || since >= checkInterval.Milliseconds() && !(g.saved.settled && g.line.settled())
+	if g.saved.settled && g.window.settled() {
+		return since >= grace
+	}
+	return since >= checkInterval.Milliseconds()
 }
 
 // Run watches the clock until ctx ends. It saves the state after a step, when it is outdated, and before it returns.
@@ -139,6 +171,7 @@ func (g *Guard) Run(ctx context.Context) {
 	for {
 		wait := checkInterval
 		if a := g.agreed.Load(); a != nil && a.partial {
+			// The nodes start together, and the others are not up yet. Deletion waits for their votes.
 			wait, retry = retry, min(2*retry, checkInterval)
 		} else {
 			retry = pollRetryMin

@@ -104,14 +104,22 @@ func (l *clockedLog) run(d time.Duration) {
 }
 
 func TestClockAheadDeletesOnlyAfterGrace(t *testing.T) {
-	for name, leap := range map[string]func(*clockedLog, time.Duration){"step": (*clockedLog).Jump, "downtime": (*clockedLog).reopenAfter} {
+	for name, c := range map[string]struct {
+		leap func(*clockedLog, time.Duration)
+		kept time.Duration
+	}{
+		"step":     {(*clockedLog).Jump, fixture.Day}, // a step does not add to the age
+		"downtime": {(*clockedLog).reopenAfter, time.Hour},
+	} {
 		t.Run(name, func(t *testing.T) {
 			withClockedLog(t, func(t *testing.T, l *clockedLog) {
 				writePerishables(t, l.Log)
-				leap(l, wrongBy)
+				c.leap(l, wrongBy)
 				l.run(50 * time.Minute)
 				require.Equal(t, allPerishables, perishables(t, l.Log))
 				require.Equal(t, name == "step", strings.Contains(strings.Join(fixture.Server(l.Log).Alerts(), ""), "clock stepped ahead"))
+				l.run(c.kept - time.Hour)
+				require.Equal(t, allPerishables, perishables(t, l.Log))
 				l.run(40 * time.Minute)
 				require.EqualValues(t, 2, fixture.Bounds(t, fixture.Topic(t, l.Log, "carts"), 0)[1], "the row was swept")
 				require.Empty(t, perishables(t, l.Log))

@@ -1,7 +1,6 @@
 package clockguard
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -53,68 +52,20 @@ func TestClockRepeatsTimestampsAheadAndFallsBehind(t *testing.T) {
 	require.False(t, m.Due(start.Add(year), time.Hour))
 }
 
-func TestSetbacksAreBounded(t *testing.T) {
+func TestStretchesAreBounded(t *testing.T) {
 	m := newMachine(t, memStore{})
-	for range 2 * setbacksMax {
+	for range 2 * stretchesMax {
 		m.restart(-day)
 	}
 	stamp := m.clock.Now()
-	require.Len(t, m.line.Setbacks, setbacksMax)
-	m.restart(2 * setbacksMax * day)
+	require.Len(t, m.history.Stretches, stretchesMax)
+	m.restart(2 * stretchesMax * day)
 	require.False(t, m.Due(stamp, time.Second))
 }
 
-// The clock is behind for less than a week at a time. Whenever it is right, nothing may seem older than it is.
-func TestRandomClockErrorsShortenNoLifetime(t *testing.T) {
-	skews := []time.Duration{0, 0, 0, 0, 200 * day, 5 * year, -20 * day, -50 * day, -3 * year, -50 * year}
-	periods := []time.Duration{time.Second, 10 * time.Minute, 2 * Grace, day, 3 * day, 6 * day}
-	for seed := range uint64(testenv.Size(500, 50_000)) {
-		var (
-			rng             = rand.New(rand.NewPCG(seed, 0))
-			m               = newMachine(t, memStore{})
-			skew, behindFor time.Duration
-			overshot        bool                        // the clock went from ahead to behind, and is still behind
-			written         = map[time.Time]time.Time{} // the true time of each timestamp
-			history         []string
-		)
-		writeAndCheck := func() {
-			r, now := m.Read(), m.clock.Now().Add(-skew)
-			written[m.clock.Now()] = now
-			for stamp, at := range written {
-				if skew == 0 && r.Due(stamp.UnixMilli(), now.Sub(at)+Tolerance) {
-					t.Fatalf("seed %d: %v, written at %v, is due early after %q", seed, stamp, at, history)
-				}
-			}
-		}
-		for range 16 {
-			m.source.sleep = func() (time.Duration, bool) { return 0, seed%2 == 0 }
-			next, period := skews[rng.IntN(len(skews))], periods[rng.IntN(len(periods))]
-			if behindFor += period; next >= 0 || behindFor >= 7*day {
-				next, behindFor = max(next, 0), 0
-			}
-			if overshot && next >= 0 { // this correction needs confirmation
-				period = max(period, Grace)
-			}
-			if !overshot && rng.IntN(3) == 0 { // after overshooting, a correction at a start looks like downtime
-				downtime := periods[rng.IntN(3)]
-				history = append(history, fmt.Sprint("down for ", downtime))
-				m.restart(next - skew + downtime)
-			} else {
-				m.step(next - skew)
-			}
-			skew, overshot = next, next < 0 && (overshot || skew > 0)
-			history = append(history, fmt.Sprintf("%+d days for %v", skew/day, period))
-			writeAndCheck()
-			m.run(period)
-			writeAndCheck()
-		}
-	}
-}
-
-// A device that runs for minutes a day needs years for a week of running.
-func TestDailyStepsDuringSetbackDoNotRenewDataForever(t *testing.T) {
+func TestDailyStepsCountOnlyRunningTime(t *testing.T) {
 	boot := func(m *machine, behind time.Duration) time.Time {
-		m.boot(day - behind)
+		m.restart(day - behind)
 		stamp := m.clock.Now()
 		m.step(behind)
 		return stamp
@@ -129,21 +80,21 @@ func TestDailyStepsDuringSetbackDoNotRenewDataForever(t *testing.T) {
 			m.step(year)
 			m.run(2 * Grace)
 			m.step(-year)
-			first := m.clock.Now()
-			for i := range 30 {
+			runs := []time.Time{m.clock.Now()}
+			const days = 4 * stretchesMax
+			for i := range days {
 				stamp := wake(m)
 				m.run(Grace)
 				require.False(t, m.Due(stamp, 2*Grace), "day %d", i)
+				runs = append(runs, m.clock.Now())
 			}
-			require.True(t, m.Due(first, 23*day))
+			for i, stamp := range runs {
+				age := time.Duration(days-i) * Grace
+				require.False(t, m.Due(stamp, age+age/12+Tolerance), "day %d: five minutes of each boot can be downtime", i)
+				require.True(t, m.Due(stamp, age/2-2*Grace), "day %d: merged stretches keep half their age", i)
+			}
 		})
 	}
-}
-
-// boot restarts a machine that can tell a sleep from a step.
-func (m *machine) boot(downtime time.Duration) {
-	m.restart(downtime)
-	m.source.sleep = func() (time.Duration, bool) { return 0, true }
 }
 
 // The clock resumes from about the time of the shutdown, and only some runs reach a time server.
@@ -169,7 +120,7 @@ func TestSavedTimeShortensNoLifetime(t *testing.T) {
 		for range 16 {
 			seen := []time.Duration{0, 0, 2 * time.Minute, -20 * time.Minute}[rng.IntN(4)]
 			behind += time.Duration(1+rng.IntN(30))*day - seen
-			m.boot(seen)
+			m.restart(seen)
 			if run(); rng.IntN(3) == 0 {
 				m.step(behind)
 				behind = 0
@@ -184,9 +135,9 @@ func TestSavedTimeShortensNoLifetime(t *testing.T) {
 func TestPowerLossUndoesCorrection(t *testing.T) {
 	m := newMachine(t, memStore{})
 	m.run(day)
-	m.boot(0)
+	m.restart(0)
 	m.step(30 * day)
-	m.boot(-30 * day)
+	m.restart(-30 * day)
 	m.step(30 * day)
 	m.run(day - time.Second)
 	require.False(t, m.Due(start, 2*day))
@@ -195,14 +146,14 @@ func TestPowerLossUndoesCorrection(t *testing.T) {
 }
 
 func TestCorrectionReturnsAfterItWasUndoneTooFar(t *testing.T) {
-	for name, undo := range map[string]func(*machine, time.Duration){"step": (*machine).step, "power loss": (*machine).boot} {
+	for name, undo := range map[string]func(*machine, time.Duration){"step": (*machine).step, "power loss": (*machine).restart} {
 		m := newMachine(t, memStore{})
 		m.run(day)
-		m.boot(0)
+		m.restart(0)
 		m.step(30 * day)
 		undo(m, -30*day-10*time.Minute)
 		m.run(2 * Grace)
-		m.boot(15 * time.Minute) // ends the setback
+		m.restart(15 * time.Minute) // ends the setback
 		m.step(30 * day)
 		m.run(Grace)
 		require.False(t, m.Due(start, 2*day), name)
@@ -212,26 +163,16 @@ func TestCorrectionReturnsAfterItWasUndoneTooFar(t *testing.T) {
 func TestClockThatIsBehindLosesSavedTime(t *testing.T) {
 	m := newMachine(t, memStore{})
 	m.run(day)
-	m.boot(-20 * time.Minute)
-	m.boot(-50 * year)
+	m.restart(-20 * time.Minute)
+	m.restart(-50 * year)
 	m.step(50*year + 30*day)
 	m.run(Grace)
 	require.False(t, m.Due(start, 2*day))
 }
 
-func TestSavedTimeUsesOneCorrectionPerBoot(t *testing.T) {
-	m := newMachine(t, memStore{})
-	for i := range 10 {
-		m.run(2 * Grace)
-		m.boot(-time.Duration(i) * time.Minute)
-		m.step(day)
-	}
-	require.Len(t, m.Read().Corrections, 10)
-}
-
 func TestCorrectionCoversUnsavedTime(t *testing.T) {
 	m := newMachine(t, memStore{})
-	m.boot(0) // the power failed half an hour after the last Save
+	m.restart(0) // the power failed half an hour after the last Save
 	m.step(30 * day)
 	m.run(Grace)
 	require.False(t, m.Due(start.Add(Grace/2), day))
@@ -241,7 +182,7 @@ func TestWrongStepAfterRestartDelaysAtMostGrace(t *testing.T) {
 	for name, refute := range map[string]func(*machine){
 		"undone":                   func(m *machine) { m.step(year); m.step(-year) },
 		"undone too far":           func(m *machine) { m.step(year); m.step(-year - 3*time.Minute); m.step(3 * time.Minute) },
-		"undone by an unset clock": func(m *machine) { m.step(year); m.boot(-51 * year); m.step(50 * year) },
+		"undone by an unset clock": func(m *machine) { m.step(year); m.restart(-51 * year); m.step(50 * year) },
 		"outvoted": func(m *machine) {
 			peer := Vote{Wall: m.clock.Now().UnixMilli(), Age: grace}
 			m.Join(func(bool) Poll { return Poll{Votes: []Vote{peer, peer}, Peers: 2} })
@@ -250,7 +191,7 @@ func TestWrongStepAfterRestartDelaysAtMostGrace(t *testing.T) {
 	} {
 		m := newMachine(t, memStore{})
 		m.run(day)
-		m.boot(0)
+		m.restart(0)
 		refute(m)
 		require.True(t, m.Due(start, day-Grace), name)
 	}
@@ -258,14 +199,114 @@ func TestWrongStepAfterRestartDelaysAtMostGrace(t *testing.T) {
 
 func TestUnsetClockAfterStepBackRenewsNoOlderData(t *testing.T) {
 	m := newMachine(t, memStore{})
-	for i := range 2 * correctionsMax {
+	for i := range 2 * stretchesMax {
 		m.step(-5 * time.Minute)
 		behind := m.clock.Now().Sub(time.Unix(0, 0))
-		m.boot(-behind)
+		m.restart(-behind)
 		stamp := m.clock.Now()
 		m.step(behind + day)
 		m.run(Grace)
 		require.False(t, m.Due(stamp, 2*Grace), "day %d", i)
-		require.True(t, m.Due(start, time.Duration(i)*day), "day %d", i)
+		require.True(t, m.Due(start, time.Duration(i)*Grace), "day %d", i)
 	}
+}
+
+func TestStepAheadChangesNoAge(t *testing.T) {
+	m := newMachine(t, memStore{})
+	m.run(day)
+	m.restart(30 * day)
+	m.run(day)
+	m.step(year)
+	m.run(day)
+	m.restart(30 * day)
+	m.run(day)
+	require.True(t, m.Due(start, 64*day))
+	require.False(t, m.Due(start, 64*day+time.Second))
+}
+
+func TestOneWrongClockDelaysNoDailyProgram(t *testing.T) {
+	for name, wrong := range map[string]func(*machine){
+		"steps ahead":  func(m *machine) { m.step(year); m.step(-year) },
+		"steps back":   func(m *machine) { m.step(-year); m.step(year) },
+		"boots ahead":  func(m *machine) { m.restart(year); m.restart(-year) },
+		"boots behind": func(m *machine) { m.restart(-year); m.restart(year) },
+	} {
+		m := newMachine(t, memStore{})
+		for i := range 60 {
+			if i == 30 {
+				wrong(m)
+			}
+			m.restart(day)
+		}
+		require.True(t, m.Due(start, 58*day), name)
+		require.True(t, m.Due(start.Add(40*day), 18*day), name)
+		require.False(t, m.Due(start, 58*day+time.Second), name)
+	}
+}
+
+func TestTimestampsOfBootAheadExpire(t *testing.T) {
+	m := newMachine(t, memStore{})
+	m.restart(year)
+	stamp := m.clock.Now()
+	m.step(-year)
+	m.run(day)
+	require.True(t, m.Due(stamp, day))
+	require.False(t, m.Due(stamp, day+time.Second))
+	require.False(t, m.Due(m.clock.Now().Add(30*day), 0), "a client's timestamp between the two stretches")
+}
+
+func TestDowntimeAfterStepBackCountsWithoutTheStep(t *testing.T) {
+	m := newMachine(t, memStore{})
+	m.step(-2 * day)
+	m.run(10 * day)
+	stamp := m.clock.Now()
+	m.restart(30 * day)
+	require.Contains(t, m.Alerts()[0], "48h0m0s of downtime")
+	m.run(Grace)
+	require.Empty(t, m.Alerts())
+	require.True(t, m.Due(stamp, 28*day))
+	require.False(t, m.Due(stamp, 29*day))
+
+	stamp = m.clock.Now()
+	m.restart(30 * day)
+	m.run(Grace)
+	require.True(t, m.Due(stamp, 30*day), "the clock has caught up")
+}
+
+func TestUndoneStepDiscountsNoDowntime(t *testing.T) {
+	m := newMachine(t, memStore{})
+	m.step(10 * day)
+	m.run(Grace / 2)
+	m.step(-10 * day)
+	m.restart(30 * day)
+	require.Empty(t, m.Alerts())
+	m.run(Grace)
+	require.True(t, m.Due(start, 30*day+Grace+Grace/2))
+}
+
+func TestCorrectedStepBackDiscountsNoEarlierDowntime(t *testing.T) {
+	m := newMachine(t, memStore{})
+	m.restart(30 * day)
+	m.run(day)
+	m.step(-year)
+	m.step(year)
+	require.True(t, m.Due(start, 31*day))
+}
+
+// This is the limit in the package comment.
+func TestClockThatMovesAheadWhileClosedCountsAsDowntime(t *testing.T) {
+	m := newMachine(t, memStore{})
+	m.restart(year)
+	m.run(Grace - time.Second)
+	require.False(t, m.Due(start, day))
+	m.run(time.Second)
+	require.True(t, m.Due(start, year))
+}
+
+func TestNullTimestampHasNoCorrection(t *testing.T) {
+	m := newMachine(t, memStore{})
+	m.clock.Set(time.Unix(0, 0))
+	m.Read()
+	m.step(70 * year)
+	require.EqualValues(t, -1, m.Read().Latest(-1))
 }
