@@ -88,8 +88,8 @@ type Config struct {
 
 	// Logger receives diagnostics. If nil, they are discarded.
 	Logger *slog.Logger
-	// Clock is the time source. If nil, the system clock is used. Data that a step of the clock or downtime makes
-	// due is deleted only after about an hour; see [wrong clocks].
+	// Clock is the time source. If nil, the system clock is used. A step of the clock does not add to the age of
+	// data, and data that became due during downtime is deleted only after about an hour; see [wrong clocks].
 	//
 	// [wrong clocks]: https://github.com/leatlog/leat/blob/main/docs/reference/clocks.md
 	Clock Clock

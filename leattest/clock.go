@@ -44,8 +44,9 @@ func (c *Clock) NewTimer(d time.Duration) base.Timer { return c.manual.NewTimer(
 func (c *Clock) Advance(d time.Duration) { c.manual.Advance(d) }
 
 // Jump steps the wall clock by d, backward if d is negative, as an operator or a time server would.
-// Now changes by d. No timer fires, and every timer keeps its remaining duration. A Log deletes what a
-// step has made due only after a further Advance of an hour.
+// Now changes by d. No timer fires, and every timer keeps its remaining duration. A step does not add to
+// the age of a Log's data. A Jump ahead while the Log is closed is downtime, which counts after a further
+// Advance of an hour.
 func (c *Clock) Jump(d time.Duration) { c.manual.Jump(d) }
 
 // Pending returns the number of timers waiting to fire.

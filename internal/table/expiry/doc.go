@@ -8,6 +8,7 @@
 // Kafka transaction or a turn holds the row, and while a new leader is still reading the log. It is also late in a large
 // table with many different TTLs, because the leader rereads at most 8 MiB/s of each table.
 //
-// After downtime or a forward jump of the clock, leat waits about an hour before it deletes the rows that now look
-// expired, in case the clock is wrong. Reads do not return those rows during that hour.
+// After downtime, leat waits about an hour before it deletes the rows that now look expired, in case the clock is
+// wrong. Reads do not return those rows during that hour. The same holds if the clock steps past the deadline in a
+// [Header]. A step does not shorten the table's TTL.
 package expiry
