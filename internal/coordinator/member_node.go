@@ -45,7 +45,7 @@ type NodeState struct {
 	// Gone means that the node is fenced or has restarted. That moves no partition while the member sends
 	// heartbeats, because an overloaded cluster also fences nodes that work.
 	Gone bool
-	// Grace replaces NodeGrace for the session if it is longer. A dialed member needs that time to reach a restarted server.
+	// Grace replaces base.ReclaimTimeout if it is longer, as it is while the disks of a cluster are slow.
 	Grace time.Duration
 	// ServerStart, unless 0, identifies the latest start of a server. A dialed member may have ended with its predecessor.
 	ServerStart uint64
@@ -77,7 +77,7 @@ func (t *tx) limitDeadlines(m *member) {
 		return
 	}
 	silent := m.sessionTimeout - m.sessionEnds.Sub(t.now)
-	if end := t.now.Add(max(max(NodeGrace, node.Grace)-silent, nodeNotice)); end.Before(m.sessionEnds) && !m.sessionEnds.Equal(m.limited) {
+	if end := t.now.Add(max(NodeGrace-silent, nodeNotice)); end.Before(m.sessionEnds) && !m.sessionEnds.Equal(m.limited) {
 		m.sessionEnds, m.limited = end, end
 	}
 	if end := t.now.Add(NodeGrace); node.Sick && end.Before(m.revokeEnds) {
