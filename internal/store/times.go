@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
+	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 // timeBlock is the number of offsets that share a running maximum timestamp.
@@ -48,7 +49,8 @@ type timeScan struct {
 	id        base.PartitionID
 	start, hw base.Offset // only records in [start, hw) count
 	index     *pebble.Iterator
-	data      *dataIter // opened on the first batch read
+	files     *vlog.Epoch // the hold on the value log, until data takes it over
+	data      *dataIter   // opened on the first batch read
 	unpack    *recordbatch.Decompressor
 
 	at  base.Offset
@@ -59,18 +61,21 @@ type timeScan struct {
 }
 
 func (s *Store) newTimeScan(id base.PartitionID, start, hw base.Offset) (*timeScan, error) {
+	files := s.values.Files.Hold()
 	index, err := s.db.NewIter(&pebble.IterOptions{
 		LowerBound: keys.Entry(keys.KindIndex, id, 0), UpperBound: keys.Entry(keys.KindIndex, id, hw),
 	})
 	if err != nil {
+		s.values.Files.Release(files)
 		return nil, err
 	}
-	return &timeScan{s: s, id: id, start: start, hw: hw, index: index}, nil
+	return &timeScan{s: s, id: id, start: start, hw: hw, index: index, files: files}, nil
 }
 
 func (t *timeScan) close() error {
 	t.s.counters.indexEntriesRead.Add(t.read)
 	err := t.index.Close()
+	t.s.values.Files.Release(t.files)
 	if t.data != nil {
 		err = errors.Join(err, t.data.Close())
 	}
@@ -157,7 +162,8 @@ func (t *timeScan) time() (ms int64, records bool, err error) {
 		if ref, remote := t.data.remoteRef(); remote {
 			return ref.MaxTimestamp, t.e.Records > 0, nil
 		}
-		if b, err = t.data.batch(); err == nil {
+		b, err = t.data.batch()
+		if err == nil {
 			h, err = recordbatch.Verify(b)
 		}
 	}
@@ -177,13 +183,16 @@ func (t *timeScan) time() (ms int64, records bool, err error) {
 // seekData moves t.data to the current batch.
 func (t *timeScan) seekData() error {
 	if t.data == nil {
-		data, err := t.s.newDataIter(t.s.db, &pebble.IterOptions{
+		// A clone sees the same state as the index. A new iterator would miss a batch that retention has removed since the
+		// scan began, and the batch would be reported as corrupt.
+		it, err := t.index.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{
 			LowerBound: keys.Partition(keys.KindData, t.id), UpperBound: keys.PartitionEnd(keys.KindData, t.id),
-		})
+		}})
 		if err != nil {
 			return err
 		}
-		t.data = data
+		t.data = &dataIter{Iterator: it, s: t.s, files: t.files}
+		t.files = nil
 	}
 	key := keys.Entry(keys.KindData, t.id, t.at)
 	if t.e.Position > 0 {
@@ -261,7 +270,8 @@ func (t *timeScan) oldTo(from base.Offset, ms, ahead int64, cs ...clockguard.Cor
 		if err != nil {
 			return 0, err
 		}
-		if at = clockguard.Corrections(cs).Latest(at); at <= ahead && at < ms {
+		at = clockguard.Corrections(cs).Latest(at)
+		if at <= ahead && at < ms {
 			break
 		}
 		end = t.at
@@ -287,7 +297,8 @@ func (t *timeScan) newest(bytes int64) base.Offset {
 // (ListOffsets by timestamp).
 func (p *Partition) OffsetForTime(ms int64) (at base.Offset, found bool, err error) {
 	err = p.scanTimes(func(t *timeScan) error {
-		if found, err = t.find(t.start, ms, math.MaxInt64, true); found {
+		found, err = t.find(t.start, ms, math.MaxInt64, true)
+		if found {
 			at = t.at
 		}
 		return err

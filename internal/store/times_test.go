@@ -195,3 +195,15 @@ func TestCompactWithFutureTimestamps(t *testing.T) {
 	require.Equal(t, int64(980), p.MaxTimestamp())
 	require.NoError(t, s.Close())
 }
+
+func TestTimeScanFindsABatchThatIsTrimmedMeanwhile(t *testing.T) {
+	_, p := openPartition(t, Options{})
+	for _, ms := range []int64{10, 20} {
+		appendTo(t, p, keyed(t, nobody, ms, kv{"a", "1", 0}))
+	}
+	require.NoError(t, p.scanTimes(func(scan *timeScan) error {
+		require.True(t, scan.holding(0))
+		require.NoError(t, p.TrimTo(1))
+		return scan.seekData()
+	}))
+}
