@@ -5,4 +5,8 @@
 // A component is constructed from the core and from lower components, and registers the calls that it
 // serves. If it has goroutines, Start begins them, canceling the core ends them, and Wait waits for
 // them.
+//
+// Several packages react to a node or a link that works badly. Packages vitals, reach and shun detect that, and package
+// health collects their findings. Package fitness decides from them what each node may do. Package leadership ranks the
+// voters of a shard by that, and package replicas transfers the leadership.
 package cluster

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// agreementAgeMax is how long an agreement is used. Run renews it sooner, unless the clock leaps.
+// agreementAgeMax is how long an agreement is used. Run renews it sooner, unless the clock jumps.
 const agreementAgeMax = int64(2 * checkInterval / time.Millisecond)
 
 // agreement is the cluster's time as of one poll. It is immutable.
@@ -22,11 +22,14 @@ type agreement struct {
 	lag          int64 // the cluster's time minus its confirmed time
 	lagSteps     int64
 	resumed      int64
-	verified     bool // the cluster's time does not rest on one of several clocks
-	partial      bool // the poll had one vote, or a tie
-	guessed      bool // no other node has voted, and this node's clock cannot stand in for them
-	alert        string
-	borrowed     Corrections // see borrow
+	// verified is set if the cluster's time can be trusted: the middle votes agree, or one of them continues a verified time.
+	verified bool
+	// partial is set if the poll had only one vote, or a tie. It is then repeated soon.
+	partial bool
+	// guessed is set if no other node has voted, and this node's clock cannot stand in for them. The history then waits.
+	guessed  bool
+	alert    string
+	borrowed Corrections // see borrow
 }
 
 // agree evaluates a poll. unstepped is this node's time without the steps since it started.
@@ -36,7 +39,8 @@ func agree(own Vote, steady int64, p Poll, old *agreement, unstepped int64) *agr
 	lower, upper := votes[(len(votes)-1)/2], votes[len(votes)/2]
 	tie := !near(lower.Wall, upper.Wall)
 
-	// Two of three nodes respond, and their clocks differ. The one closer to the expected time wins.
+	// Two of three nodes respond, and their clocks differ. The one closer to the expected time sets the timestamps.
+	// Deletions follow the earlier of the two in any case; see the confirmed time below.
 	expected, known := own.Wall, false
 	switch {
 	case old != nil && old.verified:
@@ -144,10 +148,10 @@ func (g *Guard) stamp(now time.Time) time.Time {
 	if a.outdated(wall, steady) {
 		base.Signal(g.wake)
 	}
-	leapt := g.source.trusted && abs(steady-a.steady) > agreementAgeMax
+	jumped := g.source.trusted && abs(steady-a.steady) > agreementAgeMax
 	undecided := a.stepped(wall, steady) || a.partial && a.offset != 0
 	switch {
-	case leapt: // the leap may have corrected the clock, and then the offset is wrong
+	case jumped: // the jump may have corrected the clock, and then the offset is wrong
 		return now
 	case undecided:
 		return time.UnixMilli(max(wall, a.at(steady)))

@@ -8,8 +8,8 @@ import (
 // correctionsMax is the longest list that release 0.5.0 stores and loads.
 const correctionsMax = 64
 
-// Correction says that a timestamp in [From, To] counts as By later, but as no later than End. For a clock that was
-// ahead, End is below From. All are milliseconds. Its fields are part of the dial protocol.
+// Correction says that a timestamp t in [From, To] counts as min(t+By, End). For a clock that was ahead, By is
+// negative, and End is below From. All are milliseconds. Its fields are part of the dial protocol.
 type Correction struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`

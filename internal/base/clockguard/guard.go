@@ -52,7 +52,7 @@ func New(clock base.Clock, logger *slog.Logger) *Guard {
 	return g
 }
 
-// Read returns the confirmed time and the corrections. After the clock of a cluster node has leapt, it waits for a poll.
+// Read returns the confirmed time and the corrections. After the clock of a cluster node has jumped, it waits for a poll.
 func (g *Guard) Read() Reading {
 	if f := g.followed.Load(); f != nil {
 		_, steady := g.source.read()

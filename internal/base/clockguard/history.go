@@ -82,15 +82,15 @@ func (h *history) corrections(now int64) Corrections {
 // translations returns a Correction for each earlier stretch, oldest first.
 func (h *history) translations() Corrections {
 	all := make(Corrections, len(h.Stretches))
-	var undone int64 // of the downtime in later stretches
+	var canceled int64 // the downtime in later stretches that steps back have canceled
 	for i, s := range slices.Backward(h.Stretches) {
-		s.End += undone
+		s.End += canceled
 		// The machine boots a year ahead, which looks like downtime, and its clock then steps back by a year. The step
-		// has undone the downtime. If both counted, the data from before the boot would be a year too old.
-		if back := -(s.By + undone); back > 0 {
-			undone += min(back, s.Down)
+		// has canceled the downtime. If both counted, the data from before the boot would be a year too old.
+		if back := -(s.By + canceled); back > 0 {
+			canceled += min(back, s.Down)
 		}
-		s.By += undone
+		s.By += canceled
 		s.From = max(s.From, 0) // Kafka's null timestamp, -1, comes from no clock
 		all[i] = s.Correction
 	}
@@ -136,7 +136,7 @@ func (h *history) move(wall, unseen int64, downtime bool) (uncounted int64) {
 		return 0
 	}
 	h.Wall = wall
-	if _, behind := h.nearestLead(); !behind {
+	if _, behind := h.smallestCatchUp(); !behind {
 		h.Setback = 0
 	}
 	h.shorten()
@@ -145,13 +145,13 @@ func (h *history) move(wall, unseen int64, downtime bool) (uncounted int64) {
 
 // ahead accounts for a jump ahead by d. from is the lowest timestamp after it.
 func (h *history) ahead(d, from int64, downtime bool) (uncounted int64) {
-	since, returns := h.returnsTo(d)
+	firstBehind, repaired := h.catchesUp(d)
 	firstSet := h.Wall < UnsetBefore && h.Wall+d >= UnsetBefore
 	var step int64 // the part of d that adds nothing to any age
 	switch {
 	case !downtime, firstSet:
 		step = d
-	case returns:
+	case repaired:
 		// The clock fell behind by 20 days, and has made up for them while the Log was closed. It was probably
 		// corrected. As downtime, the jump would add 20 days to the age of the data that was written meanwhile.
 		step = min(d, h.Setback)
@@ -161,9 +161,9 @@ func (h *history) ahead(d, from int64, downtime bool) (uncounted int64) {
 	if step > 0 || d > longDowntime {
 		h.endStretch(step, from)
 	}
-	if returns {
+	if repaired {
 		// The clock may have been corrected in parts, so the earlier downtime since it fell behind is in doubt too.
-		h.discountDowntime(since)
+		h.discountDowntime(firstBehind)
 	}
 	h.Down += d - step
 	if downtime {
@@ -172,51 +172,54 @@ func (h *history) ahead(d, from int64, downtime bool) (uncounted int64) {
 	return 0
 }
 
-// leads yields, newest first, the indexes of earlier stretches and how much later it would be now by their clocks.
-// It yields each stretch with and without its downtime, because either may be right.
-func (h *history) leads() iter.Seq2[int, int64] {
+// formerClocks yields the index of each earlier stretch, newest first, and how far its clock would now be ahead of the
+// present one, had it never stepped. It yields each stretch with and without its downtime, because either may be right.
+func (h *history) formerClocks() iter.Seq2[int, int64] {
 	return func(yield func(int, int64) bool) {
 		down := h.Down
 		for i, s := range slices.Backward(h.Stretches) {
-			lead := -(s.By + down)
+			ahead := -(s.By + down)
 			down += s.Down
 			if s.Undone {
 				continue
 			}
-			if !yield(i, lead) || !yield(i, lead-s.Down) {
+			if !yield(i, ahead) || !yield(i, ahead-s.Down) {
 				return
 			}
 		}
 	}
 }
 
-// returnsTo reports whether a jump ahead by d catches up with the clock of an earlier stretch, and since which stretch
-// the clock had been behind it. Downtime that catches up with none counts in full. Otherwise a daily program would
-// delete nothing for a year after its clock was once a year ahead.
-func (h *history) returnsTo(d int64) (since int, ok bool) {
+// catchesUp reports whether a jump ahead by d reaches one of the formerClocks, and the index of the first stretch that
+// was behind that clock.
+//
+// For example, the clock steps back from 21 March to 1 March. A jump to 22 March then catches up, and was probably a repair.
+// A night of downtime does not catch up, and counts in full. If it did not, a daily program would delete nothing for a
+// year after its clock was once a year ahead.
+func (h *history) catchesUp(d int64) (firstBehind int, ok bool) {
 	var highest int64
-	for _, lead := range h.leads() {
-		if lead <= d+tolerance {
-			highest = max(highest, lead)
+	for _, ahead := range h.formerClocks() {
+		if ahead <= d+tolerance {
+			highest = max(highest, ahead)
 		}
 	}
 	if highest <= tolerance || h.Setback == 0 {
 		return 0, false
 	}
-	for i, lead := range h.leads() {
-		if lead >= highest-tolerance {
+	for i, ahead := range h.formerClocks() {
+		if ahead >= highest-tolerance {
 			return i + 1, true
 		}
 	}
 	return 0, false
 }
 
-// nearestLead returns the smallest jump that would catch up with the clock of an earlier stretch, if any is ahead.
-func (h *history) nearestLead() (nearest int64, ok bool) {
+// smallestCatchUp returns the smallest jump that would reach one of the formerClocks, if any is ahead.
+func (h *history) smallestCatchUp() (nearest int64, ok bool) {
 	nearest = math.MaxInt64
-	for _, lead := range h.leads() {
-		if lead > tolerance {
-			nearest, ok = min(nearest, lead), true
+	for _, ahead := range h.formerClocks() {
+		if ahead > tolerance {
+			nearest, ok = min(nearest, ahead), true
 		}
 	}
 	return nearest, ok

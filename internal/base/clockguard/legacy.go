@@ -55,7 +55,7 @@ func legacyCorrections(h *history) Corrections {
 func newLegacyState(h *history) legacyState {
 	current := legacySpan{From: max(h.From, 0), To: max(h.Wall, h.To)}
 	s := legacyState{Corrections: legacyCorrections(h), Uncorrected: current}
-	lead, behind := h.nearestLead()
+	lead, behind := h.smallestCatchUp()
 	if !behind || h.Setback == 0 {
 		return s
 	}

@@ -1,6 +1,7 @@
 package fitness
 
 import (
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -8,9 +9,10 @@ import (
 
 // Findings are what one node knows about the faults of all nodes, including itself.
 type Findings struct {
-	// Sick has the nodes that are much slower than a majority of the nodes, or were until recently. Package vitals has
-	// the rules. The value is the symptom, or "" if the node has recovered and only waits for the end of its backoff.
-	Sick map[base.NodeID]string
+	// Sick lists the nodes that are much slower than a majority of the nodes, or were until recently. Package vitals has
+	// the rules. Symptoms has the reason for each of them, unless the node only waits for the end of a long backoff.
+	Sick     []base.NodeID
+	Symptoms map[base.NodeID]string
 	// Distant lists the nodes that are far from a majority of nodes that are close to each other.
 	Distant []base.NodeID
 	// SlowDisks lists the nodes whose fsyncs keep taking 250 ms or more. Unlike sickness, that is no comparison:
@@ -49,15 +51,16 @@ type Duty uint8
 
 // The duties. A node without a finding may do all of them. Judge has the exceptions.
 const (
-	// ServeReads is to respond from the node's own replicas and metadata. Otherwise reads go to another node, and a
-	// change of the metadata hardly waits for the node.
+	// ServeReads is to respond from the node's own replicas and metadata. Otherwise it serves only the shards that it
+	// still leads, and a change of the metadata hardly waits for the node.
 	ServeReads Duty = 1 << iota
 	// TakeWork is to take what another node could take instead. Otherwise the node's group members keep only the topics that
 	// no member on another node subscribes to, and its workers ask for jobs late, and so get only those that others leave.
 	TakeWork
 	// TakeLocks is to take what other nodes must then wait for: row locks, turns, transactions and the locks of jobs.
 	TakeLocks
-	// Replicate is to count toward a quorum, and to be chosen for new replicas.
+	// Replicate is to be relied on for a quorum in plans and readiness checks, and to be chosen for new replicas. The
+	// node's vote in Raft does not depend on it.
 	Replicate
 	// FinishMoves is to remain the destination of the replicas that are already moving to the node.
 	FinishMoves
@@ -75,7 +78,7 @@ func Judge(f Findings) *Table {
 
 	// A sick node would delay everyone who waits for it. It still replicates, because a quorum does not wait for its
 	// slowest member.
-	for node := range f.Sick {
+	for _, node := range f.Sick {
 		t.deny(node, ServeReads|TakeWork)
 		t.handicap(node, Handicap{Sick: true})
 	}
@@ -92,7 +95,7 @@ func Judge(f Findings) *Table {
 		t.deny(node, Replicate)
 		// Raft handles no message during an fsync. If the node is also sick, a majority has working disks, and has elected
 		// other leaders without telling it. If all disks hang, nothing has changed.
-		if _, sick := f.Sick[node]; sick {
+		if slices.Contains(f.Sick, node) {
 			t.deny(node, TrustItsMetadata)
 		}
 	}
@@ -109,13 +112,13 @@ func Judge(f Findings) *Table {
 	}
 	// A leader at one end of a cut link keeps its quorum, but the other end cannot write to it.
 	for _, cut := range f.Cuts {
-		links := 1
+		weight := 1
 		if cut.Failing {
 			// Link 1-2 was repaired a moment ago, and now link 1-3 fails. Node 2 should lead, not node 3.
-			links = 2
+			weight = 2
 		}
-		t.handicap(cut.A, Handicap{Links: links})
-		t.handicap(cut.B, Handicap{Links: links})
+		t.handicap(cut.A, Handicap{CutWeight: weight})
+		t.handicap(cut.B, Handicap{CutWeight: weight})
 	}
 	return t
 }
@@ -131,7 +134,7 @@ func (t *Table) handicap(node base.NodeID, h Handicap) {
 	r := t.rows[node]
 	r.denied |= ReclaimLeadership
 	r.handicap.Full = r.handicap.Full || h.Full
-	r.handicap.Links += h.Links
+	r.handicap.CutWeight += h.CutWeight
 	r.handicap.Sick = r.handicap.Sick || h.Sick
 	r.handicap.Distant = r.handicap.Distant || h.Distant
 	t.rows[node] = r

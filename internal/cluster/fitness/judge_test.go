@@ -13,23 +13,22 @@ import (
 func TestMain(m *testing.M) { testenv.Main(m) }
 
 func TestJudge(t *testing.T) {
-	one, sick := []base.NodeID{1}, map[base.NodeID]string{1: "slow"}
+	one := []base.NodeID{1}
 	for name, tc := range map[string]struct {
 		findings Findings
 		denied   Duty
 		handicap Handicap
 	}{
 		"healthy":       {},
-		"sick":          {Findings{Sick: sick}, ServeReads | TakeWork | ReclaimLeadership, Handicap{Sick: true}},
-		"recovering":    {Findings{Sick: map[base.NodeID]string{1: ""}}, ServeReads | TakeWork | ReclaimLeadership, Handicap{Sick: true}},
+		"sick":          {Findings{Sick: one}, ServeReads | TakeWork | ReclaimLeadership, Handicap{Sick: true}},
 		"distant":       {Findings{Distant: one}, ReclaimLeadership, Handicap{Distant: true}},
 		"slow disk":     {Findings{SlowDisks: one}, ReclaimLeadership, Handicap{}},
 		"hung like all": {Findings{Hung: one}, Replicate, Handicap{}},
 		"hung for long": {Findings{Hung: one, LongHung: one}, Replicate | FinishMoves, Handicap{}},
-		"hung alone":    {Findings{Hung: one, Sick: sick}, Replicate | TrustItsMetadata | ServeReads | TakeWork | ReclaimLeadership, Handicap{Sick: true}},
+		"hung alone":    {Findings{Hung: one, Sick: one}, Replicate | TrustItsMetadata | ServeReads | TakeWork | ReclaimLeadership, Handicap{Sick: true}},
 		"full":          {Findings{Full: one}, StoreRecords | ReclaimLeadership, Handicap{Full: true}},
 		"shunned":       {Findings{Shunned: one}, TakeLocks, Handicap{}},
-		"cut links":     {Findings{Cuts: Cuts{{A: 1, B: 3, Failing: true}, {A: 1, B: 4}}}, ReclaimLeadership, Handicap{Links: 3}},
+		"cut links":     {Findings{Cuts: Cuts{{A: 1, B: 3, Failing: true}, {A: 1, B: 4}}}, ReclaimLeadership, Handicap{CutWeight: 3}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			table := Judge(tc.findings)

@@ -23,10 +23,10 @@ type row struct {
 // Handicap says what makes a node a worse leader than others. Package leadership weighs its fields. A node with a
 // handicap still leads a shard that has no better voter.
 type Handicap struct {
-	Full    bool // the node accepts no records
-	Links   int  // grows with the number of the node's cut links
-	Sick    bool
-	Distant bool
+	Full      bool // the node accepts no records
+	CutWeight int  // 2 for each link of the node that is failing now, and 1 for each that has failed recently
+	Sick      bool
+	Distant   bool
 }
 
 // May reports whether a node may do all of the given duties.
@@ -55,7 +55,7 @@ func (t *Table) Ignores(node base.NodeID, shard base.ShardID) bool {
 func (t *Table) Cuts() Cuts { return t.findings.Cuts }
 
 // Symptom returns why a node is sick, for a message. It returns "" if the node is not sick, or has recovered.
-func (t *Table) Symptom(node base.NodeID) string { return t.findings.Sick[node] }
+func (t *Table) Symptom(node base.NodeID) string { return t.findings.Symptoms[node] }
 
 // Pace returns how slow the cluster is as a whole.
 func (t *Table) Pace() Pace { return t.findings.Pace }

@@ -19,7 +19,8 @@ func (mon *Monitor) judge() {
 	defer mon.judging.Unlock()
 	v := mon.vitals.Verdicts()
 	f := fitness.Findings{
-		Sick:      make(map[base.NodeID]string),
+		Sick:      slices.Collect(maps.Keys(v.Sick)),
+		Symptoms:  make(map[base.NodeID]string),
 		Distant:   v.Distant,
 		SlowDisks: slices.Collect(maps.Keys(v.SlowDirs)),
 		Hung:      mon.hungNodes(0),
@@ -28,8 +29,8 @@ func (mon *Monitor) judge() {
 		Cuts:      mon.links.Cuts(),
 		Pace:      fitness.Pace{RoundTrip: v.RoundTrip, SlowQuorum: v.SlowQuorum, Doublings: v.Doublings},
 	}
-	for node := range v.Sick {
-		f.Sick[node] = string(v.Acute[node])
+	for node, symptom := range v.Acute {
+		f.Symptoms[node] = string(symptom)
 	}
 	f.Shunned, f.IgnoredLeaders = mon.shunned.Update(shunCluster{mon.links, mon}, mon.core.Faults, time.Now())
 

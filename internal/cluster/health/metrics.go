@@ -10,6 +10,7 @@ import (
 func (mon *Monitor) CollectMetrics(m *engine.ClusterMetrics) {
 	img := mon.core.Machine.Image()
 	m.NoQuorum = mon.noQuorum.Load()
+	// Only shunning denies a node its locks.
 	m.SickNodes, m.ShunnedNodes = len(mon.vitals.Verdicts().Sick), len(mon.core.Fitness.Table().Unable(fitness.TakeLocks))
 	m.Controller = mon.core.Leaders.Get(raftmeta.MetadataShard).Node == mon.core.Self
 	for b := range img.Brokers() {

@@ -2,7 +2,8 @@
 //
 // Raft elects any voter that has all committed entries. [Rank] says which voter should lead, and every part of leat that
 // moves a leadership follows it: a leader that steps aside, closes or is removed, an election that a Kafka client
-// requests, and the followers of a leader that has died. Package replicas performs the transfers.
+// requests, and the followers of a leader whose connections have closed. After a silent failure, any voter may win the
+// election, and then hands the shard on. Package replicas performs the transfers.
 package leadership
 
 import (
@@ -34,34 +35,34 @@ func Rank(img *raftmeta.Image, table *fitness.Table, shard base.ShardID) []raftm
 
 // drawbacks are the reasons against a voter as the leader, from the most serious to the least.
 type drawbacks struct {
-	// corrupt is set if the replica lacks data, so that it could neither serve all reads nor rebuild other replicas.
-	corrupt bool
+	// damaged is set if the replica lacks data, so that it could neither serve all reads nor rebuild other replicas.
+	damaged bool
 	// full is set if the node accepts no records. Every write would fail.
 	full bool
-	// leaving is set if the replica is being removed. It would have to give the leadership back.
-	leaving bool
-	// links grows with the node's cut links. The nodes at their other ends could not write at all, which is worse than
+	// notStaying is set if the replica is being removed. It would have to give the leadership back.
+	notStaying bool
+	// cutWeight grows with the node's cut links. The nodes at their other ends could not write at all, which is worse than
 	// the slow writes of a sick or distant leader.
-	links   int
-	sick    bool
-	distant bool
-	// hidden is set if the node lacks a listener that other nodes have, so that some Kafka clients could not reach it.
-	hidden bool
+	cutWeight int
+	sick      bool
+	distant   bool
+	// lacksListener is set if the node lacks a listener that other nodes have, so that some Kafka clients could not reach it.
+	lacksListener bool
 }
 
 func drawbacksOf(img *raftmeta.Image, table *fitness.Table, shard base.ShardID, r raftmeta.Replica) drawbacks {
 	h := table.Handicap(r.Node)
 	d := drawbacks{
-		corrupt: r.State == raftmeta.ReplicaDamaged,
-		leaving: r.State != raftmeta.ReplicaVoter,
-		links:   h.Links,
-		sick:    h.Sick,
-		distant: h.Distant,
+		damaged:    r.State == raftmeta.ReplicaDamaged,
+		notStaying: r.State != raftmeta.ReplicaVoter,
+		cutWeight:  h.CutWeight,
+		sick:       h.Sick,
+		distant:    h.Distant,
 	}
 	// The metadata shard stores no records, and no Kafka client connects to its leader.
 	if shard != raftmeta.MetadataShard {
 		d.full = h.Full
-		d.hidden = listen.MissingListener(img, r.Node) != ""
+		d.lacksListener = listen.MissingListener(img, r.Node) != ""
 	}
 	return d
 }
@@ -69,13 +70,13 @@ func drawbacksOf(img *raftmeta.Image, table *fitness.Table, shard base.ShardID, 
 // compare returns a negative number if d are the lesser drawbacks. The first field that differs decides.
 func (d drawbacks) compare(other drawbacks) int {
 	return cmp.Or(
-		falseFirst(d.corrupt, other.corrupt),
+		falseFirst(d.damaged, other.damaged),
 		falseFirst(d.full, other.full),
-		falseFirst(d.leaving, other.leaving),
-		cmp.Compare(d.links, other.links),
+		falseFirst(d.notStaying, other.notStaying),
+		cmp.Compare(d.cutWeight, other.cutWeight),
 		falseFirst(d.sick, other.sick),
 		falseFirst(d.distant, other.distant),
-		falseFirst(d.hidden, other.hidden),
+		falseFirst(d.lacksListener, other.lacksListener),
 	)
 }
 
@@ -92,19 +93,19 @@ func falseFirst(a, b bool) int {
 // String returns the most serious drawback as the end of a sentence about a node, or "" if there is none.
 func (d drawbacks) String() string {
 	switch {
-	case d.corrupt:
+	case d.damaged:
 		return "has a corrupt replica"
 	case d.full:
 		return "has a full disk"
-	case d.leaving:
+	case d.notStaying:
 		return "has no voting replica that stays"
-	case d.links > 0:
+	case d.cutWeight > 0:
 		return "has a cut link"
 	case d.sick:
 		return "is sick"
 	case d.distant:
 		return "is distant"
-	case d.hidden:
+	case d.lacksListener:
 		return "lacks a listener that other nodes have"
 	}
 	return ""

@@ -38,7 +38,6 @@ func TestRank(t *testing.T) {
 	cl, s := oneShard(t, 3)
 	a, b, c := s.Preferred[0], s.Preferred[1], s.Preferred[2]
 	type nodes = []base.NodeID
-	sick := func(node base.NodeID) map[base.NodeID]string { return map[base.NodeID]string{node: "slow"} }
 	for name, tc := range map[string]struct {
 		findings fitness.Findings
 		want     nodes
@@ -47,8 +46,8 @@ func TestRank(t *testing.T) {
 		"healthy":                  {fitness.Findings{}, nodes{a, b, c}, ""},
 		"slow disk":                {fitness.Findings{SlowDisks: nodes{a}}, nodes{a, b, c}, ""},
 		"all full":                 {fitness.Findings{Full: nodes{a, b, c}}, nodes{a, b, c}, ""},
-		"full, sick and distant":   {fitness.Findings{Full: nodes{a}, Sick: sick(b), Distant: nodes{c}}, nodes{c, b, a}, "has a full disk"},
-		"sick":                     {fitness.Findings{Sick: sick(a)}, nodes{b, c, a}, "is sick"},
+		"full, sick and distant":   {fitness.Findings{Full: nodes{a}, Sick: nodes{b}, Distant: nodes{c}}, nodes{c, b, a}, "has a full disk"},
+		"sick":                     {fitness.Findings{Sick: nodes{a}}, nodes{b, c, a}, "is sick"},
 		"distant":                  {fitness.Findings{Distant: nodes{a}}, nodes{b, c, a}, "is distant"},
 		"cut beside a distant one": {fitness.Findings{Distant: nodes{c}, Cuts: fitness.Cuts{cut(a, b, true)}}, nodes{c, a, b}, "has a cut link"},
 		"cut after another":        {fitness.Findings{Cuts: fitness.Cuts{cut(a, b, true), cut(a, c, false)}}, nodes{c, b, a}, "has a cut link"},
@@ -89,10 +88,7 @@ func TestChosenLeaderChoosesItself(t *testing.T) {
 		for _, n := range some("fenced") {
 			c.Fence(n)
 		}
-		f := fitness.Findings{Sick: make(map[base.NodeID]string), Distant: some("distant"), Full: some("full"), SlowDisks: some("slow")}
-		for _, n := range some("sick") {
-			f.Sick[n] = "slow"
-		}
+		f := fitness.Findings{Sick: some("sick"), Distant: some("distant"), Full: some("full"), SlowDisks: some("slow")}
 		for range rapid.IntRange(0, 3).Draw(rt, "cuts") {
 			ends := rapid.SliceOfNDistinct(node, 2, 2, rapid.ID).Draw(rt, "ends")
 			f.Cuts = append(f.Cuts, cut(ends[0], ends[1], rapid.Bool().Draw(rt, "failing")))

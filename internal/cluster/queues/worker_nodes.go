@@ -23,7 +23,9 @@ func (q *Router) NewWorkerID() string { return coordinator.NodeMemberID(q.core.S
 // Sickness implements engine.Queues.
 func (q *Router) Sickness() (sick, hung bool, changed <-chan struct{}) {
 	changed = q.core.Fitness.Next()
-	return !q.core.May(q.core.Self, fitness.TakeWork), !q.core.May(q.core.Self, fitness.TrustItsMetadata), changed
+	sick = !q.core.May(q.core.Self, fitness.TakeWork)
+	hung = !q.core.May(q.core.Self, fitness.TrustItsMetadata) // which is denied only to a sick node whose disk hangs
+	return sick, hung, changed
 }
 
 // followNodes ends the locks of the workers whose process has ended, until the node closes.

@@ -6,7 +6,8 @@
 //
 // One rule covers links that are silent, very slow, or fail repeatedly. A sample of a link is bad if the peer responds
 // much faster through a third node than directly (sample.go). Bad samples add up to a score, and at its limit the
-// link counts as cut (score.go). The nodes tell each other their findings with every probe (exchange.go).
+// link counts as cut, until it has been healthy for 15 s, or longer if it has failed repeatedly (score.go).
+// The nodes tell each other their findings with every probe (exchange.go).
 //
 // The same probes show how far away the peers are, and which of them respond late (contact.go).
 //

@@ -40,7 +40,7 @@ func (s *score) addBad(began, ended time.Time) {
 		return
 	}
 	// A link that was simply down is trusted again after holdMin. One that fails for 2 s after every 16 s would then get
-	// its leaders back just before each outage. So a link must also stay up for twice as long as it has between failures.
+	// its leaders back just before each outage. So the cut also lasts for twice the longest time between two failures.
 	s.bad = scoreMax
 	s.cutUntil = ended.Add(min(holdMin+2*s.longestUp, forgiveness*scoreMax))
 }

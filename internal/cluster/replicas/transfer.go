@@ -121,6 +121,7 @@ func (mgr *Manager) Leave() {
 		return
 	}
 	// Keep the current table. Once this node is fenced, a cluster of three has too few nodes left to call one of them sick.
+	// A sick node may then reclaim the shards that prefer it, which costs little, because every commit waits for it anyway.
 	table := mgr.core.Fitness.Table()
 	if err := mgr.health.AnnounceShutdown(ctx); err != nil {
 		mgr.core.Logger.Debug("announcing shutdown to the controller failed", "err", err)

@@ -13,7 +13,7 @@ import (
 // sick, because either end could be at fault. Neither does a poor network, in which no node can be a witness.
 func (j *judge) observeContact(unsteady []base.NodeID, now time.Time) {
 	for _, id := range j.live {
-		j.peer(id).contact.add(slices.Contains(unsteady, id), symptomDecay)
+		j.peer(id).unsteady.add(slices.Contains(unsteady, id), symptomDecay)
 	}
 	for _, id := range j.poorContacts() {
 		witnesses := j.count(func(p *peer) bool {
@@ -50,11 +50,11 @@ func (j *judge) observeCongestion(congested []base.NodeID, now time.Time) {
 }
 
 // isSteady reports whether this node hears from the peer, and has had no recent trouble with their link.
-func (p *peer) isSteady(now time.Time) bool { return p.current(now) && p.contact == 0 }
+func (p *peer) isSteady(now time.Time) bool { return p.current(now) && p.unsteady == 0 }
 
 // poorContacts returns the peers with which this node's contact keeps being unsteady.
 func (j *judge) poorContacts() []base.NodeID {
-	return j.nearLimit(func(p *peer) score { return p.contact })
+	return j.nearLimit(func(p *peer) score { return p.unsteady })
 }
 
 // congested returns the peers whose link keeps being too thin for what this node sends.

@@ -6,8 +6,9 @@
 // A [Monitor] samples its node once a second, which costs no I/O. Only when a sample looks bad does it time an fsync and
 // exchange a [Status] with each peer, which then does the same. A node becomes sick in one of three ways:
 //
-//   - It finds that a majority of the nodes does much better, in five samples. The symptoms are a slow disk, a starved
-//     process, lagging replicas, and a full disk that has stopped its replication. See self.go.
+//   - It finds that a majority of the nodes does much better. The symptoms are a slow disk, a starved process, lagging
+//     replicas, and a full disk that has stopped its replication. A symptom must show in five samples in a row, or keep
+//     returning. So a disk that stalls once for 4 s makes no node sick, but one that stalls for 7 s does. See self.go.
 //   - Its peers find that their connections to it keep breaking or timing out. See contact.go.
 //   - A peer has lost it as a leader three times. See flapping.go.
 //
@@ -15,7 +16,7 @@
 // most 10 minutes. See backoff.go.
 //
 // Each node combines its own verdicts with those of its peers; see verdicts.go. A majority must be left to do the work.
-// Otherwise no node counts as sick, and so none ever does in a cluster of two.
+// Otherwise no node counts as sick. So none does while only two nodes are unfenced, as in a cluster of three with one node down.
 //
 // # Other verdicts
 //

@@ -24,7 +24,7 @@ func (j *judge) observePoll(deposed, cutOff []base.NodeID, began, now time.Time)
 	// To a node that is itself isolated or overloaded, its peers seem to fail. So this node must be well, and a majority must
 	// be left without the absent peers.
 	well := j.status(now).canWitness() && !j.hasPoorContact(j.self, now)
-	witnesses := j.count(func(p *peer) bool { return !absent(p) && p.status.canWitness() && p.contact == 0 })
+	witnesses := j.count(func(p *peer) bool { return !absent(p) && p.status.canWitness() && p.unsteady == 0 })
 	if !well || !j.isMajority(witnesses+1) {
 		return
 	}

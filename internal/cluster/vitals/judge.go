@@ -22,7 +22,7 @@ type judge struct {
 	delays     []time.Duration // of the last peerSamples samples, if they were probed
 	score      score           // of samples with a symptom
 	verdict                    // on this node
-	diskScore  score           // of fsyncs that took alertMin
+	diskScore  score           // of fsyncs that took slowDiskMin
 	slowDisk   bool            // diskScore has reached scoreMax, and has not returned to 0
 	farSamples int             // consecutive samples with a long round trip
 	distance   backoff         // runs while this node is distant
@@ -37,7 +37,7 @@ type peer struct {
 
 	outages    int
 	lastOutage time.Time
-	contact    score // of samples in which it was unsteady
+	unsteady   score // of samples in which it was unsteady
 	congestion score // of samples in which its link was congested
 	verdict          // this node's own on the peer: Flapping or PoorContact
 }

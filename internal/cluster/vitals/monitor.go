@@ -228,7 +228,7 @@ func (m *Monitor) hear(s Status) {
 	})
 }
 
-func (m *Monitor) stalled() bool { return m.o.Node.Writes().Stalled() >= alertMin }
+func (m *Monitor) stalled() bool { return m.o.Node.Writes().Stalled() >= slowDiskMin }
 
 func (m *Monitor) status() Status {
 	m.mu.Lock()
@@ -301,7 +301,7 @@ func (m *Monitor) Alerts() (alerts []string) {
 func (m *Monitor) DiskAlerts() (alerts []string) {
 	dirs := m.Verdicts().SlowDirs
 	for _, id := range slices.Sorted(maps.Keys(dirs)) {
-		alerts = append(alerts, fmt.Sprintf("slow disk: fsyncs in %s on node %d take %v or longer; check the volume and its I/O limits", dirs[id], id, alertMin))
+		alerts = append(alerts, fmt.Sprintf("slow disk: fsyncs in %s on node %d take %v or longer; check the volume and its I/O limits", dirs[id], id, slowDiskMin))
 	}
 	return alerts
 }

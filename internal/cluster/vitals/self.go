@@ -12,8 +12,9 @@ const (
 	slowMin     = 100 * time.Millisecond
 	slowFactor  = 5
 	peerSamples = 3
-	// alertMin is the fsync time that raises an alert however slow the peers are.
-	alertMin = 250 * time.Millisecond
+	// slowDiskMin is the fsync time from which a disk counts as slow, however slow the peers are. That raises an alert, and can
+	// extend timeouts, but makes no node sick.
+	slowDiskMin = 250 * time.Millisecond
 )
 
 // observeSelf judges this node's disk, process and replicas.
@@ -26,7 +27,7 @@ func (j *judge) observeSelf(s sample, now time.Time) {
 	}
 
 	// The alert for a slow disk needs no comparison, so it also appears if all disks are slow.
-	j.diskScore.add(s.fsync >= alertMin && !s.starved(), 1)
+	j.diskScore.add(s.fsync >= slowDiskMin && !s.starved(), 1)
 	switch j.diskScore {
 	case scoreMax:
 		j.slowDisk = true
@@ -91,7 +92,7 @@ func (j *judge) needsProbes(now time.Time) bool {
 	return j.suspicious(now) || j.count(func(p *peer) bool { return p.current(now) && p.status.Suspicious }) > 0
 }
 
-// slowDirs returns the directories of the nodes whose fsyncs keep taking alertMin.
+// slowDirs returns the directories of the nodes whose fsyncs keep taking slowDiskMin.
 func (j *judge) slowDirs(now time.Time) map[base.NodeID]string {
 	dirs := make(map[base.NodeID]string)
 	if j.slowDisk {

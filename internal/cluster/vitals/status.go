@@ -10,7 +10,7 @@ import (
 // Symptom is the reason that a node is sick. Nodes exchange the values, and alerts show them.
 type Symptom string
 
-// The symptoms.
+// The symptoms. Each is relative to the other nodes.
 const (
 	SlowDisk Symptom = "its disk is slow or hangs"
 	Starved  Symptom = "its process is short of CPU time or memory"
@@ -37,7 +37,7 @@ type Status struct {
 	// Behind is set if the node's replicas do not keep up, and Stalled if an fsync is overdue right now.
 	Behind  bool `json:"behind,omitempty"`
 	Stalled bool `json:"stalled,omitempty"`
-	// SlowDir is the node's directory while its fsyncs take alertMin or longer.
+	// SlowDir is the node's directory while its fsyncs take slowDiskMin or longer.
 	SlowDir string `json:"slow_dir,omitempty"`
 	// RoundTrip is the result of Node.RoundTrip. Distant is set if a majority has a much shorter one, or had until recently.
 	RoundTrip time.Duration `json:"round_trip,omitempty"`

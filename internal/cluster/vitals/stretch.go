@@ -10,7 +10,7 @@ const (
 
 // HangTime returns the fsync time from which a disk counts as hung. It stays above that of the fastest quorum.
 func (v *Verdicts) HangTime() time.Duration {
-	return min(max(hungMin, 2*alertMin<<v.Doublings), hungMax)
+	return min(max(hungMin, 2*slowDiskMin<<v.Doublings), hungMax)
 }
 
 // slowQuorum reports whether no quorum has fast disks right now. Unlike doublings, it needs no lasting condition, because
@@ -18,14 +18,14 @@ func (v *Verdicts) HangTime() time.Duration {
 func (j *judge) slowQuorum(stalled bool, now time.Time) bool {
 	own := j.status(now)
 	own.Stalled = stalled
-	return j.everyQuorumHas(own, now, func(s Status) bool { return s.Stalled || s.Delay >= alertMin })
+	return j.everyQuorumHas(own, now, func(s Status) bool { return s.Stalled || s.Delay >= slowDiskMin })
 }
 
 // doublings returns how often to double the timeouts of writes: twice once the fastest quorum needs 250 ms for an fsync, and
 // once more at 500 ms, 2 s and 4 s. It has few values, because a transactional id must be initialized again for each.
 func (j *judge) doublings(now time.Time) (doublings int) {
 	own := j.status(now)
-	for i, least := range []time.Duration{alertMin, 2 * alertMin, hungMin / 2, hungMin} {
+	for i, least := range []time.Duration{slowDiskMin, 2 * slowDiskMin, hungMin / 2, hungMin} {
 		isSlow := func(s Status) bool {
 			// The running fsync takes far longer than the one before. To wait longer for such a disk does not help.
 			hung := s.Delay >= min(max(hungMin, 2*s.LastSync), hungMax)
