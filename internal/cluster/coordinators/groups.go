@@ -55,7 +55,7 @@ func (g *Groups) do(ctx context.Context, group string, here func(context.Context
 	if err != nil {
 		return err
 	}
-	return p.ReachLeader(ctx, core.Request{To: core.GroupCoordinator}, func(ctx context.Context, at routing.Leadership) error {
+	return p.ReachLeader(ctx, core.Request{To: core.GroupCoordinator, Until: core.Drained}, func(ctx context.Context, at routing.Leadership) error {
 		if at.Node != g.core.Self {
 			return groupErrorOf(group, there(ctx, at.Node))
 		}

@@ -56,7 +56,7 @@ func (w *markerWriter) endTransaction(ctx context.Context, m txn.Markers) error 
 			partitions = append(partitions, p)
 		}
 	}
-	r := core.Request{Timeout: markerTimeout, Finishing: true}
+	r := core.Request{Timeout: markerTimeout, Until: core.Finished}
 	left, err := w.core.ReachLeaders(ctx, r, partitions, func(ctx context.Context, node base.NodeID, led []*core.Partition) ([]error, error) {
 		return w.sendMarkers(ctx, node, m, led), nil
 	})

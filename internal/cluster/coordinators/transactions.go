@@ -257,13 +257,13 @@ func transactionErrorOf(err error) error {
 }
 
 // AskCoordinator calls here if this node coordinates a transactional id, and there otherwise. It retries as
-// core.Partition.ReachLeader does. finishing is core.Request.Finishing.
-func (tc *Transactions) AskCoordinator(ctx context.Context, id string, finishing bool, here func(context.Context, *txn.Coordinator) error, there func(context.Context, base.NodeID) error) error {
+// core.Partition.ReachLeader does.
+func (tc *Transactions) AskCoordinator(ctx context.Context, id string, until core.Lifetime, here func(context.Context, *txn.Coordinator) error, there func(context.Context, base.NodeID) error) error {
 	p := tc.transactionPartition(id)
 	if p == nil {
 		return engine.WithTopic(engine.TransactionsTopic, engine.ErrUnknownTopic)
 	}
-	return p.ReachLeader(ctx, core.Request{To: core.TransactionCoordinator, Finishing: finishing}, func(ctx context.Context, at routing.Leadership) error {
+	return p.ReachLeader(ctx, core.Request{To: core.TransactionCoordinator, Until: until}, func(ctx context.Context, at routing.Leadership) error {
 		if at.Node != tc.core.Self {
 			return tc.askRemote(ctx, at, there)
 		}

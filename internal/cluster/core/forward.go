@@ -39,13 +39,34 @@ type Request struct {
 	// Timeout bounds all attempts together, and is stretched while the cluster's disks are slow. Without it, only
 	// the caller's context does. If that can never end, a request to a PartitionLeader gets RemoteTimeout.
 	Timeout time.Duration
-	// Finishing marks a request that ends work for which other nodes wait, such as a transaction or a job. It
-	// continues while this node closes or has failed.
-	Finishing bool
+	Until   Lifetime
 }
 
-// RequestContext derives the context of a request. It ends after the request's timeout, and when the Log begins to
-// close, since Close waits for calls.
+// Lifetime says when a request gives up because its own node stops.
+type Lifetime int
+
+const (
+	// Closing ends a request when the Log begins to close, since Close waits for calls, or when the node has failed.
+	Closing Lifetime = iota
+	// Drained is like Closing, but lets a request continue while the closing Log flushes its clients. It is for the parts of a commit.
+	Drained
+	// Finished is for a request that ends work for which other nodes wait, such as a transaction or a job. It continues
+	// while this node closes or has failed.
+	Finished
+)
+
+// stopping returns the context that is canceled when the Log's Close ends a request.
+func (c *Core) stopping(until Lifetime) context.Context {
+	switch until {
+	case Closing:
+		return c.Changing
+	case Drained:
+		return c.Host.Draining()
+	}
+	return context.Background()
+}
+
+// RequestContext derives the context of a request. It ends after the request's timeout, and with its Lifetime.
 func (c *Core) RequestContext(ctx context.Context, r Request) (context.Context, context.CancelFunc) {
 	_, hasDeadline := ctx.Deadline()
 	endless := !hasDeadline && engine.IsEndless(ctx)
@@ -58,10 +79,7 @@ func (c *Core) RequestContext(ctx context.Context, r Request) (context.Context, 
 	} else {
 		ctx, cancel = context.WithCancel(ctx)
 	}
-	if r.Finishing {
-		return ctx, cancel
-	}
-	stop := context.AfterFunc(c.Changing, cancel)
+	stop := context.AfterFunc(c.stopping(r.Until), cancel)
 	return ctx, func() { stop(); cancel() }
 }
 
@@ -192,7 +210,7 @@ func (c *Core) remoteAttempt(ctx context.Context) (context.Context, context.Canc
 
 // retry repeats try, which returns an error and the partition that it concerns, until the request ends.
 func (c *Core) retry(ctx context.Context, r Request, try func() (*Partition, error)) error {
-	closing := func() bool { return !r.Finishing && c.Changing.Err() != nil }
+	closing := func() bool { return c.stopping(r.Until).Err() != nil }
 	var p *Partition
 	var err error
 	for range c.Attempts(ctx) {
@@ -210,7 +228,7 @@ func (c *Core) retry(ctx context.Context, r Request, try func() (*Partition, err
 		// A failed node still reaches its peers, so its members can commit and leave in their first attempt. But it
 		// soon stops learning of elections, and could wait forever for a leader.
 		failure := cmp.Or(c.Store.Failure(), c.ReplicationError())
-		if failure != nil && !r.Finishing {
+		if failure != nil && r.Until != Finished {
 			return engine.Interrupted(failure, err)
 		}
 	}

@@ -183,3 +183,17 @@ func TestCoordinatorWithStaleMetadataKeepsOffsets(t *testing.T) {
 		require.Len(t, got, 2, "%v", got)
 	})
 }
+
+func TestCommitOutlastsTheStartOfClose(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.Open(t, 1).Nodes[0].Core
+		c.CancelRemoteCalls()
+		for until, want := range map[core.Lifetime]error{core.Closing: context.Canceled, core.Drained: nil, core.Finished: nil} {
+			ctx, cancel := c.RequestContext(t.Context(), core.Request{Until: until})
+			synctest.Wait()
+			require.Equal(t, want, ctx.Err(), "lifetime %d", until)
+			cancel()
+		}
+	})
+}

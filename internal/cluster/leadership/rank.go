@@ -37,12 +37,13 @@ func Rank(img *raftmeta.Image, table *fitness.Table, shard base.ShardID) []raftm
 type drawbacks struct {
 	// damaged is set if the replica lacks data, so that it could neither serve all reads nor rebuild other replicas.
 	damaged bool
+	// notStaying is set if the replica is being removed. The move would take the leadership from it again, and never finish
+	// if its successor kept stepping aside.
+	notStaying bool
 	// full is set if the node accepts no records. Every write would fail.
 	full bool
-	// notStaying is set if the replica is being removed. It would have to give the leadership back.
-	notStaying bool
-	// cutWeight grows with the node's cut links. The nodes at their other ends could not write at all, which is worse than
-	// the slow writes of a sick or distant leader.
+	// cutWeight grows with the node's cut links. The nodes at their other ends cannot write during an outage, and a link
+	// that has just failed may fail again. That is worse than the slow writes of a sick or distant leader.
 	cutWeight int
 	sick      bool
 	distant   bool
@@ -71,8 +72,8 @@ func drawbacksOf(img *raftmeta.Image, table *fitness.Table, shard base.ShardID, 
 func (d drawbacks) compare(other drawbacks) int {
 	return cmp.Or(
 		falseFirst(d.damaged, other.damaged),
-		falseFirst(d.full, other.full),
 		falseFirst(d.notStaying, other.notStaying),
+		falseFirst(d.full, other.full),
 		cmp.Compare(d.cutWeight, other.cutWeight),
 		falseFirst(d.sick, other.sick),
 		falseFirst(d.distant, other.distant),
@@ -95,10 +96,10 @@ func (d drawbacks) String() string {
 	switch {
 	case d.damaged:
 		return "has a corrupt replica"
-	case d.full:
-		return "has a full disk"
 	case d.notStaying:
 		return "has no voting replica that stays"
+	case d.full:
+		return "has a full disk"
 	case d.cutWeight > 0:
 		return "has a cut link"
 	case d.sick:

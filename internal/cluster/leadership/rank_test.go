@@ -109,6 +109,8 @@ func TestChosenLeaderChoosesItself(t *testing.T) {
 		for next := choices(leaders[0]); len(next) > 0; next = choices(leaders[len(leaders)-1]) {
 			ready := rapid.SampledFrom(next).Draw(rt, "first ready")
 			require.False(rt, slices.Contains(leaders, ready), "%v, then %d again", leaders, ready)
+			r, _ := img.Shard(s.ID).On(ready)
+			require.Equal(rt, raftmeta.ReplicaVoter, r.State, "the move would take the leadership back")
 			leaders = append(leaders, ready)
 		}
 	})

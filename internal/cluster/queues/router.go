@@ -267,7 +267,10 @@ func (l shareLeader) call(ctx context.Context, req shareRequest) (reply shareRep
 	req.Topic, req.Partition, req.Group = p.Topic.ID, p.Number, []byte(l.group)
 	// The workers of a failed node return their jobs in an exchange, perhaps to the successor of this very node.
 	// Close still ends the exchange, through the context that Exchange has derived.
-	r := core.Request{Finishing: req.Op == exchange}
+	var r core.Request
+	if req.Op == exchange {
+		r.Until = core.Finished
+	}
 	err = p.ReachLeader(ctx, r, func(ctx context.Context, at routing.Leadership) (err error) {
 		if at.Node == l.router.core.Self {
 			reply, err = l.router.shares.serve(ctx, p, &req)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
@@ -97,6 +98,9 @@ func (mgr *Manager) serveElect(ctx context.Context, req electRequest) (reply ele
 	reply.Leader = mgr.core.Leading(req.Shard)
 	return reply, err
 }
+
+// readyWait is how long an election waits for the preferred replica to become ready.
+const readyWait = time.Second
 
 // handToPreferred transfers the shard to its preferred replica. It returns the reason that the replica cannot lead, or an
 // error if a retry may succeed.

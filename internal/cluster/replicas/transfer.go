@@ -33,7 +33,7 @@ func (mgr *Manager) transfer(ctx context.Context, raft *replication.Shard, candi
 
 // checkReady returns an error that matches replication.ErrNotReady unless a replica could take over from this leader now.
 func (mgr *Manager) checkReady(ctx context.Context, raft *replication.Shard, to raftmeta.Replica) error {
-	ctx, cancel := context.WithTimeout(ctx, max(readyWait, mgr.pollTimeout()))
+	ctx, cancel := context.WithTimeout(ctx, mgr.pollTimeout())
 	defer cancel()
 	reply, near, err := mgr.progressOf(ctx, raft.ID(), to)
 	leader, term, _ := raft.Leader()
@@ -55,9 +55,6 @@ func (mgr *Manager) checkReady(ctx context.Context, raft *replication.Shard, to 
 	}
 	return nil
 }
-
-// readyWait is how long a leader waits for a candidate's response, unless round trips are long.
-const readyWait = time.Second
 
 // hasAppliedAll returns the check that Raft polls once it has stopped accepting proposals for a transfer.
 func (mgr *Manager) hasAppliedAll(id base.ShardID, r raftmeta.Replica) func(context.Context) (bool, error) {

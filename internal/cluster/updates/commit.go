@@ -436,7 +436,7 @@ func (cm *Committer) storeBatch(ctx context.Context, id string, p txn.Producer, 
 	a.Header, a.NewEpoch = header, true
 	to := core.PartitionOf(a.To)
 	// A leader recognizes a repeated batch by its producer and sequence, and stores it once.
-	a.Err = to.ReachLeader(ctx, core.Request{}, func(ctx context.Context, at routing.Leadership) error {
+	a.Err = to.ReachLeader(ctx, core.Request{Until: core.Drained}, func(ctx context.Context, at routing.Leadership) error {
 		return cm.tryBatch(ctx, at, id, a)
 	})
 	return a.Err

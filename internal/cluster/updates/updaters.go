@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/coordinators"
+	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/coordinator/txn"
@@ -98,7 +99,7 @@ func (cm *Committer) begin(ctx context.Context, u *updater, partitions []base.To
 	for fresh := false; ; fresh = true {
 		if u.producer == nil {
 			fresh = true
-			err = cm.transactions.AskCoordinator(ctx, u.id, false, func(ctx context.Context, coord *txn.Coordinator) (err error) {
+			err = cm.transactions.AskCoordinator(ctx, u.id, core.Drained, func(ctx context.Context, coord *txn.Coordinator) (err error) {
 				p, err = coord.InitProducerID(ctx, txn.InitRequest{TransactionalID: u.id, Timeout: u.timeout})
 				return err
 			}, func(ctx context.Context, node base.NodeID) (err error) {
@@ -118,7 +119,7 @@ func (cm *Committer) begin(ctx context.Context, u *updater, partitions []base.To
 		p = *u.producer
 		u.producer = nil // until its transaction has ended
 		req := txn.AddRequest{TransactionalID: u.id, Producer: p, Partitions: partitions, TV2: true}
-		err = cm.transactions.AskCoordinator(ctx, u.id, false, func(ctx context.Context, coord *txn.Coordinator) error {
+		err = cm.transactions.AskCoordinator(ctx, u.id, core.Drained, func(ctx context.Context, coord *txn.Coordinator) error {
 			return coord.AddPartitionsPlaced(ctx, req)
 		}, func(ctx context.Context, node base.NodeID) error {
 			return cm.core.Peers.Admit(ctx, node, coordinators.AdmitRequest(&req))
@@ -139,8 +140,8 @@ func isAborted(err error) bool {
 // end commits or aborts an updater's transaction, and waits briefly until the outcome is visible.
 func (cm *Committer) end(ctx context.Context, u *updater, p txn.Producer, commit bool) error {
 	var next txn.Producer
-	const finishing = true // a node that closes or has failed must still unlock its rows
-	err := cm.transactions.AskCoordinator(ctx, u.id, finishing, func(ctx context.Context, coord *txn.Coordinator) (err error) {
+	// A node that closes or has failed must still unlock its rows.
+	err := cm.transactions.AskCoordinator(ctx, u.id, core.Finished, func(ctx context.Context, coord *txn.Coordinator) (err error) {
 		next, err = coord.End(ctx, txn.EndRequest{TransactionalID: u.id, Producer: p, Commit: commit, TV2: true, Settle: cm.core.Pace().Stretch(settleTimeout)})
 		return err
 	}, func(ctx context.Context, node base.NodeID) (err error) {
