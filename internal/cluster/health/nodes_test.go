@@ -237,7 +237,7 @@ func TestLaggingReplicaIsOutOfSync(t *testing.T) {
 		c.Stop(follower)
 		require.NoError(t, led.Raft.Barrier(t.Context()))
 		time.Sleep(3 * c.Configs[0].HeartbeatInterval)
-		// With a silent link, the start would take so long that the leader moves away from it.
+		c.Nodes[leader].Parts.Replicas.StopReconciling(led.ID) // or the leader would move away from the cut link
 		a, b := fmt.Sprint("node", leader+1), fmt.Sprint("node", follower+1)
 		c.Net.Reject(a, b)
 		c.Net.Reject(b, a)
