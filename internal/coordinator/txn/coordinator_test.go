@@ -119,9 +119,10 @@ func TestOrphanedTransactionIsAbortedEarly(t *testing.T) {
 		w := newWorld(t, nil)
 		w.add("orphan", w.init("orphan"), true, tps("t", 1)...)
 		w.add("other", w.init("other"), true, tps("u", 1)...)
+		time.Sleep(7 * time.Second) // which counts, although another coordinator takes over
 		w.restart()
 		require.NoError(t, w.c.Load(t.Context(), 0))
-		time.Sleep(9 * time.Second)
+		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		require.Equal(t, "Ongoing 1/0", w.show("orphan"))
 		time.Sleep(time.Second)

@@ -23,8 +23,12 @@ func (cy *cycle) abortTimedOut() {
 		}
 		// Before its timeout, a transaction is aborted only if its producer is known to have failed. It would otherwise
 		// hold up read_committed consumers for the rest of the timeout.
+		//
+		// The timeout starts again at each new coordinator, and a failure can move the coordinator twice. So the age also
+		// comes from the stored start. A wrong clock then only aborts the transaction of a failed producer sooner.
+		age := max(t.timeout-t.ends.Sub(cy.now), cy.date.Sub(time.UnixMilli(t.started)))
 		orphaned := cy.now.Before(t.ends)
-		if orphaned && !cy.log.Orphaned(id, t.timeout-t.ends.Sub(cy.now)) {
+		if orphaned && !cy.log.Orphaned(id, age) {
 			continue
 		}
 		fresh := int64(none)
