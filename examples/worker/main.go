@@ -58,7 +58,8 @@ func worker(ctx context.Context, dir string) (err error) {
 		}
 		return nil
 	}
-	if err := mails.Work(running, "mailer", send, leat.WithWorkers(1)); !errors.Is(err, context.Canceled) {
+	work := func() error { return mails.Work(running, "mailer", send, leat.WithWorkers(1)) }
+	if err := log.KeepRunning(running, work); !errors.Is(err, context.Canceled) {
 		return err
 	}
 	return nil

@@ -70,8 +70,8 @@ func drain(ctx context.Context, log *leat.Log, fixed bool) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error, 1)
-	go func() {
-		ended <- log.Work(ctx, "mailer", []string{"mails"}, func(ctx context.Context, j *leat.Job) error {
+	work := func() error {
+		return log.Work(ctx, "mailer", []string{"mails"}, func(ctx context.Context, j *leat.Job) error {
 			switch id, err := strconv.Atoi(string(j.Value)); {
 			case err != nil:
 				return leat.Reject(err) // no retry can help
@@ -84,7 +84,8 @@ func drain(ctx context.Context, log *leat.Log, fixed bool) error {
 				return errors.Join(tx.Produce(leat.Record{Topic: "receipts", Value: j.Value}), tx.Ack(j))
 			})
 		})
-	}()
+	}
+	go func() { ended <- log.KeepRunning(ctx, work) }()
 	for {
 		select {
 		case err := <-ended:

@@ -22,7 +22,7 @@ var layers = [][]string{
 	{"internal/admin/accessadmin", "internal/coordinator", "internal/cluster/peer", "internal/coordinator/txn", "kafka", "replication"},
 	{"internal/engine", "internal/coordinator/coordapi"},
 	{"internal/directory/readonly"},
-	{"internal/backup/archive", "internal/engine/calls", "internal/sim/seam", "internal/topic/topicconfig", "internal/backup", "internal/cluster/clusterinfo", "internal/group/groupconfig", "internal/table/watch", "internal/cluster/identity", "internal/cluster/routing", "internal/cluster/fitness", "internal/cluster/shun", "internal/cluster/vitals"},
+	{"internal/backup/archive", "internal/engine/calls", "internal/engine/restart", "internal/sim/seam", "internal/topic/topicconfig", "internal/backup", "internal/cluster/clusterinfo", "internal/group/groupconfig", "internal/table/watch", "internal/cluster/identity", "internal/cluster/routing", "internal/cluster/fitness", "internal/cluster/shun", "internal/cluster/vitals"},
 	{"internal/cluster/recovery", "internal/cluster/rpc"},
 	{"internal/cluster/core"},
 	{"internal/cluster/core/coretest", "internal/cluster/fetch", "internal/cluster/hanging", "internal/cluster/join", "internal/cluster/listen", "internal/cluster/reach", "internal/cluster/repair"},

@@ -10,7 +10,6 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
-	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/group/member"
 	"github.com/leatlog/leat/internal/queue"
@@ -69,7 +68,7 @@ func (p *Call) applyFailurePolicy(ctx context.Context, h heldRecord, failed bool
 	}
 	// The Log has failed, not the record. If such attempts counted, an outage would move good records to the dead
 	// letter topic.
-	if p.isOutage(err) || failure != nil && !p.isInvalidWrite(failure) {
+	if p.env.Updates.IsOutage(err) || failure != nil && !p.isInvalidWrite(failure) {
 		return cmp.Or(p.drop(nil), p.postponeForOutage(h, cmp.Or(failure, own.Err)))
 	}
 
@@ -84,12 +83,6 @@ func (p *Call) applyFailurePolicy(ctx context.Context, h heldRecord, failed bool
 		return p.postponeOrEnd(ctx, h, unconfirmed)
 	}
 	return p.countAttempt(ctx, h, own)
-}
-
-// isOutage reports whether err means that the Log is unavailable for now.
-func (p *Call) isOutage(err error) bool {
-	return p.env.Updates.IsLeaderError(err) || errors.Is(err, engine.ErrNotEnoughReplicas) || errors.Is(err, store.ErrDiskFull) ||
-		errors.Is(err, engine.ErrOutcomeUnknown) || errors.Is(err, coordinator.ErrNotAvailable) || errors.Is(err, engine.ErrUnavailable)
 }
 
 // isInvalidWrite reports whether the error of a Tx method is due to its arguments.
@@ -180,7 +173,7 @@ func (p *Call) postponeOrEnd(ctx context.Context, h heldRecord, err error) error
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case !worker.IsPermanent(err) && (p.isOutage(err) || errors.Is(err, engine.ErrUnknownTopic)):
+	case !worker.IsPermanent(err) && (p.env.Updates.IsOutage(err) || errors.Is(err, engine.ErrUnknownTopic)):
 		return p.postponeForOutage(h, err)
 	}
 	return newProcessError(&h.Record, err)

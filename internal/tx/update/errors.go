@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
 )
 
 // Errors that this package shares with the root package.
@@ -57,3 +60,9 @@ func (e *ConflictError) Error() string {
 
 func (e *ConflictError) Unwrap() error      { return ErrConflict }
 func (e *ConflictError) As(target any) bool { return base.AsPublic(e, target) }
+
+// IsOutage reports whether err means that the Log is unavailable for now.
+func (r *Runner) IsOutage(err error) bool {
+	return r.IsLeaderError(err) || errors.Is(err, engine.ErrNotEnoughReplicas) || errors.Is(err, store.ErrDiskFull) ||
+		errors.Is(err, engine.ErrOutcomeUnknown) || errors.Is(err, coordinator.ErrNotAvailable) || errors.Is(err, engine.ErrUnavailable)
+}
