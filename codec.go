@@ -100,6 +100,23 @@ func (c Codec[T]) Decode(b []byte) (zero T, err error) {
 	return v, nil
 }
 
+// prefix encodes the arguments of a Prefix method. what is "key" or "value", and encode is c.Encode with the caller's errors.
+func (c Codec[T]) prefix(topic, what string, leading []any, encode func(T) ([]byte, error)) ([]byte, error) {
+	if c.tuple != nil {
+		return c.tuple.prefix(what, leading)
+	}
+	var v T
+	if len(leading) != 1 || !assign(reflect.ValueOf(&v).Elem(), leading[0]) {
+		return nil, &ConfigError{Property: "Prefix", Value: fmt.Sprint(leading), Rule: fmt.Sprintf("must be one %v, like the %s", reflect.TypeFor[T](), what)}
+	}
+	prefix, err := encode(v)
+	if err == nil && c.breaksPrefix(v, prefix) {
+		return nil, topicError(topic, &ConfigError{Property: "Prefix", Value: fmt.Sprint(v),
+			Rule: "needs a " + what + " codec that preserves prefixes, such as StringCodec, BytesCodec or TupleCodec"})
+	}
+	return prefix, err
+}
+
 // breaksPrefix reports whether the longer keys that start with key are known not to start with its
 // encoding, as after a length, a closing quote or a hash. A codec may preserve only the prefixes that end
 // at a separator, so it tries each ASCII character. A codec that rejects such a key may preserve others.
@@ -279,14 +296,14 @@ func (t tuple) decode(b []byte, v reflect.Value) (err error) {
 }
 
 // prefix encodes the leading fields of a tuple.
-func (t tuple) prefix(leading []any) (b []byte, err error) {
+func (t tuple) prefix(what string, leading []any) (b []byte, err error) {
 	if len(leading) > len(t) {
-		return nil, &ConfigError{Property: "Prefix", Value: fmt.Sprint(leading), Rule: fmt.Sprintf("must have at most %d fields, like the key", len(t))}
+		return nil, &ConfigError{Property: "Prefix", Value: fmt.Sprint(leading), Rule: fmt.Sprintf("must have at most %d fields, like the %s", len(t), what)}
 	}
 	for i, x := range leading {
 		v := reflect.New(t[i].typ).Elem()
 		if !assign(v, x) {
-			return nil, &ConfigError{Property: "Prefix", Value: fmt.Sprintf("%T(%[1]v)", x), Rule: fmt.Sprintf("must be a %v, like the key's field %s", t[i].typ, t[i].name)}
+			return nil, &ConfigError{Property: "Prefix", Value: fmt.Sprintf("%T(%[1]v)", x), Rule: fmt.Sprintf("must be a %v, like the %s's field %s", t[i].typ, what, t[i].name)}
 		}
 		b = t[i].append(b, v)
 	}

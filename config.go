@@ -112,6 +112,9 @@ type Config struct {
 	// TailCacheBytes is the size of the cache of recent batches, which serves consumers that are
 	// caught up. Default 32 MiB.
 	TailCacheBytes int64
+	// IndexBytes limits the memory of all indexes; see [Index]. It is used in addition to the memory budget, and only if the
+	// program declares an index. The default is half of the budget, 128 MiB, which holds about 1.4 million entries.
+	IndexBytes int64
 	// MemTableBytes is the size of a memtable; up to four exist under load. A larger size raises
 	// throughput slightly, but flushes take longer and slow down concurrent fsyncs. Default 16 MiB,
 	// minimum 1 MiB, capped at 1/128 of the volume.
@@ -256,6 +259,8 @@ func (c Config) validate() error {
 		return bad("MemoryBudget", number(c.MemoryBudget), "must be at least 16 MiB")
 	case c.CacheBytes < 0:
 		return bad("CacheBytes", number(c.CacheBytes), "must not be negative")
+	case c.IndexBytes < 0:
+		return bad("IndexBytes", number(c.IndexBytes), "must not be negative")
 	case c.TailCacheBytes < 0:
 		return bad("TailCacheBytes", number(c.TailCacheBytes), "must not be negative")
 	case c.MemTableBytes != 0 && c.MemTableBytes < memTableBytesMin:

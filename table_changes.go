@@ -71,13 +71,17 @@ func (t *Table) Changes(ctx context.Context, keys KeyRange, from TablePosition) 
 	return func(yield func(Change, error) bool) {
 		for c, err := range t.rows.Changes(engine.Persistent(ctx), keys.internal(), from.at) {
 			if read, ok := err.(*watch.ReadError); ok {
-				err = &CorruptRecordsError{Topic: t.topic.Name(), Partition: read.Partition, Offset: read.Offset, Next: read.Next, Err: read.Err}
+				err = corruptRecords(t.topic.Name(), read)
 			}
 			if !yield(Change{ChangeKind(c.Kind), Record(c.Record), TablePosition{c.Position}}, public(err)) {
 				return
 			}
 		}
 	}
+}
+
+func corruptRecords(topic string, read *watch.ReadError) error {
+	return &CorruptRecordsError{Topic: topic, Partition: read.Partition, Offset: read.Offset, Next: read.Next, Err: read.Err}
 }
 
 // ErrWatchBehind ends a loop over [Table.Changes] that may have missed a delete, because

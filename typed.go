@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"reflect"
 	"time"
 
 	"github.com/leatlog/leat/internal/topic/policy"
@@ -253,7 +252,7 @@ type DecodeError struct {
 	Topic     string
 	Partition int32
 	Offset    Offset
-	// Field is "key" or "value".
+	// Field is "key", "value", or "index value" if the function or the codec of an [Index] has failed.
 	Field string
 	// Err is the error of the codec.
 	Err error
@@ -431,24 +430,8 @@ func (t *TypedTable[K, V]) All() TypedRange[K, V] { return TypedRange[K, V]{tabl
 // changes the start of the encoding whenever the key is extended. To find that out, Prefix encodes some
 // longer keys. It cannot check your own codec for another type.
 func (t *TypedTable[K, V]) Prefix(leading ...any) TypedRange[K, V] {
-	prefix, err := t.encodePrefix(leading)
+	prefix, err := t.topic.keys.prefix(t.table.topic.entry.Name, "key", leading, t.encodeKey)
 	return TypedRange[K, V]{t, Prefix(prefix), err}
-}
-
-func (t *TypedTable[K, V]) encodePrefix(leading []any) ([]byte, error) {
-	if fields := t.topic.keys.tuple; fields != nil {
-		return fields.prefix(leading)
-	}
-	var key K
-	if len(leading) != 1 || !assign(reflect.ValueOf(&key).Elem(), leading[0]) {
-		return nil, &ConfigError{Property: "Prefix", Value: fmt.Sprint(leading), Rule: fmt.Sprintf("must be one %v, like the key", reflect.TypeFor[K]())}
-	}
-	prefix, err := t.encodeKey(key)
-	if err == nil && t.topic.keys.breaksPrefix(key, prefix) {
-		return nil, topicError(t.table.topic.entry.Name, &ConfigError{Property: "Prefix", Value: fmt.Sprint(key),
-			Rule: "needs a key codec that preserves prefixes, such as StringCodec, BytesCodec or TupleCodec"})
-	}
-	return prefix, err
 }
 
 // From removes the keys below key from the range.

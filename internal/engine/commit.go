@@ -82,6 +82,12 @@ type Rows interface {
 	Close() error
 }
 
+// ValidatedRows is implemented by the Rows of a ReadTx that validates its reads.
+type ValidatedRows interface {
+	// ReadAll makes every row of a partition count as read.
+	ReadAll(p Partition) error
+}
+
 // Seen is a transaction's read set: the table rows and ranges that its commit depends on, and the acquired
 // records that it accepts.
 type Seen struct {

@@ -2,7 +2,6 @@ package table
 
 import (
 	"context"
-	"errors"
 	"iter"
 	"sync"
 
@@ -48,21 +47,12 @@ func (t *Table) newScan(ctx context.Context, keys store.KeyRange, budget *readAh
 		return nil, err
 	}
 	defer gate.End()
-	parts, err := t.open()
+	snapshot, err := t.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
-	check := t.startExpiryCheck()
-	view, err := t.set.opts.View(ctx, true)
-	if err != nil {
-		return nil, t.MapError(err)
-	}
-	for _, p := range parts { // chooses between the replica and the leader before the first row
-		if _, err := view.Newest(p); err != nil {
-			return nil, t.MapError(errors.Join(err, view.Close()))
-		}
-	}
-	s := &scan{t: t, view: view, expiry: check}
+	view, parts := snapshot.view, snapshot.parts
+	s := &scan{t: t, view: view, expiry: snapshot.expiry}
 	if budget != nil {
 		s.rows = &pagedRows{budget: budget, view: view, parts: parts, keys: keys}
 	} else {

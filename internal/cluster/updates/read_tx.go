@@ -51,7 +51,10 @@ type readTx struct {
 	release func() // ends the turn; nil without one
 }
 
-var _ engine.ReadTx = (*readTx)(nil)
+var (
+	_ engine.ReadTx        = (*readTx)(nil)
+	_ engine.ValidatedRows = (*readTx)(nil)
+)
 
 // partitionReads is what an attempt has read in one partition.
 type partitionReads struct {
@@ -104,9 +107,14 @@ func (t *readTx) settle(r *partitionReads) error {
 }
 
 // prepare takes both looks before the function runs, at a moment at which the reads are valid. A slow
-// function then succeeds like a fast one, and delays no writer.
+// function then succeeds like a fast one. It delays no writer, unless it reads rows from a leader.
 func (t *readTx) prepare(reads map[*core.Partition]*partitionReads) error {
 	err := t.probe(reads)
+	if err == nil && len(t.rows.newest) > 0 {
+		// Rows that come from a leader are read while the function runs, and validated afterwards. A quiet moment now says nothing
+		// about that time, so the writers must wait.
+		err = store.ErrRowChanged
+	}
 	for tries := 0; errors.Is(err, store.ErrRowChanged) && tries < probesMax; tries++ {
 		if tries == 0 {
 			t.release, err = t.waiter.TakeTurn()
@@ -313,6 +321,12 @@ func (t *readTx) Rows(in engine.Partition, keys store.KeyRange) iter.Seq2[store.
 			return
 		}
 	}
+}
+
+// ReadAll implements engine.ValidatedRows.
+func (t *readTx) ReadAll(in engine.Partition) error {
+	_, _, err := t.note(in, store.KeyRange{})
+	return err
 }
 
 // Close implements engine.Rows. It ends an attempt.

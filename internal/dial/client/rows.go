@@ -3,6 +3,8 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"iter"
 	"slices"
 
@@ -26,8 +28,9 @@ type rows struct {
 }
 
 var (
-	_ engine.Rows   = (*rows)(nil)
-	_ engine.ReadTx = (*rows)(nil)
+	_ engine.Rows          = (*rows)(nil)
+	_ engine.ReadTx        = (*rows)(nil)
+	_ engine.ValidatedRows = (*rows)(nil)
 )
 
 // Rows implements engine.Committer.
@@ -146,6 +149,17 @@ func (v *rows) Rows(p engine.Partition, keys store.KeyRange) iter.Seq2[store.Row
 func (v *rows) Newest(p engine.Partition) (base.Offset, error) {
 	r, err := v.read(p, protocol.ReadRequest{Kind: protocol.ReadNewest})
 	return r.Last.Newest, err
+}
+
+func (v *rows) ReadAll(p engine.Partition) error {
+	if v.attempt == 0 || !v.c.LocksReads() { // only a cluster validates the reads of a read-only transaction
+		return nil
+	}
+	_, err := v.read(p, protocol.ReadRequest{Kind: protocol.ReadAll})
+	if errors.Is(err, protocol.ErrMalformed) {
+		return fmt.Errorf("%w: the server cannot validate the query of an index in a View; upgrade it", errors.ErrUnsupported)
+	}
+	return err
 }
 
 func (v *rows) LastRecord(p engine.Partition, expected base.Offset) (store.LastRecord, error) {

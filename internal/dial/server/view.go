@@ -120,6 +120,10 @@ func (c *call) read(q *protocol.ReadRequest) (r protocol.ReadReply, err error) {
 		r.Last.Newest, err = v.rows.Newest(p.At)
 	case protocol.ReadLast:
 		r.Last, err = v.rows.LastRecord(p.At, q.Expected)
+	case protocol.ReadAll:
+		if validated, ok := v.rows.(engine.ValidatedRows); ok {
+			err = validated.ReadAll(p.At)
+		}
 	default:
 		err = malformed("read of kind %d", q.Kind)
 	}

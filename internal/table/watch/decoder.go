@@ -59,14 +59,17 @@ type partitionRead struct {
 	Cursor
 }
 
-// ready reports whether the read would not have to wait. If not, the reader sends on its channel later.
-func (r *partitionRead) ready() bool {
-	if r.reader.AtEnd(r.Next) {
+// Readable reports whether a read of committed records from an offset would not have to wait. If not, the reader sends on
+// its channel later.
+func Readable(r engine.Reader, from base.Offset) bool {
+	if r.AtEnd(from) {
 		return false
 	}
-	first, open := r.reader.Unstable()
-	return !open || r.Next < first || r.Next > r.reader.HighWatermark()
+	first, open := r.Unstable()
+	return !open || from < first || from > r.HighWatermark()
 }
+
+func (r *partitionRead) ready() bool { return Readable(r.reader, r.Next) }
 
 // read runs a read that is ready. It returns a *ReadError only if the cursor has not advanced: otherwise
 // the next read meets the error.
@@ -82,16 +85,30 @@ func (h *Hub) read(ctx context.Context, pool decoderPool, r *partitionRead) erro
 	err := r.reader.Read(&f, from, r.maxBytes)
 	switch {
 	case err != nil && len(f.Batches) == 0:
-		return r.fetchError(err)
+		return FetchError(r.reader, r.partition, from, err)
 	case from < r.reader.TombstonesFrom() && engine.HasGap(&f, from):
 		return ErrBehind
-	case len(f.Batches) == 0:
-		r.Next = max(from, min(f.HighWatermark, f.LastStable))
-		return nil
+	case len(f.Batches) > 0:
+		h.Fetched(f.Bytes)
 	}
-	h.Fetched(f.Bytes)
+	return r.visitFetch(&f, unpack)
+}
+
+// VisitFetch passes the committed records of a read from an offset to visit, and returns the offset of the next read. It
+// returns a *ReadError only if that has not advanced.
+func VisitFetch(f *store.Fetch, partition int32, from base.Offset, unpack *recordbatch.Decompressor, visit func(*Record) bool) (next base.Offset, err error) {
+	r := partitionRead{partition: partition, visit: visit, Cursor: Cursor{Next: from}}
+	err = r.visitFetch(f, unpack)
+	return r.Next, err
+}
+
+func (r *partitionRead) visitFetch(f *store.Fetch, unpack *recordbatch.Decompressor) error {
+	from := r.Next
+	if len(f.Batches) == 0 {
+		r.Next = max(from, min(f.HighWatermark, f.LastStable))
+	}
 	for _, batch := range f.Batches {
-		more, err := r.decode(&f, batch, unpack)
+		more, err := r.decode(f, batch, unpack)
 		if err != nil && r.Next == from {
 			return err
 		} else if !more {
@@ -101,19 +118,21 @@ func (h *Hub) read(ctx context.Context, pool decoderPool, r *partitionRead) erro
 	return nil
 }
 
-func (r *partitionRead) fetchError(err error) error {
+// FetchError translates the error of a read from an offset to ErrBehind or a *ReadError.
+func FetchError(r engine.Reader, partition int32, from base.Offset, err error) error {
 	if _, trimmed := errors.AsType[*store.OffsetOutOfRangeError](err); trimmed {
 		return ErrBehind
 	}
-	var next base.Offset
+	failure := &ReadError{Partition: partition, Offset: from, Err: err}
 	if bad, ok := errors.AsType[*store.CorruptBatchError](err); ok {
-		var nextErr error
-		next, nextErr = r.reader.NextBatch(bad.Offset)
+		next, nextErr := r.NextBatch(bad.Offset)
 		if nextErr != nil {
-			return r.failure(0, errors.Join(err, nextErr))
+			failure.Err = errors.Join(err, nextErr)
+		} else {
+			failure.Next = next
 		}
 	}
-	return r.failure(next, err)
+	return failure
 }
 
 func (r *partitionRead) failure(next base.Offset, err error) error {
@@ -137,7 +156,7 @@ func (r *partitionRead) decode(f *store.Fetch, batch []byte, unpack *recordbatch
 	if it.Bytes() > fetchBytes {
 		unpack.Detach() // or the pool would keep the buffer
 	}
-	last := Record{Row: store.Row{Offset: -1}, Partition: r.partition, LeaderEpoch: h.LeaderEpoch}
+	last := Record{Row: store.Row{Offset: -1}, Partition: r.partition, LeaderEpoch: h.LeaderEpoch, Transactional: h.IsTransactional()}
 	defer func() {
 		if last.Offset >= 0 {
 			r.Seen, r.Sum = last.Offset+1, recordbatch.Checksum(last.Timestamp, last.Key, last.Value)

@@ -13,6 +13,8 @@ type Record struct {
 	store.Row
 	Partition   int32
 	LeaderEpoch base.LeaderEpoch
+	// Transactional is set if the record has taken effect only with a later marker.
+	Transactional bool
 }
 
 // Clone returns a copy that shares no bytes with r.

@@ -40,6 +40,7 @@ var layers = [][]string{
 	{"internal/topic/consume", "internal/coordinator/coordhost", "internal/topic/maintenance", "internal/topic/policy", "internal/test/enginetest", "internal/backup/tier"},
 	{"internal/topic/erasure", "internal/backup/remote", "internal/group/groupadmin", "internal/group/member", "internal/table"},
 	{"internal/tx/update"},
+	{"internal/table/index"},
 	{"internal/queue/schedule"},
 	{"internal/queue/queueadmin"},
 	{"internal/queue/worker", "internal/directory/loss"},

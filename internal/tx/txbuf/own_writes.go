@@ -51,7 +51,7 @@ func (u *Buffer) rowsWithWrites(p engine.Partition, keys store.KeyRange) iter.Se
 				yield(r, err)
 				return
 			}
-			written := u.wroteBefore(records, p, r.Key)
+			written := u.writeBefore(records, p, r.Key) > 0
 			leading = leading && written
 			if leading {
 				u.resumeAfter(start, r.Key)
@@ -76,11 +76,11 @@ func (u *Buffer) resumeAfter(start scanStart, key []byte) {
 	}
 }
 
-// wroteBefore reports whether a record with an index below n writes a row.
-func (u *Buffer) wroteBefore(n int, p engine.Partition, key []byte) bool {
+// writeBefore is latestWrite among the records with an index below n.
+func (u *Buffer) writeBefore(n int, p engine.Partition, key []byte) int32 {
 	r := u.latestWrite(p, key)
 	for int(r) > n {
 		r = u.records[r-1].before
 	}
-	return r > 0
+	return r
 }

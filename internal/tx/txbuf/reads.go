@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"hash/maphash"
+	"slices"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
@@ -136,6 +137,38 @@ func (u *Buffer) noteRange(p engine.Partition) error {
 	return nil
 }
 
+// ReadAll adds whole partitions to the read set, and returns their last offsets in the view.
+func (u *Buffer) ReadAll(parts []engine.Partition) (newest []base.Offset, err error) {
+	for _, p := range parts {
+		if _, err := u.readView(p); err != nil {
+			return nil, err
+		}
+	}
+	for _, p := range parts {
+		if err := u.noteRange(p); err != nil {
+			return nil, err
+		}
+		// A read-only transaction of a cluster keeps its own read set.
+		if validated, ok := u.reads.view.(engine.ValidatedRows); ok {
+			if err := validated.ReadAll(p); err != nil {
+				return nil, err
+			}
+		}
+		newest = append(newest, u.reads.ranges[p])
+	}
+	return newest, nil
+}
+
+// WrittenKeys returns the keys of the rows in some partitions that u has written.
+func (u *Buffer) WrittenKeys(parts []engine.Partition) (keys [][]byte) {
+	for i := range u.rows.list {
+		if r := &u.rows.list[i]; r.newest > 0 && slices.Contains(parts, r.in) {
+			keys = append(keys, append([]byte{}, r.key...))
+		}
+	}
+	return keys
+}
+
 // appendReadSet appends the transaction's read set to seen. u.Behind must already be stored.
 func (u *Buffer) appendReadSet(seen engine.Seen) engine.Seen {
 	if u.reads.view != nil {
@@ -220,7 +253,12 @@ func (u *Buffer) readView(p engine.Partition) (engine.Rows, error) {
 
 // Get returns a row, whose bytes the caller owns. Its Offset is -1 if u or u.Behind wrote it.
 func (u *Buffer) Get(p engine.Partition, key []byte) (row store.Row, ok bool, err error) {
-	if r := u.latestWrite(p, key); r > 0 {
+	return u.GetBefore(len(u.records), p, key)
+}
+
+// GetBefore is like Get, but ignores the records from index n on.
+func (u *Buffer) GetBefore(n int, p engine.Partition, key []byte) (row store.Row, ok bool, err error) {
+	if r := u.writeBefore(n, p, key); r > 0 {
 		row = u.records[r-1].asRow()
 		return row.Clone(), row.Value != nil, nil
 	}

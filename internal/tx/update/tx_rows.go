@@ -3,6 +3,7 @@ package update
 import (
 	"errors"
 	"iter"
+	"math"
 	"strconv"
 	"time"
 
@@ -31,6 +32,11 @@ var errOffsetPending = errors.New("leat: row offset is unknown until the previou
 
 // GetRow reads a row. Unless needOffset is set, a row that Process has yet to commit has Offset -1.
 func (tx *Tx) GetRow(t *table.Table, key []byte, needOffset bool) (r engine.Record, ok bool, err error) {
+	return tx.getRowBefore(math.MaxInt, t, key, needOffset)
+}
+
+// getRowBefore is GetRow without the transaction's records from index n on.
+func (tx *Tx) getRowBefore(n int, t *table.Table, key []byte, needOffset bool) (r engine.Record, ok bool, err error) {
 	if err := tx.enter(); err != nil {
 		return r, false, err
 	}
@@ -45,7 +51,7 @@ func (tx *Tx) GetRow(t *table.Table, key []byte, needOffset bool) (r engine.Reco
 	if !needOffset {
 		tx.noteCombinable()
 	}
-	row, ok, err := tx.buf.Get(p.At, key)
+	row, ok, err := tx.buf.GetBefore(n, p.At, key)
 	if err != nil || !ok {
 		return r, false, tx.fail(p.MapError(err))
 	}
@@ -102,16 +108,9 @@ func (tx *Tx) next(t *table.Table, rows **txbuf.Rows, keys store.KeyRange) (r tx
 	}
 	defer tx.use.Unlock()
 	if *rows == nil {
-		if err := tx.checkTable(t); err != nil {
-			return r, false, err
-		}
-		parts, err := t.Partitions()
+		at, err := tx.partitionsOf(t)
 		if err != nil {
 			return r, false, err
-		}
-		at := make([]engine.Partition, len(parts))
-		for i, p := range parts {
-			at[i] = p.At
 		}
 		*rows, err = tx.buf.Scan(at, keys)
 		if err != nil {
@@ -127,6 +126,19 @@ func (tx *Tx) next(t *table.Table, rows **txbuf.Rows, keys store.KeyRange) (r tx
 			return r, !expired, tx.fail(err)
 		}
 	}
+}
+
+// partitionsOf returns the partitions of a table of the transaction's Log, by number.
+func (tx *Tx) partitionsOf(t *table.Table) ([]engine.Partition, error) {
+	if err := tx.checkTable(t); err != nil {
+		return nil, err
+	}
+	parts, err := t.Partitions()
+	at := make([]engine.Partition, len(parts))
+	for i, p := range parts {
+		at[i] = p.At
+	}
+	return at, err
 }
 
 // Put sets the value of a row.

@@ -1,0 +1,208 @@
+package leat
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/table/index"
+	"github.com/leatlog/leat/internal/table/watch"
+)
+
+// Index finds the rows of a [TypedTable] by values of type I that a function derives from them. It is safe for
+// concurrent use, and needs no closing.
+//
+// An index is held in the memory of the process that declares it, and follows the table's log. A query therefore sees the
+// rows of every writer, including producers, Kafka clients and programs that do not know the index. It never misses a row,
+// and never returns one that does not match.
+//
+// An entry takes about 100 bytes, and all indexes of a Log share [Config.IndexBytes]. Queries wait while a Kafka client's
+// transaction is open in the table. The [tables guide] says which size of table suits an index.
+//
+// [tables guide]: https://github.com/leatlog/leat/blob/main/docs/how-to/tables.md#find-rows-by-what-they-contain
+type Index[K, V, I any] struct {
+	inner  *index.Index
+	topic  string
+	name   string
+	values Codec[I]
+}
+
+// NewIndex declares an index of a table. fn returns the values of a row: none, one or several. It must be pure, and safe
+// for concurrent use. Rows are ordered by the encoding of their values, and then by their encoded keys.
+//
+//	byCustomer := leat.NewIndex(orders, "customer", leat.StringCodec(),
+//		func(id string, o Order) []string { return []string{o.Customer} })
+//
+// NewIndex stores and reads nothing. [Index.Sync] or the first query builds all indexes of the table, so declare them together,
+// once for each Log. To change or drop an index, change the program.
+//
+// A table has up to 64 indexes, with different names. If the declaration is invalid, Sync and every query return a [*ConfigError].
+func NewIndex[K, V, I any](t *TypedTable[K, V], name string, values Codec[I], fn func(key K, value V) []I) *Index[K, V, I] {
+	invalid := values.validate()
+	if fn == nil {
+		invalid = &engine.ConfigError{Property: "fn", Value: "nil", Rule: "must be a function"}
+	}
+	derive := func(decoded any, add func([]byte)) (err error) {
+		row := decoded.(*TypedRecord[K, V])
+		defer func() {
+			if v := recover(); v != nil {
+				err = fmt.Errorf("panic: %v", v)
+			}
+			if err != nil {
+				err = newDecodeError(&row.Record, "index value", fmt.Errorf("index %q: %w", name, err))
+			}
+		}()
+		for _, value := range fn(row.Key, row.Value) {
+			encoded, err := values.Encode(value)
+			if err != nil {
+				return err
+			}
+			add(encoded)
+		}
+		return nil
+	}
+	topic := t.table.topic
+	inner := topic.log.indexes.Declare(t.table.rows, name, rowDecoder[K, V]{t.topic}, derive, invalid)
+	return &Index[K, V, I]{inner, topic.entry.Name, name, values}
+}
+
+// rowDecoder implements index.Decoder. Its rows are of the type *TypedRecord[K, V].
+type rowDecoder[K, V any] struct{ topic *TypedTopic[K, V] }
+
+func (d rowDecoder[K, V]) Decode(r engine.Record) (any, error) {
+	row, err := d.topic.Decode(Record(r))
+	return &row, err
+}
+
+// Sync builds the indexes of the table, or brings them up to date. Queries do that themselves, so call it only to
+// have a program's start wait instead of its first query. If ctx ends, the next call continues the work.
+//
+// It returns [ErrIndexTooLarge], a [*CorruptRecordsError], or the errors of [Table.Get].
+func (x *Index[K, V, I]) Sync(ctx context.Context) error { return x.public(x.inner.Sync(ctx)) }
+
+func (x *Index[K, V, I]) public(err error) error {
+	if read, ok := err.(*watch.ReadError); ok {
+		return corruptRecords(x.topic, read)
+	}
+	return public(err)
+}
+
+// ErrIndexTooLarge is matched by the error of a query whose table's indexes have exceeded [Config.IndexBytes]. They then use no
+// memory, and a query after a minute tries to build them again. Everything else in the Log continues.
+var ErrIndexTooLarge = index.ErrTooLarge
+
+// IndexRange selects rows of an [Index]. It starts from [Index.All], [Index.Equal] or [Index.Prefix]; its other methods return
+// modified copies. If a bound is invalid, a query returns its error and no rows.
+//
+//	rows, err := byCustomer.Equal("ann").Reverse().After(cursor).Page(ctx, 20)
+type IndexRange[K, V, I any] struct {
+	index *Index[K, V, I]
+	inner index.Range
+}
+
+// IndexRow is a row that a query has found. A row is found once for each of its values in the range.
+type IndexRow[K, V any] struct {
+	TypedRecord[K, V]
+	// Cursor is the row's position in the index, for [IndexRange.After]. It is safe in a URL, and valid in every process
+	// that declares the same index. It contains the value and the key, and does not hide them.
+	Cursor string
+}
+
+// All selects all rows that have a value, in ascending order.
+func (x *Index[K, V, I]) All() IndexRange[K, V, I] {
+	return IndexRange[K, V, I]{x, x.inner.Prefix(nil, nil)}
+}
+
+// Equal selects the rows that have a value.
+func (x *Index[K, V, I]) Equal(value I) IndexRange[K, V, I] {
+	return IndexRange[K, V, I]{x, x.inner.Equal(x.encode(value))}
+}
+
+// Prefix selects the rows with a value that starts with the arguments, which are as in [TypedTable.Prefix].
+func (x *Index[K, V, I]) Prefix(leading ...any) IndexRange[K, V, I] {
+	return IndexRange[K, V, I]{x, x.inner.Prefix(x.values.prefix(x.topic, "value", leading, x.encode))}
+}
+
+func (x *Index[K, V, I]) encode(value I) ([]byte, error) {
+	encoded, err := x.values.Encode(value)
+	if err != nil {
+		return nil, fmt.Errorf("leat: index %q of table %q: encoding a bound: %w", x.name, x.topic, err)
+	}
+	return encoded, nil
+}
+
+// From removes the values below value from the range.
+func (r IndexRange[K, V, I]) From(value I) IndexRange[K, V, I] {
+	r.inner = r.inner.From(r.index.encode(value))
+	return r
+}
+
+// To removes value and the values above it from the range.
+func (r IndexRange[K, V, I]) To(value I) IndexRange[K, V, I] {
+	r.inner = r.inner.To(r.index.encode(value))
+	return r
+}
+
+// Reverse selects descending order. It does not change the meaning of From and To.
+func (r IndexRange[K, V, I]) Reverse() IndexRange[K, V, I] {
+	r.inner = r.inner.Reverse()
+	return r
+}
+
+// After continues after the row with the given [IndexRow.Cursor], which need not exist any longer. "" starts at the
+// beginning. The cursor may come from an untrusted client: it can only narrow the range, and a malformed one causes a [*ConfigError].
+func (r IndexRange[K, V, I]) After(cursor string) IndexRange[K, V, I] {
+	r.inner = r.inner.After(cursor)
+	return r
+}
+
+// Page returns the first n rows of the range. Fewer than n mean that the range has ended. Like [Table.Scan], it sees every
+// write that Get would have seen at its start, and is no part of a transaction.
+//
+// If any row of the table cannot be decoded, or makes the index's function panic, Page returns a [*DecodeError] together with the
+// other rows, since that row might have matched. Otherwise it returns no rows with an error; see [Index.Sync].
+func (r IndexRange[K, V, I]) Page(ctx context.Context, n int) ([]IndexRow[K, V], error) {
+	matches, err := r.inner.Page(ctx, n)
+	rows := make([]IndexRow[K, V], len(matches))
+	for i, m := range matches {
+		rows[i] = indexRow[K, V](m)
+	}
+	return rows, r.index.public(err)
+}
+
+// ScanTx iterates over the rows of the range as a transaction sees them when the iteration starts, including its writes so far. It first yields
+// a [*DecodeError] for each row of the table that cannot be indexed, and the loop may continue after those. Any other error ends the iteration.
+//
+// The transaction then depends on the whole table, so no row can enter the range before it commits. After a write to any row,
+// [Log.Update] runs the function again, while other Update calls on the table wait. A [Producer] does not wait. If it keeps writing
+// to the table, Update ends with a [*ContentionError] when its context does.
+func (r IndexRange[K, V, I]) ScanTx(tx *Tx) iter.Seq2[IndexRow[K, V], error] {
+	return func(yield func(IndexRow[K, V], error) bool) {
+		for m, err := range r.inner.Scan(&tx.inner) {
+			if !yield(indexRow[K, V](m), r.index.public(err)) {
+				return
+			}
+		}
+	}
+}
+
+func indexRow[K, V any](m index.Match) IndexRow[K, V] {
+	if m.Row == nil {
+		return IndexRow[K, V]{}
+	}
+	return IndexRow[K, V]{*m.Row.(*TypedRecord[K, V]), m.Cursor()}
+}
+
+// newIndexes returns the set that holds the Log's indexes.
+func (l *Log) newIndexes() *index.Set {
+	failure := func() error {
+		if l.dialed() {
+			return nil // the server's reads return its failure
+		}
+		return l.failure()
+	}
+	return index.NewSet(index.Options{Failure: failure, Calls: l.calls, Logger: l.cfg.Logger, LimitBytes: cmp.Or(l.cfg.IndexBytes, int64(l.memory)/2),
+		Fetched: l.metrics.fetch.Fetched})
+}

@@ -1,0 +1,83 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"iter"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/tx/txbuf"
+)
+
+// Snapshot is a view of one table that includes every write that Get would have seen when it was taken. A partition without
+// a local replica is read from its leader, so its rows may be newer. It is not safe for concurrent use, and must be closed.
+type Snapshot struct {
+	// Newest has the last offset of each partition at that time.
+	Newest []base.Offset
+
+	t      *Table
+	view   engine.Rows
+	parts  []engine.Partition
+	expiry ExpiryCheck
+}
+
+// Snapshot takes a snapshot. The caller must have entered Options.Calls for this call and those of the snapshot.
+func (t *Table) Snapshot(ctx context.Context) (*Snapshot, error) {
+	parts, err := t.open()
+	if err != nil {
+		return nil, err
+	}
+	s := &Snapshot{Newest: make([]base.Offset, len(parts)), t: t, parts: parts, expiry: t.startExpiryCheck()}
+	s.view, err = t.set.opts.View(ctx, true)
+	if err != nil {
+		return nil, t.MapError(err)
+	}
+	for n, p := range parts { // also chooses between the replica and the leader before the first row
+		s.Newest[n], err = s.view.Newest(p)
+		if err != nil {
+			return nil, t.MapError(errors.Join(err, s.view.Close()))
+		}
+	}
+	return s, nil
+}
+
+// Row returns the row for a key, or false if there is none. It may not be durable before Close.
+func (s *Snapshot) Row(key []byte) (r engine.Record, ok bool, err error) {
+	p, err := s.t.PartitionOf(key)
+	if err != nil {
+		return r, false, err
+	}
+	row, ok, err := s.view.Row(p.At, key)
+	if err != nil || !ok || s.expiry.Expired(s.t, &row) {
+		return r, false, p.MapError(err)
+	}
+	return s.t.Record(&txbuf.Row{Partition: p.Number, Row: row}), true, nil
+}
+
+// All yields all rows, like Row. An error ends the iteration.
+func (s *Snapshot) All() iter.Seq2[engine.Record, error] {
+	return func(yield func(engine.Record, error) bool) {
+		rows := txbuf.NewRows(s.view, s.parts, store.KeyRange{})
+		defer rows.Close()
+		for {
+			r, ok, err := rows.Next()
+			if err != nil {
+				yield(engine.Record{}, s.t.MapError(err))
+			}
+			if err != nil || !ok || !s.expiry.Expired(s.t, &r.Row) && !yield(s.t.Record(&r), nil) {
+				return
+			}
+		}
+	}
+}
+
+// Close waits until the rows that were read are durable, and releases the snapshot.
+func (s *Snapshot) Close() error {
+	err := s.view.Durable()
+	if err == engine.ErrSnapshotLost { // a dialed Log has reconnected, and has read newer rows since
+		err = nil
+	}
+	return s.t.MapError(errors.Join(err, s.view.Close()))
+}

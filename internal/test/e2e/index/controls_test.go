@@ -1,0 +1,47 @@
+package index
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/test/testenv"
+)
+
+// Each control compiles leat without one rule, and runs the test of that rule.
+func TestEachRuleIsNeeded(t *testing.T) {
+	testenv.SoakOnly(t, "it compiles leat once for each rule")
+	for _, c := range []struct{ test, file, rule, without string }{
+		{"TestQueryWaitsForAnOpenTransaction", "table/index/follower.go", "p.At.Reader(wake, fetchBytes, true)\n", "p.At.Reader(wake, fetchBytes, true)\nif first, open := log.Unstable(); open && at.next <= first { defer func() { at.next = through + 1 }(); through = first - 1 }\n"},
+		{"TestIndexIsAheadOfTheSnapshot", "table/index/state.go", "if replaced.end <= newest[n] {", "if true {"},
+		{"TestRecordIsOlderThanTheSnapshotButItsMarkerIsNot", "table/index/follower.go", "if in.Transactional {", "if false {"},
+		{"TestMarkerIsBeyondTheFetchOfADialedLog", "table/index/follower.go", "max(fetch.HighWatermark, log.HighWatermark())", "fetch.HighWatermark"},
+		{"TestSnapshotIsOlderThanTheHistory", "table/index/state.go", "p.completeFrom = max(p.completeFrom, p.history[least-1].end)", ""},
+		{"TestRowOfTheSnapshotIsCompactedUnread", "table/index/follower.go", "at.completeFrom = max(at.completeFrom, last)", ""},
+		{"TestQuerySeesItsTransactionsWrites", "table/index/tx.go", "q.propose(own)", "_ = own"},
+		{"TestCheckThenInsertKeepsValuesUnique", "tx/txbuf/reads.go", "newest = append(newest, u.reads.ranges[p])", "newest = append(newest, u.reads.ranges[p]); delete(u.reads.ranges, p)"},
+		{"TestViewSeesNoPhantom", "tx/txbuf/reads.go", "(engine.ValidatedRows); ok {", "(engine.ValidatedRows); ok && false {"},
+		{"TestPageWithoutAReplicaFindsMovingRows", "table/index/page.go", "(entry == proposal || moved)", "(entry == proposal || moved && false)"},
+	} {
+		t.Run(c.test, func(t *testing.T) {
+			path, err := filepath.Abs(filepath.Join("../../..", c.file))
+			require.NoError(t, err)
+			source, err := os.ReadFile(path)
+			require.NoError(t, err)
+			require.Equal(t, 1, strings.Count(string(source), c.rule), "the code has changed; update the control")
+
+			changed, overlay := filepath.Join(t.TempDir(), "changed.go"), filepath.Join(t.TempDir(), "overlay.json")
+			replace, err := json.Marshal(map[string]any{"Replace": map[string]string{path: changed}})
+			require.NoError(t, err)
+			require.NoError(t, os.WriteFile(changed, []byte(strings.Replace(string(source), c.rule, c.without, 1)), 0o600))
+			require.NoError(t, os.WriteFile(overlay, replace, 0o600))
+			out, _ := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-overlay", overlay, "-run", "^"+c.test+"$", ".").CombinedOutput()
+			require.Contains(t, string(out), "--- FAIL: "+c.test)
+		})
+	}
+}
