@@ -31,14 +31,15 @@ func browseJobs(t *testing.T, b *browser, pictures string) {
 
 	for scheme, width := range map[string]int{"light": 1280, "dark": 390} {
 		b.size(width, 800, scheme)
-		for _, page := range []string{"", "queues", "queue?name=mailer", "jobs?name=mailer", "jobs?name=mailer&state=blocked", "schedules", "schedules?name=weekly+digest"} {
+		for _, page := range []string{"", "queues", "queue?name=mailer", "jobs?name=mailer", "jobs?name=mailer&state=blocked", "jobs?name=mailer&search=k1",
+			"job?name=mailer&job=mails:0:1", "job?name=mailer&job=mails:0:2&confirm=1", "schedules", "schedules?name=weekly+digest"} {
 			b.open(base + page)
 			require.LessOrEqual(t, b.number("document.documentElement.scrollWidth"), width, "%s is wider than the window", page)
 			require.Equal(t, "", b.eval(nameless), page)
 		}
 	}
 	browseCrowdedJobs(t, b)
-	b.size(1400, 600, "light")
+	b.size(1400, 640, "light")
 	b.open(base + "schedules?name=weekly+digest")
 	b.screenshot(filepath.Join(pictures, "schedules.png"))
 	b.open(base + "queue?name=mailer")
@@ -50,7 +51,36 @@ func browseJobs(t *testing.T, b *browser, pictures string) {
 	b.screenshot(filepath.Join(pictures, "jobs.png"))
 	b.navigating(func() { b.eval(`document.querySelector("[aria-label='Run mails:0:1 now']").click()`) })
 	require.Contains(t, b.text("main"), "which was retrying, is ready to run")
+	browseOneJob(t, b, base, pictures)
 	require.Empty(t, b.takeErrors())
+}
+
+// browseOneJob finds a dead letter by its key, reads it, and discards it at the second attempt.
+func browseOneJob(t *testing.T, b *browser, base, pictures string) {
+	click := func(selector string) {
+		t.Helper()
+		b.navigating(func() { b.eval(`document.querySelector("` + selector + `").click()`) })
+	}
+	b.size(1200, 720, "light")
+	b.open(base + "jobs?name=mailer")
+	b.eval(`document.querySelector("[type=search]").value = "k2"`)
+	click("form.search button")
+	require.Equal(t, 1, b.number(`document.querySelectorAll("#jobs tbody tr").length`))
+	click("#jobs a.whole")
+	require.Contains(t, b.text("#status"), "dead")
+	require.Equal(t, "invalid address", b.text("#error pre"))
+	b.screenshot(filepath.Join(pictures, "job.png"))
+	b.eval(`document.querySelector("[data-view][href*=hex]").click()`)
+	b.until(`document.querySelector(".record pre.hex")`)
+
+	click("#actions a")
+	require.Contains(t, b.text("#confirm"), "Discard this dead letter?")
+	click("#confirm a")
+	require.Contains(t, b.text("#status"), "dead")
+	click("#actions a")
+	click("#confirm button")
+	require.Contains(t, b.text(".done"), "was discarded")
+	require.Contains(t, b.text("#searched"), "Found 0 jobs with “k2”")
 }
 
 // Long errors and values must not squeeze an id or a short key onto two lines.

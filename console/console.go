@@ -80,8 +80,9 @@ type Console struct {
 	pages    *pages
 	formats  formats
 	servers  *shutdowns
-	// selectionTime replaces the constant, unless it is 0.
-	selectionTime time.Duration
+	// selectionTime and searchedJobsMax replace their constants, unless they are 0.
+	selectionTime   time.Duration
+	searchedJobsMax int
 
 	// With Login, the root Console only routes requests: logins holds one Console per session, and
 	// user is set in those.
@@ -151,7 +152,7 @@ func (c *Console) allPages() map[string]handler {
 	return map[string]handler{
 		"": c.overview, "topics": c.topics, "topic": c.topic, "records": c.records, "find": c.find, "record": c.record,
 		"download": c.download, "table": c.table, "groups": c.groups, "group": c.group, "queues": c.queues, "queue": c.queue, "cluster": c.cluster,
-		"jobs": c.jobs, "schedules": c.schedules,
+		"jobs": c.jobs, "job": c.job, "schedules": c.schedules,
 		"users": c.accessPage(c.users, c.changeUser), "rights": c.accessPage(c.acls, c.changeACLs),
 		"quotas":    c.accessPage(c.quotas, c.changeQuotas),
 		"style.css": asset("style.css", "text/css; charset=utf-8"), "script.js": asset("script.js", "text/javascript; charset=utf-8"),

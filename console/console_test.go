@@ -392,7 +392,7 @@ func TestTopicChanges(t *testing.T) {
 	require.Contains(t, words(body), "already exists (TOPIC_ALREADY_EXISTS)")
 	require.NotContains(t, words(body), "Topic with this name", "Kafka's generic text")
 	_, body = v.send("topic?name=orders", "name", "orders", "action", "set", "setting", "retention.ms", "value", "86400000")
-	require.Contains(t, words(body), "retention.ms 86400000 24 hours")
+	require.Contains(t, words(body), "retention.ms 1 day (86400000)")
 	status, _ = v.send("topic?name=orders", "name", "orders", "action", "set", "setting", "retention.ms", "value", "long")
 	require.Equal(t, http.StatusBadRequest, status)
 	_, body = v.send("topic?name=orders", "name", "orders", "action", "inherit", "setting", "retention.ms")

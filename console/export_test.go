@@ -13,6 +13,9 @@ func WithSharedTemplates() Option { return func(c *Console) { c.pages = &sharedP
 // WithSelectionTime sets how long one submission works on a selection of jobs.
 func WithSelectionTime(d time.Duration) Option { return func(c *Console) { c.selectionTime = d } }
 
+// WithSearchedJobsMax sets after how many jobs a search stops.
+func WithSearchedJobsMax(n int) Option { return func(c *Console) { c.searchedJobsMax = n } }
+
 // PinSnapshot takes a snapshot that pages use until the next change, however slow the test is.
 func (c *Console) PinSnapshot(ctx context.Context) error {
 	s, err := c.loadSnapshot(ctx)

@@ -112,7 +112,9 @@ func postedForm(page string, r *http.Request) (name string, query url.Values) {
 		page == "queue" && (action == "set" || action == "detach" || action == "delete"), page == "schedules" && action == "set":
 		return action, url.Values{"name": f["name"]}
 	case page == "jobs" && action == "reschedule":
-		return action, url.Values{"name": f["name"], "state": f["state"]}
+		return action, url.Values{"name": f["name"], "state": f["state"], "search": f["search"]}
+	case page == "job" && action == "reschedule":
+		return action, url.Values{"name": f["name"], "state": f["state"], "search": f["search"], "page": f["page"], "job": f["job"], "in": f["in"], "at": f["at"]}
 	case page == "jobs" && selectionActions[action].op != "":
 		return "select", url.Values{"name": f["name"], "state": f["state"]}
 	case page == "users":

@@ -2,10 +2,8 @@ package console
 
 import (
 	"errors"
-	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -17,35 +15,69 @@ import (
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
+// jobList is the address of one page of a queue's jobs.
+type jobList struct {
+	Queue  string
+	State  queue.State // "" for all
+	Search string      // a part of the key; "" for all
+	Page   string
+}
+
+func parseJobList(q url.Values) jobList {
+	return jobList{Queue: q.Get("name"), State: queue.State(q.Get("state")), Search: q.Get("search"), Page: q.Get("page")}
+}
+
+// query returns the list's parameters for link, followed by more.
+func (l jobList) query(more ...string) []string {
+	return append([]string{"name", l.Queue, "state", string(l.State), "search", l.Search, "page", l.Page}, more...)
+}
+
+// Link returns the URL of the list.
+func (l jobList) Link() string { return link("jobs", l.query()...) }
+
 // jobsData is the data of the jobs page.
 type jobsData struct {
-	Queue      string
-	State      queue.State // "" for all
+	jobList
 	States     []queue.State
+	Tabs       []jobTab
 	Jobs       []jobRow
 	Rows       []row // those of Jobs
-	Page, Next string
+	Next       string
+	Examined   int  // by the search
+	Stopped    bool // the search has stopped early
+	Incomplete bool // an error has left out jobs
 	Selection  *selectionResult
 }
 
 // jobRow is a job with its decoded key and value.
 type jobRow struct {
 	row
-	ID              queueapi.JobID
-	State           queue.State
-	Attempts        int
-	Error, For, Due string
-	Waits           bool // it can be run or rescheduled
+	jobAddress
+	*jobStatus
 }
 
-// jobActions maps the buttons of a job to their operation, and to its confirmation for a job and for a dead letter.
-var jobActions = map[string]struct {
-	op         queueapi.Op
-	done, dead string
-}{
-	"run":        {queueapi.RunJob, "is ready to run.", "was redriven."},
-	"cancel":     {queueapi.CancelJob, "was canceled.", "was discarded."},
-	"reschedule": {queueapi.RescheduleJob, "was rescheduled.", ""},
+// jobStatus is the state of a job, as pages show it.
+type jobStatus struct {
+	State    queue.State
+	Attempts int
+	Error    string
+	For      string // how long it has had the state; "" if unknown
+	Due      string // the time of the next run; "" for none
+	DueIn    string // the wait until then; "" if it is over or endless
+	Waits    bool   // it can be run or rescheduled
+}
+
+func newJobStatus(j *queueapi.Job) *jobStatus {
+	s := &jobStatus{State: j.State, Attempts: j.Attempts, Error: j.LastError, Due: admin.FormatMillis(j.NextRun),
+		Waits: j.State == queue.Ready || j.State == queue.Retrying || j.State == queue.Scheduled}
+	if j.Since != -1 {
+		s.For = formatSpan(time.Since(time.UnixMilli(j.Since)))
+	}
+	waitSeconds := (j.NextRun - time.Now().UnixMilli()) / 1000 // a time.Duration ends after 292 years
+	if waitSeconds > 0 && s.Due != "never" {
+		s.DueIn, _ = formatMillis(waitSeconds * 1000)
+	}
+	return s
 }
 
 func stateLabel(s queue.State) string { return strings.ReplaceAll(string(s), "_", " ") }
@@ -53,10 +85,12 @@ func stateLabel(s queue.State) string { return strings.ReplaceAll(string(s), "_"
 func (c *Console) jobs(w http.ResponseWriter, r *http.Request) error {
 	if r.Method != http.MethodPost {
 		return c.showJobs(w, r, r.URL.Query(), nil)
-	} else if _, ok := selectionActions[r.PostForm.Get("action")]; ok {
+	}
+	_, isSelection := selectionActions[r.PostForm.Get("action")]
+	if isSelection {
 		return c.changeSelection(w, r)
 	}
-	return c.changeJob(w, r)
+	return c.changeJobInList(w, r)
 }
 
 func (c *Console) showJobs(w http.ResponseWriter, r *http.Request, q url.Values, selection *selectionResult) error {
@@ -66,97 +100,40 @@ func (c *Console) showJobs(w http.ResponseWriter, r *http.Request, q url.Values,
 	if err != nil {
 		return err
 	}
-	d := jobsData{Queue: q.Get("name"), State: queue.State(q.Get("state")), States: queueapi.States, Page: q.Get("page"), Selection: selection}
-	listed, err := admin.Jobs(ctx, client, queueapi.Request{Group: d.Queue, State: d.State, Page: d.Page, Limit: rowsMax})
+	d := jobsData{jobList: parseJobList(q), States: queueapi.States, Selection: selection}
+	found, err := c.listJobs(ctx, client, d.jobList)
 	p := page{Title: "Jobs of " + d.Queue, Section: "queues", Data: &d, Done: jobChanged(q.Get("did"), q.Get("job"), q.Get("was"))}
-	switch {
-	case err != nil && selection != nil: // the totals must not be lost
+	if err != nil {
+		nothingListed := isJobListRejected(err) || found.Examined == 0 && found.Next == ""
+		if nothingListed && selection == nil { // an error page would lose the totals of a selection
+			return jobListError(d.Queue, err)
+		}
 		p.Gaps = []string{"Some jobs are missing: " + err.Error()}
+	}
+	for _, j := range found.Jobs {
+		shown := c.formats.read(ctx, j.Topic, &recordbatch.Record{Offset: j.Offset, Timestamp: j.Timestamp, Key: j.Key, Value: j.Value})
+		line := jobRow{shown.row(j.Partition), jobAddress{ID: j.JobID, List: d.jobList, SeenState: j.State, SeenPage: j.Page}, newJobStatus(&j.Job)}
+		d.Jobs, d.Rows = append(d.Jobs, line), append(d.Rows, line.row)
+	}
+	d.Next, d.Examined, d.Stopped, d.Incomplete = found.Next, found.Examined, found.Stopped, err != nil
+	tabs, gaps := jobTabs(ctx, client, d.Queue)
+	d.Tabs, p.Gaps = tabs, append(p.Gaps, gaps...)
+	return c.render(w, r, "jobs", http.StatusOK, p)
+}
+
+// jobListError returns the error page for a listing that has failed.
+func jobListError(name string, err error) error {
+	_, hasAdvice := errors.AsType[*pageError](err)
+	switch {
+	case hasAdvice:
+		return err
 	case isDenied(err):
 		return &pageError{status: http.StatusForbidden, text: "Listing the jobs is not authorized.",
 			todo: "It needs describe on the group, and read on the queue's topics. Dead letters, which a list of all states includes, also need read on their topic.", err: err}
 	case errors.Is(err, kerr.GroupIDNotFound), errors.Is(err, kerr.InvalidGroupID):
-		return noQueue(d.Queue)
+		return noQueue(name)
 	case errors.Is(err, kerr.InvalidConfig):
 		return badRequest("The address names no valid state or page.")
-	case err != nil && listed.Next == "" && len(listed.Jobs) == 0:
-		return unavailable(err, "The jobs of queue %s are unknown.", d.Queue)
-	case err != nil:
-		p.Gaps = []string{"Some jobs are missing: " + err.Error()}
 	}
-	for _, j := range listed.Jobs {
-		shown := c.formats.read(ctx, j.Topic, &recordbatch.Record{Offset: j.Offset, Timestamp: j.Timestamp, Key: j.Key, Value: j.Value})
-		line := jobRow{row: shown.row(j.Partition), ID: j.JobID, State: j.State, Attempts: j.Attempts, Error: j.LastError, Due: admin.FormatMillis(j.NextRun),
-			Waits: j.State == queue.Ready || j.State == queue.Retrying || j.State == queue.Scheduled}
-		if j.Since != -1 {
-			line.For = max(0, time.Since(time.UnixMilli(j.Since))).Round(time.Second).String()
-		}
-		d.Jobs, d.Rows = append(d.Jobs, line), append(d.Rows, line.row)
-	}
-	d.Next = listed.Next
-	return c.render(w, r, "jobs", http.StatusOK, p)
-}
-
-// jobChanged returns the confirmation of an action. It uses only what it can check, because anyone can make up an address.
-func jobChanged(did, job, was string) string {
-	action, ok := jobActions[did]
-	id, err := admin.ParseJobID(job)
-	switch state := queue.State(was); {
-	case !ok || err != nil || !slices.Contains(queueapi.States, state):
-		return ""
-	case state == queue.Dead:
-		return fmt.Sprintf("The dead letter of offset %d in partition %d %s", id.Offset, id.Partition, action.dead)
-	default:
-		return fmt.Sprintf("The job at offset %d in partition %d, which was %s, %s", id.Offset, id.Partition, stateLabel(state), action.done)
-	}
-}
-
-func (c *Console) changeJob(w http.ResponseWriter, r *http.Request) (err error) {
-	f := r.PostForm
-	action, ok := jobActions[f.Get("action")]
-	if !ok {
-		return badRequest("The form names no action.")
-	}
-	req := queueapi.Request{Op: action.op, Group: f.Get("name")}
-	req.Job, err = admin.ParseJobID(strings.TrimSpace(f.Get("job")))
-	if err != nil {
-		return invalid("job", "The %v.", err)
-	}
-	req.Job.Dead = f.Has("dead")
-	if req.Op == queueapi.RescheduleJob {
-		at, err := parseTime(f.Get("time"))
-		if d, notDuration := time.ParseDuration(strings.TrimSpace(f.Get("time"))); notDuration == nil {
-			at = time.Now().Add(d)
-		} else if err != nil {
-			return err
-		}
-		req.At = at.UnixMilli()
-	}
-	result, err := c.operate(r, "Changing the job", &req)
-	if err != nil {
-		return err
-	}
-	return redirect(w, r, "jobs", "name", req.Group, "state", f.Get("state"), "page", f.Get("page"),
-		"did", f.Get("action"), "job", req.Job.String(), "was", string(result.State))
-}
-
-// operate sends a request that changes something, and returns an error for the page.
-func (c *Console) operate(r *http.Request, what string, req *queueapi.Request) (queueapi.Response, error) {
-	ctx, cancel := requestContext(r)
-	defer cancel()
-	client, err := c.connect()
-	if err != nil {
-		return queueapi.Response{}, err
-	}
-	defer c.invalidate()
-	result, err := admin.Operate(ctx, client, req)
-	return result, queueChangeError(what, err)
-}
-
-// queueChangeError is changeError, with the status of a missing ACL.
-func queueChangeError(what string, err error) error {
-	if isDenied(err) {
-		return &pageError{status: http.StatusForbidden, text: what + " is not authorized.", todo: "Nothing was changed.", err: err}
-	}
-	return changeError(what, err, "")
+	return unavailable(err, "The jobs of queue %s are unknown.", name)
 }

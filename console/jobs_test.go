@@ -96,6 +96,7 @@ func TestQueueAdministration(t *testing.T) {
 		{"Resume the queue", []string{"action", "pause"}},
 		{"Pause the queue", []string{"action", "resume"}},
 		{"share.delivery.count.limit 1 ", []string{"action", "set", "property", "share.delivery.count.limit", "value", "1"}},
+		{"leat.share.backoff.max.ms 3 days (259200000) ", []string{"action", "set", "property", "leat.share.backoff.max.ms", "value", "259200000"}},
 		{"was rejected", []string{"action", "set", "property", "share.delivery.count.limit", "value", "0"}},
 		{"does not read topic", []string{"action", "detach", "topic", "other"}},
 		{"The queue reads no topic yet.", []string{"action", "detach", "topic", "mails"}},

@@ -235,6 +235,8 @@ var functions = template.FuncMap{
 	"ago":        func(t time.Time) string { return formatAgo(time.Since(t)) },
 	"age":        formatOldest,
 	"state":      stateLabel,
+	"plain":      plainValue,
+	"interval":   formatInterval,
 	"stamp":      func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.000") },
 	"iso":        func(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) },
 	"list":       formatList,

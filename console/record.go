@@ -50,6 +50,28 @@ type recordData struct {
 	Tree      *jsonNode // nil if the JSON is too large
 	Text      multiline
 	Cut       bool // the value is truncated
+	// job is set on a job's page. The links then lead there, because the topic may no longer have the record.
+	job *jobAddress
+}
+
+// ViewLink returns the URL of another view of the value.
+func (d *recordData) ViewLink(view string) string {
+	if d.job != nil {
+		return d.job.Link("view", view)
+	}
+	return link("record", append(d.place(), "view", view)...)
+}
+
+// DownloadLink returns the URL of the value's bytes.
+func (d *recordData) DownloadLink() string {
+	if d.job != nil {
+		return d.job.Link("download", "1")
+	}
+	return link("download", d.place()...)
+}
+
+func (d *recordData) place() []string {
+	return []string{"topic", d.Topic.Name, "partition", fmt.Sprint(d.Partition), "offset", fmt.Sprint(d.Offset)}
 }
 
 type headerText struct {
@@ -164,18 +186,24 @@ func (c *Console) download(w http.ResponseWriter, r *http.Request) error {
 	defer cancel()
 	q := r.URL.Query()
 	return c.withRecord(ctx, q, func(t *topic, partition int32, rec *recordbatch.Record) {
-		what, b := "value", rec.Value
-		if q.Get("of") == "key" {
-			what, b = "key", rec.Key
-		}
-		h := w.Header()
-		h.Set("Content-Type", "application/octet-stream")
-		h.Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s-%d-%d.%s"`, fileName(t.Name), partition, rec.Offset, what))
-		h.Set("Content-Length", strconv.Itoa(len(b)))
-		if err := writePieces(w, b); err != nil {
-			c.logger.Debug("console: writing download failed", "err", err)
-		}
+		c.sendAttachment(w, t.Name, partition, rec, q.Get("of"))
 	})
+}
+
+// sendAttachment responds with a record's key if part is "key", and otherwise with its value.
+func (c *Console) sendAttachment(w http.ResponseWriter, topic string, partition int32, rec *recordbatch.Record, part string) {
+	what, b := "value", rec.Value
+	if part == "key" {
+		what, b = "key", rec.Key
+	}
+	h := w.Header()
+	h.Set("Content-Type", "application/octet-stream")
+	h.Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s-%d-%d.%s"`, fileName(topic), partition, rec.Offset, what))
+	h.Set("Content-Length", strconv.Itoa(len(b)))
+	err := writePieces(w, b)
+	if err != nil {
+		c.logger.Debug("console: writing download failed", "err", err)
+	}
 }
 
 // writePieces fails if the client stops reading, so that it cannot hold a reader's memory indefinitely.

@@ -105,8 +105,8 @@ func TestTieredTopicSettings(t *testing.T) {
 			require.Equal(t, want, status, words(body))
 			return words(body)
 		}
-		require.Contains(t, words(v.see(page)), "local.retention.bytes -2 same as retention.bytes")
-		require.Contains(t, set("local.retention.bytes", "2048", http.StatusOK), "local.retention.bytes 2048 2")
+		require.Contains(t, words(v.see(page)), "local.retention.bytes same as retention.bytes (-2)")
+		require.Contains(t, set("local.retention.bytes", "2048", http.StatusOK), "local.retention.bytes 2 KiB (2048)")
 		set("local.retention.bytes", "-2", http.StatusOK)
 		set("local.retention.ms", "-2", http.StatusOK)
 		require.NotContains(t, set("remote.log.copy.disable", "true", http.StatusOK), warning)

@@ -40,7 +40,7 @@ func newScheduleRow(s *queueapi.ScheduleInfo) scheduleRow {
 		r.Missed = "all"
 	}
 	if s.Every != 0 {
-		r.EveryText = s.Every.String()
+		r.EveryText, r.Ticks = s.Every.String(), "every "+formatInterval(s.Every)
 	}
 	return r
 }

@@ -9,14 +9,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
@@ -151,7 +149,6 @@ func (c *Console) createTopic(ctx context.Context, w http.ResponseWriter, r *htt
 // setting is a topic config.
 type setting struct {
 	Name, Value string
-	Plain       string // human-readable value; "" if it is the same
 	Set         bool   // overridden for this topic, not inherited
 	From        string // source of an inherited value
 }
@@ -246,7 +243,6 @@ func (c *Console) settings(ctx context.Context, name string) (out []setting, err
 		if p.Sensitive {
 			s.Value = "(secret)"
 		}
-		s.Plain = plainValue(s.Name, s.Value)
 		out = append(out, s)
 	}
 	slices.SortFunc(out, func(a, b setting) int {
@@ -259,36 +255,6 @@ func (c *Console) settings(ctx context.Context, name string) (out []setting, err
 		return strings.Compare(a.Name, b.Name)
 	})
 	return out, nil
-}
-
-// plainValue returns a human-readable form of a config whose name ends in a unit, or "".
-func plainValue(name, value string) string {
-	n, err := strconv.ParseInt(value, 10, 64)
-	if err != nil {
-		return ""
-	}
-	unlimited := n == -1 || n == 1<<63-1
-	switch {
-	case n == -2 && strings.HasPrefix(name, "local.retention."):
-		return "same as " + strings.TrimPrefix(name, "local.")
-	case strings.HasSuffix(name, ".ms") && unlimited, strings.HasSuffix(name, ".bytes") && unlimited:
-		return "no limit"
-	case strings.HasSuffix(name, ".bytes") && n >= 1024:
-		return bytesize.Format(n)
-	case !strings.HasSuffix(name, ".ms") || n < 1000:
-		return ""
-	}
-	d := time.Duration(min(n, int64(1<<62)/1_000_000)) * time.Millisecond
-	const day = 24 * time.Hour
-	switch {
-	case d >= 2*day && d%day == 0:
-		return formatCount(int64(d/day)) + " days"
-	case d%time.Hour == 0:
-		return plural(int64(d/time.Hour), "hour", "hours")
-	case d%time.Minute == 0:
-		return plural(int64(d/time.Minute), "minute", "minutes")
-	}
-	return d.String()
 }
 
 func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
