@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 	"unicode/utf8"
+
+	"github.com/leatlog/leat/internal/table/keyshape"
 )
 
 // Codec converts the keys or values of a [TypedTopic] or [TypedTable] to and from bytes. It is safe
@@ -21,9 +23,9 @@ import (
 type Codec[T any] struct {
 	encode func(T) ([]byte, error)
 	decode func([]byte) (T, error)
-	tuple  tuple // set by TupleCodec
-	isJSON bool  // set by JSONCodec
-	err    error // why the codec is invalid
+	tuple  tuple  // set by TupleCodec
+	shape  string // see package keyshape; "" for a custom codec
+	err    error  // why the codec is invalid
 }
 
 // NewCodec returns a codec that calls two functions, which must be safe for concurrent use. decode
@@ -45,23 +47,27 @@ func JSONCodec[T any]() Codec[T] {
 			err = json.Unmarshal(b, &v)
 			return v, err
 		})
-	c.isJSON = true
+	c.shape = keyshape.JSON
 	return c
 }
 
 // StringCodec returns a codec that stores the bytes of a string, like Kafka's StringSerializer. The
 // empty string is an empty key or value, not a missing one. A missing key decodes as "".
 func StringCodec() Codec[string] {
-	return NewCodec(
+	c := NewCodec(
 		func(s string) ([]byte, error) { return []byte(s), nil },
 		func(b []byte) (string, error) { return string(b), nil })
+	c.shape = keyshape.String
+	return c
 }
 
 // BytesCodec returns a codec that passes bytes through without copying them. Use it with nil keys for
 // a topic whose records have no key.
 func BytesCodec() Codec[[]byte] {
 	same := func(b []byte) ([]byte, error) { return b, nil }
-	return NewCodec(same, same)
+	c := NewCodec(same, same)
+	c.shape = keyshape.Bytes
+	return c
 }
 
 // IntCodec returns a codec that stores an integer in big-endian order, in as many bytes as its type
@@ -71,12 +77,14 @@ func BytesCodec() Codec[[]byte] {
 // LongSerializer does not do that, and corresponds to IntCodec[uint64].
 func IntCodec[T ~int | ~int8 | ~int16 | ~int32 | ~int64 | ~uint | ~uint8 | ~uint16 | ~uint32 | ~uint64 | ~uintptr]() Codec[T] {
 	f := intFormatOf(reflect.TypeFor[T]())
-	return NewCodec(
+	c := NewCodec(
 		func(v T) ([]byte, error) { return f.append(nil, uint64(v)), nil },
 		func(b []byte) (T, error) {
 			n, err := f.parse(b)
 			return T(n), err
 		})
+	c.shape = f.shape()
+	return c
 }
 
 // Encode returns the encoding of v.
@@ -121,7 +129,7 @@ func (c Codec[T]) prefix(topic, what string, leading []any, encode func(T) ([]by
 // encoding, as after a length, a closing quote or a hash. A codec may preserve only the prefixes that end
 // at a separator, so it tries each ASCII character. A codec that rejects such a key may preserve others.
 func (c Codec[T]) breaksPrefix(key T, encoded []byte) (breaks bool) {
-	if c.isJSON {
+	if c.shape == keyshape.JSON {
 		return true
 	}
 	defer func() { _ = recover() }() // a panic also rejects the key, which the caller did not choose
@@ -172,6 +180,8 @@ func intFormatOf(t reflect.Type) intFormat {
 	return f
 }
 
+func (f intFormat) shape() string { return keyshape.Int(f.size, f.zero.CanInt()) }
+
 func (f intFormat) append(b []byte, n uint64) []byte {
 	for i := f.size - 1; i >= 0; i-- {
 		b = append(b, byte((n+f.bias)>>(8*i)))
@@ -214,8 +224,9 @@ func (f intFormat) parseValue(b []byte, v reflect.Value) error {
 // then by its second, and so on. [TypedTable.Prefix] selects the keys with given leading fields.
 //
 // The fields are stored one after another, without their names. Renaming a field is therefore safe,
-// but adding, removing or reordering fields, or changing a type, changes the format. Every field
-// must be exported and have one of these types, or the codec returns a [*ConfigError]:
+// but adding, removing or reordering fields, or changing a type, changes the format, which [OpenTable]
+// rejects. Every field must be exported and have one of these types, or the codec
+// returns a [*ConfigError]:
 //
 //	string     its bytes, with 00 written as 00 ff, and then 00 01
 //	integer    as by IntCodec
@@ -229,7 +240,7 @@ func TupleCodec[T any]() Codec[T] {
 			err = fields.decode(b, reflect.ValueOf(&v).Elem())
 			return v, err
 		})
-	c.tuple, c.err = fields, err
+	c.tuple, c.shape, c.err = fields, fields.shape(), err
 	return c
 }
 
@@ -240,6 +251,7 @@ type tuple []tupleField
 type tupleField struct {
 	name   string
 	typ    reflect.Type
+	shape  string // the type in a key shape
 	append func(b []byte, v reflect.Value) []byte
 	// cut decodes the start of b into v.
 	cut func(b []byte, v reflect.Value) (rest []byte, err error)
@@ -255,14 +267,18 @@ func tupleOf(t reflect.Type) (tuple, error) {
 		switch {
 		case s.Type.Kind() == reflect.String:
 			f.append, f.cut = appendTupleString, cutTupleString
+			f.shape = keyshape.String
 		case zero.CanInt() || zero.CanUint():
 			format := intFormatOf(s.Type)
 			f.append, f.cut = format.appendValue, fixedSize(format.size, format.parseValue)
+			f.shape = format.shape()
 		case s.Type == reflect.TypeFor[time.Time]():
 			f.append, f.cut = appendTupleTime, fixedSize(12, parseTupleTime)
+			f.shape = keyshape.Time
 		case s.Type.Kind() == reflect.Array && s.Type.Elem().Kind() == reflect.Uint8:
 			f.append = func(b []byte, v reflect.Value) []byte { return append(b, v.Bytes()...) }
 			f.cut = fixedSize(s.Type.Len(), func(b []byte, v reflect.Value) error { copy(v.Bytes(), b); return nil })
+			f.shape = keyshape.Array(s.Type.Len())
 		}
 		if f.append == nil || !s.IsExported() {
 			return nil, &ConfigError{Property: "TupleCodec", Value: t.String() + "." + s.Name,
@@ -271,6 +287,14 @@ func tupleOf(t reflect.Type) (tuple, error) {
 		fields = append(fields, f)
 	}
 	return fields, nil
+}
+
+func (t tuple) shape() string {
+	var fields []string
+	for _, f := range t {
+		fields = append(fields, f.name+" "+f.shape)
+	}
+	return keyshape.Tuple(fields)
 }
 
 // encode encodes the fields of v, which is addressable.

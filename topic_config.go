@@ -182,6 +182,11 @@ type TopicConfig struct {
 	// retention or TTL then deletes data. Other calls ignore the field, and it is not stored.
 	AlterExisting bool `json:"alter_existing,omitempty"`
 
+	// ReplaceKeyShape lets [OpenTable] change the key shape of a table whose stored shape is exactly this text, which
+	// OpenTable's error shows. It converts no rows, so use it if the stored shape is wrong or the table is empty. A later
+	// change of the key is an error again, so the field can stay set. Other calls ignore it, and it is not stored.
+	ReplaceKeyShape string `json:"replace_key_shape,omitempty"`
+
 	// texts holds the property values that Kafka clients set and the fields cannot represent.
 	texts topicconfig.Texts
 }
@@ -212,7 +217,7 @@ func (c *TopicConfig) edit(fn func(*topicconfig.Config) error) error {
 	edited := c.internal()
 	err := fn(&edited)
 	next := publicTopicConfig(&edited)
-	next.Spread, next.AlterExisting = c.Spread, c.AlterExisting
+	next.Spread, next.AlterExisting, next.ReplaceKeyShape = c.Spread, c.AlterExisting, c.ReplaceKeyShape
 	*c = next
 	return public(err)
 }
@@ -249,6 +254,7 @@ func (c TopicConfig) internal() topicconfig.Config {
 	}
 }
 
+// publicTopicConfig omits the key shape, because a program may copy a table's config to a table with other keys.
 func publicTopicConfig(c *topicconfig.Config) TopicConfig {
 	return TopicConfig{
 		Partitions:                c.Partitions,
@@ -277,7 +283,7 @@ func publicTopicConfig(c *topicconfig.Config) TopicConfig {
 		RemoteCopyDisabled:        c.RemoteCopyDisabled,
 		RemoteDeleteOnDisable:     c.RemoteDeleteOnDisable,
 		texts:                     c.Texts,
-	}
+	}.withKeyShape("")
 }
 
 // CleanupPolicy determines how a topic's old records are removed. Kafka's cleanup.policy.

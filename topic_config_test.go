@@ -48,7 +48,7 @@ func TestTopicConfigMatchesItsMirror(t *testing.T) {
 	c.ReplicationFactor = 3
 	mirror := c.internal()
 	require.Equal(t, c, publicTopicConfig(&mirror))
-	require.Equal(t, reflect.TypeOf(c).NumField()-1, reflect.TypeOf(mirror).NumField(), "all fields but AlterExisting")
+	require.Equal(t, reflect.TypeOf(c).NumField()-2, reflect.TypeOf(mirror).NumField(), "all fields but AlterExisting and ReplaceKeyShape")
 	text, err := json.Marshal(c)
 	require.NoError(t, err)
 	stored, err := mirror.Encode()
@@ -56,7 +56,7 @@ func TestTopicConfigMatchesItsMirror(t *testing.T) {
 	require.JSONEq(t, string(text), string(stored.Config))
 	var fields map[string]any
 	require.NoError(t, json.Unmarshal(text, &fields))
-	require.Len(t, fields, reflect.TypeOf(c).NumField()-3, "fullTopicConfig must set every exported field that is stored")
+	require.Len(t, fields, reflect.TypeOf(c).NumField()-4, "fullTopicConfig must set every exported field that is stored")
 	require.True(t, TopicConfig{Spread: true}.internal().Spread)
 	require.Equal(t, "[delete compact compact,delete] [producer uncompressed gzip snappy lz4 zstd] [CreateTime LogAppendTime]", fmt.Sprint(
 		[]CleanupPolicy{Delete, Compact, CompactDelete}, []Compression{ProducerCompression, Uncompressed, Gzip, Snappy, LZ4, Zstd}, []TimestampType{CreateTime, LogAppendTime}))

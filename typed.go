@@ -284,9 +284,17 @@ type TypedTable[K, V any] struct {
 // OpenTable is like [OpenTopic] for a table. It sets cfg.Table, and defaults cfg.CleanupPolicy to
 // Compact. It returns a [*ConfigError] if the topic exists and is not a table, or has no RowTTL
 // although cfg has one and lacks AlterExisting.
+//
+// A table stores the shape of its key codec, such as int64 or (User string, At time). OpenTable returns a
+// [*ConfigError] for a codec with another shape, unless cfg.ReplaceKeyShape allows the change. Fields may be renamed, but
+// not reordered. A codec from [NewCodec] has no shape, and is not checked. A table without a shape adopts that of keys;
+// if the Log cannot store it within 2 s, OpenTable logs a warning and succeeds.
 func OpenTable[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig) (*TypedTable[K, V], error) {
 	cfg.Table, cfg.CleanupPolicy = true, cmp.Or(cfg.CleanupPolicy, Compact)
-	topic, err := openTopic(ctx, l, name, keys, values, cfg)
+	topic, err := openTopic(ctx, l, name, keys, values, cfg.withKeyShape(keys.shape))
+	if errors.Is(err, ErrInvalidConfig) { // the server of a dialed Log may be too old for shapes; any other error recurs
+		topic, err = openTopic(ctx, l, name, keys, values, cfg)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -297,6 +305,9 @@ func OpenTable[K, V any](ctx context.Context, l *Log, name string, keys Codec[K]
 	if cfg.RowTTL != 0 && table.topic.Config().RowTTL == 0 && !cfg.AlterExisting {
 		return nil, topicError(name, &ConfigError{Property: "RowTTL", Value: cfg.RowTTL.String(),
 			Rule: "does not apply to the existing table, whose rows never expire: set it with Log.AlterTopic, or set AlterExisting"})
+	}
+	if err := l.adoptKeyShape(ctx, topic.topic, keys.shape, cfg.ReplaceKeyShape); err != nil {
+		return nil, err
 	}
 	if err := l.declare(ctx, topic.topic, cfg); err != nil {
 		return nil, err

@@ -7,7 +7,7 @@ const module = "github.com/leatlog/leat"
 // layers, but not from its own. A path ending in /... matches all packages below it.
 var layers = [][]string{
 	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/sim/faultdisk", "internal/sim/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/registrytest", "internal/test/testenv", "internal/wire/wiretest"}, // test helpers
-	{"internal/base", "internal/backup/bucket", "internal/queue/cron", "internal/directory/dirsocket", "internal/base/memory"},
+	{"internal/base", "internal/backup/bucket", "internal/queue/cron", "internal/table/keyshape", "internal/directory/dirsocket", "internal/base/memory"},
 	{"internal/topic/erasure/step", "internal/wire/eraseapi", "internal/base/binfmt", "internal/cluster/placement", "internal/sim/fakeclock", "internal/backup/bucket/audit", "internal/backup/bucket/buckettest", "internal/sim/faultbucket", "internal/test/golden", "internal/test/miniotest"},
 	{"internal/admin/bytesize", "internal/base/bufpool", "internal/base/buildinfo", "internal/base/clockguard", "internal/base/fanout", "internal/base/gather", "internal/base/goroutine", "internal/base/openfiles", "internal/admin/recordjson", "internal/base/stdlog/saved", "internal/base/textfile"},
 	{"internal/recordbatch"},

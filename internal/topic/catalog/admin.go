@@ -64,13 +64,14 @@ func (a *Admin) Lookup(ctx context.Context, name string) (*Topic, error) {
 	if t := a.Catalog.Topic(name); t != nil {
 		return t, nil
 	}
-	if a.lacksQuorum() {
+	if a.LacksQuorum() {
 		return nil, engine.WithTopic(name, fmt.Errorf("%w, so this node's list of topics may be stale: %w", engine.ErrNoQuorum, engine.ErrUnknownTopic))
 	}
 	return nil, engine.WithTopic(name, engine.ErrUnknownTopic)
 }
 
-func (a *Admin) lacksQuorum() bool {
+// LacksQuorum reports whether this is a cluster node that knows the metadata to have no quorum.
+func (a *Admin) LacksQuorum() bool {
 	if a.Sync != nil {
 		return false
 	}

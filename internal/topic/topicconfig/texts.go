@@ -116,6 +116,21 @@ func (c *Config) Written() map[string]string {
 // FlushesEachRecord reports whether flush.messages is 1.
 func (c *Config) FlushesEachRecord() bool { return c.Texts.all()["flush.messages"] == "1" }
 
+// KeyShapeProperty holds the shape of a table's keys, in the syntax of package keyshape.
+const KeyShapeProperty = "leat.key.shape"
+
+// KeyShape returns the value of KeyShapeProperty, or "".
+func (c *Config) KeyShape() string { return c.Texts.all()[KeyShapeProperty] }
+
+// SetKeyShape sets KeyShapeProperty, or removes it if shape is "".
+func (c *Config) SetKeyShape(shape string) {
+	if shape == "" {
+		c.Texts = c.Texts.with(KeyShapeProperty, nil)
+		return
+	}
+	c.Texts = c.Texts.with(KeyShapeProperty, &shape)
+}
+
 // CheckName returns a ConfigError unless name is a property with a field in Config.
 func CheckName(name, value string) error {
 	_, err := find(name, value)

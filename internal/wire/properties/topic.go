@@ -47,6 +47,8 @@ var Topics = []Property{
 	used("leat.dedicated.shards", Int, "",
 		"The number of Raft groups dedicated to this topic's partitions, or -1 for none. It takes effect at "+
 			"topic creation."),
+	stored("leat.key.shape", String, "", "",
+		"The type of a table's keys, such as int64 or (User string, At time). OpenTable sets it, and rejects a key codec with another shape.").old(),
 	used("leat.partition.shards", List, "",
 		"The Raft group of each partition."),
 	stored("leat.remote.storage.disabled", Boolean, "false", "",

@@ -246,7 +246,7 @@ func TestTypedCodecErrors(t *testing.T) {
 	}
 	require.Equal(t, []string{"a", "b", "c"}, seen)
 
-	misread, err := leat.OpenTable(ctx, l, "numbers", leat.IntCodec[int32](), leat.StringCodec(), leat.TopicConfig{})
+	misread, err := leat.OpenTable(ctx, l, "numbers", leat.IntCodec[int32](), leat.StringCodec(), leat.TopicConfig{ReplaceKeyShape: "string"})
 	require.NoError(t, err)
 	requireDecodeError(t, firstError(misread.All().Scan(ctx)), "key", 0)
 }

@@ -31,7 +31,7 @@ var topicValues = map[string][]any{
 	"MinInSyncReplicas": {2, 3}, "RowTTL": {time.Hour, leat.Forever},
 	"RemoteStorage": {true}, "LocalRetention": {time.Hour, fixture.Day}, "LocalRetentionBytes": {1 << 20, 1 << 30},
 	"RemoteCopyDisabled": {true}, "RemoteDeleteOnDisable": {true},
-	"Spread": {}, "AlterExisting": {},
+	"Spread": {}, "AlterExisting": {}, "ReplaceKeyShape": {},
 }
 
 // edit is a change of one field between two versions of a program. nil is the zero value.

@@ -1,0 +1,18 @@
+// Package keyshape describes the keys that leat's built-in codecs write, and converts such keys to and from text.
+// It does no I/O.
+//
+// A table stores its shape in the topic property leat.key.shape, so the syntax never changes:
+//
+//	string, bytes, json                   keys that are not converted
+//	int8 to int64, uint8 to uint64        IntCodec
+//	(User string, At time, ID [16]byte)   TupleCodec; a field can also have an integer type
+//
+// The text of a key is its fields, separated by commas:
+//
+//	ann,2026-01-31T12:00:00Z,-7
+//
+// A string is quoted as in Go if it would be ambiguous or unprintable. A time is RFC 3339, and a byte array is
+// hexadecimal. A key that does not have the shape, as any producer can write, is 0x and its bytes in hexadecimal.
+//
+// The root package's codecs define the bytes of a key. A test there compares them with this package.
+package keyshape

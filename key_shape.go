@@ -1,0 +1,86 @@
+package leat
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/table/keyshape"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
+)
+
+// keyShapeTimeout bounds how long OpenTable waits to store a shape. The table opens without it.
+const keyShapeTimeout = 2 * time.Second
+
+// withKeyShape returns the config that creates a table with a shape.
+func (c TopicConfig) withKeyShape(shape string) TopicConfig {
+	inner := topicconfig.Config{Texts: c.texts}
+	inner.SetKeyShape(shape)
+	c.texts = inner.Texts
+	return c
+}
+
+// adoptKeyShape makes shape that of a table's keys, or returns a *ConfigError if the table has an incompatible one. It only
+// logs a failure to store the shape. shape is "" for a custom codec, and replace is TopicConfig.ReplaceKeyShape.
+func (l *Log) adoptKeyShape(ctx context.Context, t *Topic, shape, replace string) error {
+	stored := t.entry.Given().KeyShape()
+	next, conflict := nextKeyShape(stored, shape, replace)
+	if conflict != nil {
+		return topicError(t.Name(), conflict)
+	}
+	if next == stored || l.cfg.ReadOnly {
+		return nil
+	}
+	err := l.alterBriefly(ctx, t, func(cfg *topicconfig.Config) error {
+		// Two programs with different keys can both find the table without a shape. The later one sees the other's here.
+		next, conflict := nextKeyShape(cfg.KeyShape(), shape, replace)
+		if conflict == nil {
+			cfg.SetKeyShape(next)
+		}
+		return conflict
+	})
+	if err == nil {
+		return nil
+	}
+	rejected, ok := errors.AsType[*ConfigError](err)
+	if ok && rejected.Property == keyShapeField {
+		return topicError(t.Name(), rejected)
+	}
+	// A dialed Log may lack the permission or have an older server, a cluster may lack its quorum, and a disk may be
+	// full. The program could use the table in all of these cases before shapes were stored.
+	l.cfg.Logger.Warn("storing the key shape of a table failed", "topic", t.Name(), "shape", shape, "err", err)
+	return nil
+}
+
+// keyShapeField is the Property of the ConfigError for an incompatible shape.
+const keyShapeField = "keys"
+
+// nextKeyShape returns the shape that a table has after a codec has opened it.
+func nextKeyShape(stored, shape, replace string) (string, error) {
+	switch {
+	case stored == "" || stored == replace:
+		return shape, nil
+	case shape == "":
+		return stored, nil
+	case keyshape.Compatible(stored, shape):
+		return shape, nil // with the current names, so that a later reordering of them is detected
+	}
+	return "", &ConfigError{Property: keyShapeField, Value: shape, Rule: fmt.Sprintf("must have the table's key shape %q, or the codec would miss "+
+		"or misread the rows: copy the rows to a new table, or set TopicConfig.ReplaceKeyShape to the table's shape if no row has such a key", stored)}
+}
+
+// alterBriefly alters a topic, but leaves the caller at least half of its time.
+func (l *Log) alterBriefly(ctx context.Context, t *Topic, alter func(*topicconfig.Config) error) error {
+	if l.admin.LacksQuorum() {
+		return ErrNoQuorum
+	}
+	timeout := keyShapeTimeout
+	deadline, ok := ctx.Deadline()
+	if ok {
+		timeout = min(timeout, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return l.admin.Alter(ctx, t.entry, alter, false)
+}
