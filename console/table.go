@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"net/http"
@@ -24,6 +25,7 @@ type tableData struct {
 	Topic    *topic
 	Key      string // as typed
 	Encoding admin.KeyEncoding
+	Keys     admin.Keys  // set once the table is known
 	Exact    bool        // Key is a whole key, and not a prefix
 	Row      *recordData // of a whole key; nil if it has none
 
@@ -39,36 +41,56 @@ func (c *Console) table(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	d := tableData{Topic: t, Key: q.Get("key"), Encoding: cmp.Or(admin.KeyEncoding(q.Get("encoding")), admin.TextKeys),
+	d := tableData{Topic: t, Key: q.Get("key"), Encoding: cmp.Or(admin.KeyEncoding(q.Get("encoding")), admin.AutoKeys),
 		Exact: q.Has("key") && q.Get("match") != "prefix"} // the empty key is a key
 	p := page{Title: t.Name + ": rows", Section: "topics", Data: &d}
-	if key, err := d.key(); err != nil {
-		p.failed = &form{name: "lookup", err: asPageError(err)}
-	} else if err := c.readRows(ctx, &d, key, q); err != nil {
+	rejected, err := c.readRows(ctx, &d, q)
+	if err != nil {
 		return err
+	}
+	if rejected != nil {
+		p.failed = &form{name: "lookup", err: asPageError(rejected)}
 	}
 	return c.render(w, r, "table", http.StatusOK, p)
 }
 
-// key returns the bytes of the typed key, or the error of a field.
+// key returns the bytes of the typed key or prefix, or the error of its field.
 func (d *tableData) key() ([]byte, error) {
-	if err := d.Encoding.Validate(); err != nil {
-		return nil, invalid("encoding", "The encoding %v.", err)
+	parse := d.Keys.Prefix
+	if d.Exact {
+		parse = d.Keys.Key
 	}
-	key, err := d.Encoding.Decode(d.Key)
+	key, err := parse(d.Key)
 	if err != nil {
-		return nil, invalid("key", "The key is not valid %s.", d.Encoding)
+		return nil, invalid("key", "The key %v.", err)
 	}
 	return key, nil
 }
 
-// readRows sets the rows of d. A row may be as large as a decompressed batch, so it counts as a large batch.
-func (c *Console) readRows(ctx context.Context, d *tableData, key []byte, q url.Values) error {
-	keys, start, err := pageRange(key, q)
-	if err != nil {
-		return err
+// readRows sets the rows of d, or returns the error of a form's field as rejected.
+func (c *Console) readRows(ctx context.Context, d *tableData, q url.Values) (rejected, err error) {
+	if err := d.Encoding.Validate(); err != nil {
+		return invalid("encoding", "The encoding %v.", err), nil
 	}
 	client, err := c.connect()
+	if err != nil {
+		return nil, err
+	}
+	table := admin.NewTable(client, d.Topic.Name, requestTimeout)
+	d.Keys, err = table.Keys(ctx, d.Encoding)
+	if err != nil {
+		return nil, c.tableError(d.Topic, err)
+	}
+	key, rejected := d.key()
+	if rejected != nil {
+		return rejected, nil
+	}
+	return nil, c.readKey(ctx, table, d, key, q)
+}
+
+// readKey reads the row of a key, or the rows of a prefix. A row may be as large as a decompressed batch, so it counts as a large batch.
+func (c *Console) readKey(ctx context.Context, table *admin.Table, d *tableData, key []byte, q url.Values) error {
+	keys, start, err := pageRange(key, q)
 	if err != nil {
 		return err
 	}
@@ -78,15 +100,24 @@ func (c *Console) readRows(ctx context.Context, d *tableData, key []byte, q url.
 	case <-ctx.Done():
 		return c.tableError(d.Topic, fmt.Errorf("waiting for other reads: %w", ctx.Err()))
 	}
-	table := admin.NewTable(client, d.Topic.Name, requestTimeout)
 	if !d.Exact {
 		return c.tableError(d.Topic, c.browse(ctx, table, d, keys, start))
 	}
 	row, err := table.Get(ctx, key)
-	if row != nil {
-		d.Row = newRecordData(d.Topic, row.Partition, c.formats.read(ctx, d.Topic.Name, &row.Record), "")
+	if row == nil {
+		return c.tableError(d.Topic, err)
 	}
-	return c.tableError(d.Topic, err)
+	d.Row = newRecordData(d.Topic, row.Partition, c.formats.read(ctx, d.Topic.Name, &row.Record), "")
+	if c.showsShape(d) {
+		d.Row.Key.Text, d.Row.Key.origin = clipped([]byte(d.Keys.Format(row.Key)), hexBytes), origin{}
+		d.Row.KeyHex = string(clipped(hex.AppendEncode(nil, row.Key[:min(len(row.Key), hexBytes)]), hexBytes))
+	}
+	return nil
+}
+
+// showsShape reports whether a page shows keys by the table's key shape. A decoder of the program takes precedence.
+func (c *Console) showsShape(d *tableData) bool {
+	return d.Keys.Shape.Converts() && c.formats.topics[d.Topic.Name].key == nil
 }
 
 // tableError adds advice to an error of reading rows.

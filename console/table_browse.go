@@ -47,8 +47,8 @@ func (c *Console) browse(ctx context.Context, table *admin.Table, d *tableData, 
 			}
 			r := c.formats.read(ctx, d.Topic.Name, &rows[i].Record)
 			shown := r.row(rows[i].Partition)
-			if d.Encoding != admin.TextKeys { // as the user types keys
-				shown.Key = newPreview([]byte(d.Encoding.Encode(r.Key)))
+			if d.Encoding == admin.HexKeys || d.Encoding == admin.Base64Keys || c.showsShape(d) { // as the user types keys
+				shown.Key = newPreview([]byte(d.Keys.Format(r.Key)))
 				shown.Key.Bytes = len(r.Key)
 			}
 			d.Rows, last = append(d.Rows, shown), r.Key

@@ -100,7 +100,7 @@ func TestTableBrowse(t *testing.T) {
 	mu.Lock()
 	got := slices.Clone(responses)
 	mu.Unlock()
-	require.Equal(t, []int{51, 51, 51}, got, "a page reads one row more than it shows")
+	require.Equal(t, []int{0, 51, 0, 51, 0, 51}, got, "a page reads the key shape, and one row more than it shows")
 
 	checkPagesOfRows(t, v, values)
 	require.Contains(t, words(v.see("table?topic=t&match=prefix&key=63&encoding=hex")), "632f row-220")

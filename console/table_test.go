@@ -98,3 +98,31 @@ func TestTableLookupWithoutExtension(t *testing.T) {
 	require.Equal(t, http.StatusBadGateway, w.Code)
 	require.Contains(t, words(w.Body.String()), "They are not leat, or an earlier version")
 }
+
+func TestTableKeysByShape(t *testing.T) {
+	type key struct {
+		User string
+		N    int
+	}
+	log := leattest.New(t)
+	table, err := leat.OpenTable(t.Context(), log, "t", leat.TupleCodec[key](), leat.StringCodec(), leat.TopicConfig{Partitions: 3})
+	require.NoError(t, err)
+	for k, value := range map[key]string{{"ann", -7}: "lamp", {"anna", 1}: "desk", {"<script>", 2}: "sofa"} {
+		require.NoError(t, table.Put(t.Context(), k, value))
+	}
+	v := visit(t, "/", newConsole(t, log, console.WithSharedTemplates()))
+	body := v.see("table?topic=t")
+	require.NotContains(t, body, "<script>")
+	for _, want := range []string{"(User string, N int64)", "<script>,2 sofa", "ann,-7 lamp"} {
+		require.Contains(t, words(body), want)
+	}
+	body = v.see("table?topic=t&match=prefix&key=ann")
+	require.Contains(t, body, "lamp")
+	require.NotContains(t, body, "desk", "a prefix is a whole field")
+	require.Contains(t, v.see("table?topic=t&match=prefix&key=ann&encoding=text"), "desk")
+	require.Contains(t, words(v.see("table?topic=t&key=anna,+1")), "Key anna,1")
+
+	status, body, _ := v.open("table?topic=t&key=ann,x")
+	require.Equal(t, http.StatusBadRequest, status)
+	require.Contains(t, words(body), "N must be a decimal integer")
+}

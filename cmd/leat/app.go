@@ -112,10 +112,15 @@ func (a *app) run(ctx context.Context, args []string) int {
 // that repeats a name.
 func (a *app) runE(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		a.running, a.command = true, cmd
-		a.dials.stderr, a.dials.patience = a.stderr, a.client.timeout
+		a.begin(cmd)
 		return f(cmd.Context(), distinct(args))
 	}
+}
+
+// begin records that cmd has passed cobra's checks and runs.
+func (a *app) begin(cmd *cobra.Command) {
+	a.running, a.command = true, cmd
+	a.dials.stderr, a.dials.patience = a.stderr, a.client.timeout
 }
 
 func (a *app) root() *cobra.Command {

@@ -75,7 +75,7 @@ func TestCommandsOnRunningAndStoppedDirectory(t *testing.T) {
 	read()
 	console.stop()
 	require.Equal(t, "hello-world\n", mustLeat(t, "", onDir(dir, "consume orders")...))
-	for _, line := range []string{"produce orders", "topic delete orders", "consume orders -g billing", "queue config mailer -c a=b", "queue pause mailer", "erase"} {
+	for _, line := range []string{"produce orders", "topic delete orders", "consume orders -g billing", "queue config mailer -c a=b", "queue pause mailer", "erase", "table put rows k v"} {
 		r := leatIn(t, testContext(t), "x\n", onDir(dir, line+" --timeout 1ms")...)
 		assert.Equal(t, exitFailed, r.status, line)
 		assert.Contains(t, r.stderr, "needs a running Log", line)

@@ -95,6 +95,7 @@ var jsonNotes = map[string]string{
 	"printedRecord.key_error":             "Why the key could not be decoded",
 	"printedRecord.value_decoded":         "The decoded value",
 	"printedRecord.value_error":           "Why the value could not be decoded",
+	"printedRow.key_text":                 "The key as the table commands accept it, if the table's keys are integers or tuples",
 	"erasure.erased":                      "The erasure has succeeded on every node",
 	"erasure.tombstones":                  "The tombstones whose keys must still be kept",
 	"erasure.postponed":                   "The topics that need another erasure later",

@@ -81,8 +81,10 @@ var jsonOutputs = map[string][]jsonOutput{
 	"quota set":             {{value: object("", "altered")}},
 	"salvage":               {{value: salvaged{}}},
 	"serve":                 serveOutputs,
-	"table get":             {{value: printedRecord{}}},
-	"table scan":            {{printedRecord{}, "on one line for each row"}},
+	"table get":             {{value: printedRow{}}},
+	"table scan":            {{printedRow{}, "on one line for each row"}},
+	"table put":             {{value: stored{}}},
+	"table delete":          {{value: stored{}}},
 	"topic alter":           {{value: []alteredTopic{}}},
 	"topic create":          {{value: []createdTopic{}}},
 	"topic delete":          {{value: []deletedTopic{}}},
@@ -102,6 +104,12 @@ type printedRecord struct {
 	ValueSchemaID int    `json:"value_schema_id,omitempty"`
 	ValueDecoded  any    `json:"value_decoded,omitempty"`
 	ValueError    string `json:"value_error,omitempty"`
+}
+
+// printedRow is what recordjson.WriteRow writes.
+type printedRow struct {
+	printedRecord
+	KeyText string `json:"key_text,omitempty"`
 }
 
 // object returns a struct for output that has no type of its own: a string field unless name is "", and

@@ -48,6 +48,8 @@ var scenarios = []scenario{
 	{on: withData, line: "consume orders --offset -1 --count 2"},
 	{on: withRows, line: "table get accounts ada"},
 	{on: withRows, line: "table scan accounts"},
+	{on: withRows, line: "table put accounts ada 4"},
+	{on: withRows, line: "table delete accounts ada"},
 	{on: withData, line: "group list"},
 	{on: threeBrokers, line: "group list"},
 	{on: withData, line: "group describe idle", marksUnknown: "unknown for"},

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/admin/recordjson"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
 
@@ -22,43 +23,51 @@ func (a *app) tableCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "table",
 		Aliases: []string{"tables"},
-		Short:   "Read the rows of tables by key or key range",
+		Short:   "Read, put and delete the rows of tables",
 		Long: "A table is a compacted topic with leat.table=true, whose rows are the latest record of each key.\n" +
 			"These commands read the rows without replaying the topic, and need leat's brokers.",
 	}
-	cmd.AddCommand(a.tableGetCommand(), a.tableScanCommand())
+	cmd.AddCommand(a.tableGetCommand(), a.tableScanCommand(), a.tablePutCommand(), a.tableDeleteCommand())
 	return cmd
 }
 
-// tableFlags holds the flags that the table commands share.
+// keyHelp documents the encoding admin.AutoKeys.
+const keyHelp = "If a program has opened the table with IntCodec or TupleCodec, a key is its fields with commas between them,\n" +
+	"such as 42 or alice,2026-01-31T12:00:00Z. Other keys are text. Put -- before a key that starts with a minus sign."
+
+// keyFlags holds the flag that all table commands share.
+type keyFlags struct{ encoding admin.KeyEncoding }
+
+func (f *keyFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar((*string)(&f.encoding), "key-encoding", string(admin.AutoKeys),
+		"`encoding` of keys in arguments and text output: auto (by the table's key shape), text, hex or base64")
+	completeWords(cmd, "key-encoding", string(admin.AutoKeys), string(admin.TextKeys), string(admin.HexKeys), string(admin.Base64Keys))
+}
+
+// validate returns a usageError for an unknown encoding.
+func (f *keyFlags) validate() error {
+	if err := f.encoding.Validate(); err != nil {
+		return usagef("--key-encoding %w", err)
+	}
+	return nil
+}
+
+// tableFlags holds the flags of the commands that print rows.
 type tableFlags struct {
-	keys   admin.KeyEncoding
+	keyFlags
 	format string
 	decode decodeConfig
 }
 
 func (f *tableFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar((*string)(&f.keys), "key-encoding", string(admin.TextKeys), "`encoding` of keys in arguments and text output: text, hex or base64")
+	f.keyFlags.add(cmd)
 	cmd.Flags().StringVar(&f.format, "format", "", "print each row with this `template`")
 	f.decode.addFlags(cmd.Flags())
-	completeWords(cmd, "key-encoding", string(admin.TextKeys), string(admin.HexKeys), string(admin.Base64Keys))
-}
-
-// key decodes the value of an argument or a flag, or returns a usageError.
-func (f *tableFlags) key(name, text string) ([]byte, error) {
-	if err := f.keys.Validate(); err != nil {
-		return nil, usagef("--key-encoding %w", err)
-	}
-	key, err := f.keys.Decode(text)
-	if err != nil {
-		return nil, usagef("%s %w", name, err)
-	}
-	return key, nil
 }
 
 // rowPrinter returns a function that prints rows as consume prints records with --json or --format,
 // and otherwise as the lines that text returns.
-func (a *app) rowPrinter(topic, format string, d *recordDecoder, text func(*kgo.Record) string) (func([]tableapi.Row) error, error) {
+func (a *app) rowPrinter(topic, format string, keys admin.Keys, d *recordDecoder, text func(*kgo.Record) string) (func([]tableapi.Row) error, error) {
 	write := func(w *bufio.Writer, r *kgo.Record) error {
 		_, err := fmt.Fprintln(w, text(r))
 		return err
@@ -68,6 +77,12 @@ func (a *app) rowPrinter(topic, format string, d *recordDecoder, text func(*kgo.
 		write, err = a.recordWriter(&consumeConfig{output: "raw", format: format}, d)
 		if err != nil {
 			return nil, err
+		}
+	}
+	if a.json && keys.Shape.Converts() {
+		write = func(w *bufio.Writer, r *kgo.Record) error {
+			key, value := d.parts(r)
+			return recordjson.WriteRow(w, r, key, value, keys.Format(r.Key))
 		}
 	}
 	out := bufio.NewWriterSize(a.stdout, 64<<10)
@@ -88,14 +103,28 @@ func (a *app) rowPrinter(topic, format string, d *recordDecoder, text func(*kgo.
 	}, nil
 }
 
-// withTable connects and calls f with a reader of the topic. It adds the topic and advice to an error.
-func (a *app) withTable(ctx context.Context, topic string, f func(*admin.Table) error) error {
+// withTable connects and calls f with a reader of the topic, and the converter of its keys.
+func (a *app) withTable(ctx context.Context, topic string, flags *keyFlags, f func(*admin.Table, admin.Keys) error) error {
 	client, err := a.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	err = annotate(f(admin.NewTable(client, topic, a.client.timeout)), "", "topic %q", topic)
+	table := admin.NewTable(client, topic, a.client.timeout)
+	keys, err := table.Keys(ctx, flags.encoding)
+	if err == nil {
+		err = f(table, keys)
+	}
+	return explainTableError(topic, err)
+}
+
+// explainTableError adds the topic and advice to an error, which may be nil.
+func explainTableError(topic string, err error) error {
+	_, isUsage := errors.AsType[*usageError](err)
+	if isUsage {
+		return err
+	}
+	err = annotate(err, "", "topic %q", topic)
 	switch {
 	case errors.Is(err, admin.ErrNotTable):
 		return hintf(err, `a table has cleanup.policy=compact and leat.table=true; "leat consume" reads any topic`)
@@ -118,8 +147,10 @@ func (a *app) tableGetCommand() *cobra.Command {
 		Use:   "get TABLE KEY",
 		Short: "Print the value of a key",
 		Long: "Get prints the current value of a key. If the table has no such row, the exit status is 3.\n\n" +
+			keyHelp + "\n\n" +
 			"--format accepts these placeholders: " + formatHelp,
 		Example: "  leat table get accounts alice\n" +
+			"  leat table get visits /home,2026-01-31T12:00:00Z\n" +
 			"  leat table get accounts 000000000000002a --key-encoding hex --json\n" +
 			"  leat table get images logo --format %v > logo.png",
 		Args:              cobra.ExactArgs(2),
@@ -134,8 +165,7 @@ func (a *app) tableGetCommand() *cobra.Command {
 }
 
 func (a *app) tableGet(ctx context.Context, topic, keyText string, flags *tableFlags) error {
-	key, err := flags.key("key", keyText)
-	if err != nil {
+	if err := flags.validate(); err != nil {
 		return err
 	}
 	decoder, release, err := a.newRecordDecoder(ctx, flags.decode)
@@ -143,17 +173,21 @@ func (a *app) tableGet(ctx context.Context, topic, keyText string, flags *tableF
 		return err
 	}
 	defer release()
-	printRows, err := a.rowPrinter(topic, flags.format, decoder, func(r *kgo.Record) string {
-		value := string(decoder.text(r).Value)
-		if isTerminal(a.stdout) {
-			return escape(value, "\n\t")
+	return a.withTable(ctx, topic, &flags.keyFlags, func(table *admin.Table, keys admin.Keys) error {
+		key, err := keys.Key(keyText)
+		if err != nil {
+			return usagef("key %q %w", keyText, err)
 		}
-		return value
-	})
-	if err != nil {
-		return err
-	}
-	return a.withTable(ctx, topic, func(table *admin.Table) error {
+		printRows, err := a.rowPrinter(topic, flags.format, keys, decoder, func(r *kgo.Record) string {
+			value := string(decoder.text(r).Value)
+			if isTerminal(a.stdout) {
+				return escape(value, "\n\t")
+			}
+			return value
+		})
+		if err != nil {
+			return err
+		}
 		ctx, cancel := a.withTimeout(ctx) // unlike a scan, a get does not wait out a longer throttle
 		defer cancel()
 		row, err := table.Get(ctx, key)
@@ -188,6 +222,7 @@ func (a *app) tableScanCommand() *cobra.Command {
 		Short: "Print rows in key order",
 		Long: "Scan prints the key and the value of each row, separated by a tab, in the order of the keys' bytes.\n" +
 			"It reads the rows in pages, each from a separate snapshot.\n\n" +
+			keyHelp + "\n--prefix, --from and --to also accept the leading fields of a key.\n\n" +
 			"--format accepts these placeholders: " + formatHelp,
 		Example: "  leat table scan accounts --limit 20\n" +
 			"  leat table scan orders --prefix alice/ --reverse --limit 1\n" +
@@ -207,8 +242,7 @@ func (a *app) tableScanCommand() *cobra.Command {
 }
 
 func (a *app) tableScan(ctx context.Context, topic string, c *scanConfig) error {
-	keys, err := c.keyRange()
-	if err != nil {
+	if err := c.validate(); err != nil {
 		return err
 	}
 	if c.limit < 0 {
@@ -219,25 +253,38 @@ func (a *app) tableScan(ctx context.Context, topic string, c *scanConfig) error 
 		return err
 	}
 	defer release()
-	printRows, err := a.rowPrinter(topic, c.format, decoder, func(r *kgo.Record) string {
-		text := decoder.text(r)
-		key := string(text.Key)
-		if c.keys != admin.TextKeys {
-			key = c.keys.Encode(r.Key)
+	return a.withTable(ctx, topic, &c.keyFlags, func(table *admin.Table, keys admin.Keys) error {
+		selected, err := c.keyRange(keys)
+		if err != nil {
+			return err
 		}
-		return printable(key) + "\t" + printable(string(text.Value))
+		printRows, err := a.rowPrinter(topic, c.format, keys, decoder, func(r *kgo.Record) string {
+			text := decoder.text(r)
+			key := string(text.Key)
+			if !keys.IsText() {
+				key = keys.Format(r.Key)
+			}
+			return printable(key) + "\t" + printable(string(text.Value))
+		})
+		if err != nil {
+			return err
+		}
+		return table.Scan(ctx, selected, c.limit, printRows)
 	})
-	if err != nil {
-		return err
-	}
-	return a.withTable(ctx, topic, func(table *admin.Table) error { return table.Scan(ctx, keys, c.limit, printRows) })
 }
 
 // keyRange returns the keys that satisfy --prefix, --from and --to together, or a usageError.
-func (c *scanConfig) keyRange() (tableapi.Range, error) {
-	prefix, prefixErr := c.key("--prefix", c.prefix)
-	from, fromErr := c.key("--from", c.from)
-	to, toErr := c.key("--to", c.to)
+func (c *scanConfig) keyRange(syntax admin.Keys) (tableapi.Range, error) {
+	bound := func(flag, text string) ([]byte, error) {
+		key, err := syntax.Prefix(text)
+		if err != nil {
+			return nil, usagef("%s %q %w", flag, text, err)
+		}
+		return key, nil
+	}
+	prefix, prefixErr := bound("--prefix", c.prefix)
+	from, fromErr := bound("--from", c.from)
+	to, toErr := bound("--to", c.to)
 	if err := cmp.Or(prefixErr, fromErr, toErr); err != nil {
 		return tableapi.Range{}, err
 	}

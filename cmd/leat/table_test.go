@@ -92,7 +92,7 @@ func TestTableErrors(t *testing.T) {
 	_, fail := leatOn(t, g.addr)
 	for line, want := range map[string]string{
 		"get accounts":                               "accepts 2 arg(s)",
-		"get accounts a --key-encoding utf8":         "must be text, hex or base64",
+		"get accounts a --key-encoding utf8":         "must be auto, text, hex or base64",
 		"get accounts xy --key-encoding hex":         `key "xy" is not valid hex`,
 		"get accounts a --json --format %v":          "mutually exclusive",
 		"scan accounts --limit -1":                   "must not be negative",

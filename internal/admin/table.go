@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
@@ -56,6 +57,23 @@ func NewTable(client *kgo.Client, topic string, timeout time.Duration) *Table {
 func (t *Table) Check(ctx context.Context) error {
 	_, err := t.ask(ctx, t.client.SeedBrokers()[0], tableapi.Request{Op: tableapi.Check})
 	return err
+}
+
+// KeyShape returns the shape of the table's keys. It is zero if the table has none that this version knows, or if the
+// broker is too old to report it.
+func (t *Table) KeyShape(ctx context.Context) (keyshape.Shape, error) {
+	page, err := t.read(ctx, tableapi.Request{Op: tableapi.Check})
+	shape, _ := keyshape.Parse(page.KeyShape)
+	return shape, err
+}
+
+// Keys returns the converter of the table's keys for an encoding. Only AutoKeys needs a request.
+func (t *Table) Keys(ctx context.Context, e KeyEncoding) (Keys, error) {
+	if e != AutoKeys {
+		return Keys{Encoding: e}, nil
+	}
+	shape, err := t.KeyShape(ctx)
+	return e.Keys(shape), err
 }
 
 // Get returns the row of a key, or nil if there is none.
@@ -157,7 +175,9 @@ func (t *Table) ask(ctx context.Context, broker *kgo.Broker, req tableapi.Reques
 	resp := result.(*kmsg.DescribeProducersResponse)
 	t.throttled = time.Now().Add(time.Duration(resp.ThrottleMillis) * time.Millisecond)
 	if field, ok := tableapi.Field(&resp.UnknownTags); ok {
-		return tableapi.ParsePage(field)
+		page, err := tableapi.ParsePage(field)
+		page.KeyShape = tableapi.KeyShape(&resp.UnknownTags)
+		return page, err
 	}
 	if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
 		return tableapi.Page{}, ErrNoTables

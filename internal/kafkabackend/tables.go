@@ -35,6 +35,8 @@ func (b *backend) readPage(ctx context.Context, req *tableapi.Request, page *tab
 		return page.Add(r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers)
 	}
 	switch req.Op {
+	case tableapi.Check:
+		page.SetKeyShape(topic.Given().KeyShape())
 	case tableapi.Get:
 		r, ok, err := t.Get(ctx, req.Key)
 		if ok {

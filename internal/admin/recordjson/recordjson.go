@@ -51,7 +51,7 @@ func bytesOf(text *string, base64 []byte, field string) ([]byte, error) {
 }
 
 // Parse parses a line of JSON. A missing partition becomes -1, and only a missing timestamp is zero.
-// Topic and offset are ignored. The value is required, so that only an explicit null is a tombstone.
+// Topic, offset and key_text are ignored. The value is required, so that only an explicit null is a tombstone.
 func Parse(line []byte) (*kgo.Record, error) {
 	if !utf8.Valid(line) { // package json would replace the bytes
 		return nil, errors.New("is not UTF-8; use key_base64 and value_base64 for binary data")
@@ -69,6 +69,7 @@ func Parse(line []byte) (*kgo.Record, error) {
 		Record
 		Timestamp *timestamp `json:"timestamp"`
 		Value     value      `json:"value"`
+		KeyText   string     `json:"key_text"`
 	}
 	dec := json.NewDecoder(bytes.NewReader(line))
 	dec.DisallowUnknownFields()

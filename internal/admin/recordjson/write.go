@@ -25,6 +25,11 @@ func Write(w *bufio.Writer, r *kgo.Record) error {
 
 // WriteDecoded is Write with further fields for a decoded key or value, which Parse rejects.
 func WriteDecoded(w *bufio.Writer, r *kgo.Record, key, value Decoded) error {
+	return WriteRow(w, r, key, value, "")
+}
+
+// WriteRow is WriteDecoded with the field key_text, unless keyText is empty. Parse ignores that field.
+func WriteRow(w *bufio.Writer, r *kgo.Record, key, value Decoded, keyText string) error {
 	place, err := json.Marshal(Record{Topic: r.Topic, Partition: &r.Partition, Offset: &r.Offset})
 	if err != nil {
 		return err
@@ -32,6 +37,10 @@ func WriteDecoded(w *bufio.Writer, r *kgo.Record, key, value Decoded) error {
 	start := bytes.NewBuffer(bytes.TrimSuffix(place, []byte(`"key":null,"value":null}`)))
 	// Package json rejects a year above 9999, which a record can have.
 	start.WriteString(`"timestamp":"` + r.Timestamp.UTC().Format(time.RFC3339Nano) + `",`)
+	if keyText != "" {
+		quoted, _ := json.Marshal(keyText) // a string always encodes
+		fmt.Fprintf(start, `"key_text":%s,`, quoted)
+	}
 	if err := errors.Join(appendDecoded(start, "key", key), appendDecoded(start, "value", value)); err != nil {
 		return err
 	}

@@ -23,6 +23,8 @@ type Row struct {
 type Page struct {
 	Rows []Row
 	More bool // the range may continue after the last row; never set without a row
+	// KeyShape is the result of the function KeyShape. It is not part of the field that ParsePage decodes.
+	KeyShape string
 }
 
 // ParsePage decodes the field of a response.
@@ -69,6 +71,7 @@ type Builder struct {
 	rows     int64
 	lastKey  []byte
 	batch    recordbatch.Builder
+	keyShape string
 }
 
 // NewBuilder returns an empty page that ends with the row that reaches either limit. A rowsMax of 0
@@ -109,5 +112,23 @@ func (b *Builder) Interrupt() bool {
 // Size returns the encoded size of the page.
 func (b *Builder) Size() int { return len(b.field) }
 
+// SetKeyShape makes Finish add the table's property leat.key.shape, unless that is empty.
+func (b *Builder) SetKeyShape(shape string) { b.keyShape = shape }
+
 // Finish adds the page to a response.
-func (b *Builder) Finish(resp *kmsg.DescribeProducersResponse) { resp.UnknownTags.Set(tag, b.field) }
+func (b *Builder) Finish(resp *kmsg.DescribeProducersResponse) {
+	resp.UnknownTags.Set(tag, b.field)
+	if b.keyShape != "" {
+		resp.UnknownTags.Set(keyShapeTag, []byte(b.keyShape))
+	}
+}
+
+// KeyShape returns the shape among the tagged fields of a response, or "".
+func KeyShape(tags *kmsg.Tags) (shape string) {
+	tags.Each(func(n uint32, b []byte) {
+		if n == keyShapeTag {
+			shape = string(b)
+		}
+	})
+	return shape
+}

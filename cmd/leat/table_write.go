@@ -1,0 +1,89 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/admin"
+)
+
+func (a *app) tablePutCommand() *cobra.Command {
+	var flags keyFlags
+	cmd := &cobra.Command{
+		Use:   "put TABLE KEY VALUE",
+		Short: "Set the value of a key",
+		Long: "Put creates or replaces a row. It stores the bytes of VALUE, and does not check that a program can decode them.\n\n" +
+			keyHelp,
+		Example: "  leat table put accounts alice 100\n" +
+			"  leat table put visits /home,2026-01-31T12:00:00Z '{\"count\":7}'",
+		Args:              cobra.ExactArgs(3),
+		ValidArgsFunction: a.completeTopic,
+	}
+	flags.add(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		a.begin(cmd) // runE would drop an argument that equals another
+		return a.tableWrite(cmd.Context(), args[0], args[1], []byte(args[2]), &flags)
+	}
+	return cmd
+}
+
+func (a *app) tableDeleteCommand() *cobra.Command {
+	var flags keyFlags
+	cmd := &cobra.Command{
+		Use:               "delete TABLE KEY",
+		Short:             "Delete the row of a key",
+		Long:              "Delete writes a tombstone for a key. It also succeeds if the table has no such row.\n\n" + keyHelp,
+		Example:           "  leat table delete accounts alice",
+		Args:              cobra.ExactArgs(2),
+		ValidArgsFunction: a.completeTopic,
+	}
+	flags.add(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		a.begin(cmd) // runE would drop a key that equals the table's name
+		return a.tableWrite(cmd.Context(), args[0], args[1], nil, &flags)
+	}
+	return cmd
+}
+
+// tableWrite produces the record of a row. A nil value deletes the row.
+func (a *app) tableWrite(ctx context.Context, topic, keyText string, value []byte, flags *keyFlags) error {
+	if err := flags.validate(); err != nil {
+		return err
+	}
+	client, err := a.connect(ctx, kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil))) // murmur2, as a table requires
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	ctx, cancel := a.withTimeout(ctx)
+	defer cancel()
+	// Ask with every encoding: the request also fails for a topic that is not a table.
+	shape, err := admin.NewTable(client, topic, a.client.timeout).KeyShape(ctx)
+	if err != nil {
+		return explainTableError(topic, err)
+	}
+	key, err := flags.encoding.Keys(shape).Key(keyText)
+	if err != nil {
+		return usagef("key %q %w", keyText, err)
+	}
+	r := &kgo.Record{Topic: topic, Key: key, Value: value}
+	done := make(chan error, 1)
+	client.Produce(ctx, r, func(_ *kgo.Record, err error) { done <- err })
+	select {
+	case err = <-done:
+	case <-ctx.Done(): // kgo does not give up a record that it has sent
+		err = fmt.Errorf("the row may or may not have changed: %w", ctx.Err())
+	}
+	if err != nil {
+		return explainTableError(topic, err)
+	}
+	verb := "stored"
+	if value == nil {
+		verb = "deleted"
+	}
+	return a.print(stored{topic, r.Partition, r.Offset}, func(w io.Writer) { fmt.Fprintf(w, "%s %s in %s\n", verb, printable(keyText), topic) })
+}
