@@ -24,7 +24,7 @@ type Codec[T any] struct {
 	encode func(T) ([]byte, error)
 	decode func([]byte) (T, error)
 	tuple  tuple  // set by TupleCodec
-	shape  string // see package keyshape; "" for a custom codec
+	shape  string // see package keyshape; "" for BytesCodec and custom codecs
 	err    error  // why the codec is invalid
 }
 
@@ -65,9 +65,7 @@ func StringCodec() Codec[string] {
 // a topic whose records have no key.
 func BytesCodec() Codec[[]byte] {
 	same := func(b []byte) ([]byte, error) { return b, nil }
-	c := NewCodec(same, same)
-	c.shape = keyshape.Bytes
-	return c
+	return NewCodec(same, same) // without a shape, because it reads the keys of any table
 }
 
 // IntCodec returns a codec that stores an integer in big-endian order, in as many bytes as its type

@@ -22,7 +22,7 @@ func (c TopicConfig) withKeyShape(shape string) TopicConfig {
 }
 
 // adoptKeyShape makes shape that of a table's keys, or returns a *ConfigError if the table has an incompatible one. It only
-// logs a failure to store the shape. shape is "" for a custom codec, and replace is TopicConfig.ReplaceKeyShape.
+// logs a failure to store the shape. shape is "" for a codec without one, and replace is TopicConfig.ReplaceKeyShape.
 func (l *Log) adoptKeyShape(ctx context.Context, t *Topic, shape, replace string) error {
 	stored := t.entry.Given().KeyShape()
 	next, conflict := nextKeyShape(stored, shape, replace)

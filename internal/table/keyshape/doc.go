@@ -3,7 +3,7 @@
 //
 // A table stores its shape in the topic property leat.key.shape, so the syntax never changes:
 //
-//	string, bytes, json                   keys that are not converted
+//	string, json                          keys that are not converted
 //	int8 to int64, uint8 to uint64        IntCodec
 //	(User string, At time, ID [16]byte)   TupleCodec; a field can also have an integer type
 //

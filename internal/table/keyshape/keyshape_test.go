@@ -23,13 +23,13 @@ func TestCompatible(t *testing.T) {
 		a, b string
 		want bool
 	}{
-		{String, Bytes, true},
+		{String, String, true},
 		{String, JSON, false},
 		{String, "(A string)", false}, // the tuple adds a terminator
 		{"int64", "(ID int64)", true},
 		{"int64", "uint64", false},
 		{"int64", "int32", false},
-		{"int64", Bytes, false},
+		{"int64", String, false},
 		{route, route, true},
 		{route, "(Source string, To string)", true},
 		{route, "(Source string, Target string)", true},

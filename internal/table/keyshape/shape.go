@@ -11,7 +11,6 @@ import (
 // The shapes whose keys are not converted.
 const (
 	String = "string"
-	Bytes  = "bytes"
 	JSON   = "json"
 )
 
@@ -35,7 +34,7 @@ func Tuple(fields []string) string { return "(" + strings.Join(fields, ", ") + "
 // Shape is a parsed shape. The zero Shape does not convert keys.
 type Shape struct {
 	text   string
-	fields []field // nil for String, Bytes and JSON; one without a name for an integer
+	fields []field // nil for String and JSON; one without a name for an integer
 }
 
 type field struct {
@@ -57,7 +56,7 @@ const (
 
 // Parse parses a shape. It returns the zero Shape and false for other text, such as a shape of a later version.
 func Parse(text string) (Shape, bool) {
-	if text == String || text == Bytes || text == JSON {
+	if text == String || text == JSON {
 		return Shape{text: text}, true
 	}
 	integer, ok := parseType(text)
@@ -115,13 +114,11 @@ func (s Shape) Converts() bool { return s.fields != nil }
 // Compatible reports whether a codec with one shape finds the rows of a codec with the other. The types must be the
 // same, and no name may have moved to another position. A shape that Parse rejects is compatible only with itself.
 func Compatible(a, b string) bool {
-	x, xKnown := Parse(a)
-	y, yKnown := Parse(b)
+	x, _ := Parse(a)
+	y, _ := Parse(b)
 	switch {
-	case !xKnown || !yKnown:
+	case !x.Converts() || !y.Converts():
 		return a == b
-	case !x.Converts() && !y.Converts(): // String and Bytes write the same bytes
-		return (a == JSON) == (b == JSON)
 	case len(x.fields) != len(y.fields):
 		return false
 	}

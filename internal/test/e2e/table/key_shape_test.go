@@ -53,15 +53,16 @@ func TestKeyShapeRejectsChange(t *testing.T) {
 
 		custom := leat.NewCodec(leat.StringCodec().Encode, leat.StringCodec().Decode)
 		require.NoError(t, openKeys(t, l, custom, leat.TopicConfig{}))
+		require.NoError(t, openKeys(t, l, leat.BytesCodec(), leat.TopicConfig{}))
 		require.NoError(t, l.AlterTopic(t.Context(), "t", func(c *leat.TopicConfig) { c.SegmentAge = time.Hour }))
-		require.Error(t, openTuple[swappedRoute](t, l), "neither a custom codec nor AlterTopic removes the shape")
+		require.Error(t, openTuple[swappedRoute](t, l), "neither those codecs nor AlterTopic remove the shape")
 
 		require.NoError(t, openTuple[struct{ A, B string }](t, l), "renamed")
 		require.Error(t, openTuple[struct{ B, A string }](t, l), "the new names are stored")
 
 		replace := leat.TopicConfig{ReplaceKeyShape: "(A string, B string)"}
 		require.NoError(t, openKeys(t, l, leat.StringCodec(), replace))
-		require.NoError(t, openKeys(t, l, leat.BytesCodec(), replace))
+		require.NoError(t, openKeys(t, l, leat.StringCodec(), replace))
 		require.Error(t, openKeys(t, l, leat.IntCodec[int](), replace), "an override that stays set allows no further change")
 
 		config := fixture.Topic(t, l, "t").Config()
