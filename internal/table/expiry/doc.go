@@ -10,5 +10,5 @@
 //
 // After downtime, leat waits about an hour before it deletes the rows that now look expired, in case the clock is
 // wrong. Reads do not return those rows during that hour. The same holds if the clock steps past the deadline in a
-// [Header]. A step does not shorten the table's TTL.
+// [Header]. A step does not shorten the table's TTL, and delays the tombstones of earlier rows by up to an hour.
 package expiry

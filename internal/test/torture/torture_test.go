@@ -317,8 +317,10 @@ func (r *torture) finish() {
 	r.clients.Wait()
 	r.awaitTiered()
 	r.closeBank()
+	// closeQueue steps the clocks ahead, after which the tombstones of earlier leases may take an hour.
+	r.tables.eventually("each expired lease has a tombstone", (*tableClient).checkLeases)
 	r.closeQueue()
-	r.closeTables() // after closeQueue has advanced the clocks, so that every lease is due
+	r.closeTables()
 	r.readReplicas()
 	r.hashReplicas()
 	r.checkTiering()
