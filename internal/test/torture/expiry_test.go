@@ -60,6 +60,12 @@ func (c *tableClient) checkLeases(ctx context.Context) error {
 			expiring[rec.Key] = rec.Offset
 		}
 	}
+	for _, rec := range records {
+		// The dialed Log keeps the old time for a moment after the nodes' clocks have stepped.
+		if expiring[rec.Key] == rec.Offset && rec.Timestamp.Before(c.r.steppedPast) {
+			delete(expiring, rec.Key)
+		}
+	}
 	if len(expiring) > 0 {
 		return fmt.Errorf("remaining leases and their offsets: %v", expiring)
 	}

@@ -51,6 +51,7 @@ func (r *torture) work(id int, rng *rand.Rand) {
 func (r *torture) closeQueue() {
 	if r.has("clock") { // a retry that was scheduled by a clock an hour ahead is due in an hour
 		r.queue.DistrustClocks()
+		r.steppedPast = time.Now().Add(30 * time.Minute)
 		for _, id := range r.nodes {
 			r.clock(id).ahead.Store(3600)
 		}

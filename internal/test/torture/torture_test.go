@@ -128,7 +128,9 @@ type torture struct {
 	repeating atomic.Bool   // see lateRequests
 	late      atomic.Int64  // requests replayed
 
-	clockJumps atomic.Int64 // incremented before and after jumpClock, so odd while a clock may be wrong
+	// steppedPast is a time that closeQueue has made the clocks skip. The tombstones of earlier leases may then take an hour.
+	steppedPast time.Time
+	clockJumps  atomic.Int64 // incremented before and after jumpClock, so odd while a clock may be wrong
 
 	compacted atomic.Int64 // records removed by compaction
 	retained  atomic.Int64 // partitions from which retention removed records
@@ -317,8 +319,7 @@ func (r *torture) finish() {
 	r.clients.Wait()
 	r.awaitTiered()
 	r.closeBank()
-	// closeQueue steps the clocks ahead, after which the tombstones of earlier leases may take an hour.
-	r.tables.eventually("each expired lease has a tombstone", (*tableClient).checkLeases)
+	r.tables.eventually("each expired lease has a tombstone", (*tableClient).checkLeases) // before closeQueue steps the clocks
 	r.closeQueue()
 	r.closeTables()
 	r.readReplicas()
