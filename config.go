@@ -113,7 +113,7 @@ type Config struct {
 	// caught up. Default 32 MiB.
 	TailCacheBytes int64
 	// IndexBytes limits the memory of all indexes; see [Index]. It is used in addition to the memory budget, and only if the
-	// program declares an index. The default is half of the budget, 128 MiB, which holds about 1.4 million entries.
+	// program declares an index. The default is half of the budget, 128 MiB, which holds about 1.5 million entries.
 	IndexBytes int64
 	// MemTableBytes is the size of a memtable; up to four exist under load. A larger size raises
 	// throughput slightly, but flushes take longer and slow down concurrent fsyncs. Default 16 MiB,

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"runtime"
 	"sync/atomic"
@@ -23,6 +24,8 @@ const (
 	// indexRows is the size of the table, and ordersPerCustomer the result of one lookup.
 	indexRows         = 1_000_000
 	ordersPerCustomer = 20
+	// indexCacheBytes is the cache of both systems, which the table fits in.
+	indexCacheBytes = 512 << 20
 )
 
 // indexedOrder is a row. Its key and both indexed fields have 16 bytes.
@@ -67,7 +70,7 @@ func newOrderStore(b *testing.B, rows int) orderStore {
 
 // open returns a Log that is closed when the benchmark ends.
 func (s orderStore) open(b *testing.B) (*leat.Log, *orderTable) {
-	l, err := leat.Open(b.Context(), leat.Config{Dir: s.dir, IndexBytes: 1 << 30, MemoryBudget: 512 << 20, Logger: slog.New(slog.DiscardHandler)})
+	l, err := leat.Open(b.Context(), leat.Config{Dir: s.dir, IndexBytes: 1 << 30, CacheBytes: indexCacheBytes, Logger: slog.New(slog.DiscardHandler)})
 	must(b, err)
 	b.Cleanup(func() { must(b, l.Close()) })
 	orders, err := leat.OpenTable(b.Context(), l, "orders", leat.StringCodec(), leat.JSONCodec[indexedOrder](), leat.TopicConfig{})
@@ -85,24 +88,24 @@ func buildIndexes(b *testing.B, orders *orderTable, n int) *leat.Index[string, i
 	return x
 }
 
-func (s orderStore) lookUp(ctx context.Context, x *leat.Index[string, indexedOrder, string]) error {
-	rows, err := x.Equal(customerName(rand.IntN(s.rows/ordersPerCustomer))).Page(ctx, ordersPerCustomer)
+func lookUpOrders(ctx context.Context, x *leat.Index[string, indexedOrder, string], customer int) error {
+	rows, err := x.Equal(customerName(customer)).Page(ctx, ordersPerCustomer)
 	if err == nil && len(rows) != ordersPerCustomer {
 		err = fmt.Errorf("found %d orders", len(rows))
 	}
 	return err
 }
 
-// BenchmarkIndexLookup finds and decodes the orders of a random customer. Both systems get a cache of 256 MiB.
+// BenchmarkIndexLookup finds and decodes the orders of a random customer.
 func BenchmarkIndexLookup(b *testing.B) {
 	for _, rows := range []int{scaled(indexRows) / 10, scaled(indexRows)} {
-		measure := func(system string, lookUp func() error) {
-			for range rows / ordersPerCustomer { // warms the caches
-				must(b, lookUp())
+		measure := func(system string, lookUp func(customer int) error) {
+			for customer := range rows / ordersPerCustomer { // warms the caches
+				must(b, lookUp(customer))
 			}
 			b.Run(fmt.Sprintf("rows=%d/system=%s", rows, system), func(b *testing.B) {
 				for b.Loop() {
-					must(b, lookUp())
+					must(b, lookUp(rand.IntN(rows/ordersPerCustomer)))
 				}
 				b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "ops/s")
 			})
@@ -110,15 +113,15 @@ func BenchmarkIndexLookup(b *testing.B) {
 		s := newOrderStore(b, rows)
 		l, orders := s.open(b)
 		x := buildIndexes(b, orders, 1)
-		measure("leat", func() error { return s.lookUp(b.Context(), x) })
+		measure("leat", func(customer int) error { return lookUpOrders(b.Context(), x, customer) })
 		must(b, l.Close())
 		measure("sqlite", sqliteLookup(b, rows))
 	}
 }
 
 // sqliteLookup fills a database, and returns a function that looks up a customer with a prepared statement.
-func sqliteLookup(b *testing.B, rows int) func() error {
-	db, err := sql.Open("sqlite3", filepath.Join(dataDir(b), "orders.db")+"?_journal=WAL&_sync=FULL&_cache_size=-262144")
+func sqliteLookup(b *testing.B, rows int) func(customer int) error {
+	db, err := sql.Open("sqlite3", filepath.Join(dataDir(b), "orders.db")+fmt.Sprint("?_journal=WAL&_sync=FULL&_cache_size=-", indexCacheBytes>>10))
 	must(b, err)
 	b.Cleanup(func() { must(b, db.Close()) })
 	db.SetMaxOpenConns(1)
@@ -138,8 +141,8 @@ func sqliteLookup(b *testing.B, rows int) func() error {
 	must(b, tx.Commit())
 	query, err := db.Prepare(`SELECT id, body FROM orders WHERE customer = ? ORDER BY id LIMIT ?`)
 	must(b, err)
-	return func() error {
-		found, err := query.Query(customerName(rand.IntN(rows/ordersPerCustomer)), ordersPerCustomer)
+	return func(customer int) error {
+		found, err := query.Query(customerName(customer), ordersPerCustomer)
 		if err != nil {
 			return err
 		}
@@ -198,14 +201,17 @@ func BenchmarkIndexBuild(b *testing.B) {
 // BenchmarkIndexPut has 64 callers give random orders another SKU. With indexes, a lookup runs every 10 ms.
 func BenchmarkIndexPut(b *testing.B) {
 	const callers = 64
-	s := newOrderStore(b, scaled(indexRows))
+	filled := newOrderStore(b, scaled(indexRows))
 	for _, indexes := range []int{0, 2} {
-		l, orders := s.open(b)
-		var x *leat.Index[string, indexedOrder, string]
-		if indexes > 0 {
-			x = buildIndexes(b, orders, indexes)
-		}
 		b.Run(fmt.Sprint("indexes=", indexes), func(b *testing.B) {
+			s := orderStore{filepath.Join(dataDir(b), "copy"), filled.rows} // so that no run inherits the compactions of another
+			must(b, os.CopyFS(s.dir, os.DirFS(filled.dir)))
+			l, orders := s.open(b)
+			var x *leat.Index[string, indexedOrder, string]
+			if indexes > 0 {
+				x = buildIndexes(b, orders, indexes)
+			}
+			b.ResetTimer()
 			var started atomic.Int64
 			var tasks errgroup.Group
 			for range callers {
@@ -221,13 +227,14 @@ func BenchmarkIndexPut(b *testing.B) {
 			}
 			tasks.Go(func() (err error) {
 				for ; x != nil && err == nil && started.Load() < int64(b.N); time.Sleep(10 * time.Millisecond) {
-					err = s.lookUp(b.Context(), x)
+					err = lookUpOrders(b.Context(), x, rand.IntN(s.rows/ordersPerCustomer))
 				}
 				return err
 			})
 			must(b, tasks.Wait())
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "ops/s")
+			b.StopTimer()
+			must(b, l.Close())
 		})
-		must(b, l.Close())
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 	"sort"
+	"strings"
 )
 
 // blockMax is the most items in one block of a sortedSet. An insertion moves half of them on average.
@@ -16,6 +17,7 @@ type sortedSet struct {
 	keyOf  func(item string) string
 	blocks [][]string // none is empty
 	// firsts has the key of each block's first item. Searching blocks instead would cost another cache miss for each step.
+	// They are copies, which lie closer together in memory than the rows do.
 	firsts []string
 	len    int
 }
@@ -54,7 +56,7 @@ func (s *sortedSet) put(item string) (old string) {
 		s.len++
 	}
 	if i == 0 {
-		s.firsts[block] = key
+		s.firsts[block] = strings.Clone(key)
 	}
 	if items := s.blocks[block]; len(items) > blockMax {
 		half := len(items) / 2
@@ -74,7 +76,7 @@ func insert(items []string, i int, item string) []string {
 
 func (s *sortedSet) insertBlock(at int, items []string) {
 	s.blocks = slices.Insert(s.blocks, at, items)
-	s.firsts = slices.Insert(s.firsts, at, s.key(items[0]))
+	s.firsts = slices.Insert(s.firsts, at, strings.Clone(s.key(items[0])))
 }
 
 // remove removes the item with a key, and returns it, or "".
@@ -97,7 +99,10 @@ func (s *sortedSet) remove(key string) (old string) {
 	if 2*len(items) < cap(items) {
 		items = slices.Clone(items) // returns the memory of a block that has lost most of its items
 	}
-	s.blocks[block], s.firsts[block] = items, s.key(items[0])
+	s.blocks[block] = items
+	if i == 0 {
+		s.firsts[block] = strings.Clone(s.key(items[0]))
+	}
 	return old
 }
 
