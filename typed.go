@@ -252,6 +252,8 @@ type DecodeError struct {
 	Topic     string
 	Partition int32
 	Offset    Offset
+	// Key is the encoded key of the record. The error's text omits it, because it may be personal data.
+	Key string
 	// Field is "key", "value", or "index value" if the function or the codec of an [Index] has failed.
 	Field string
 	// Err is the error of the codec.
@@ -259,7 +261,7 @@ type DecodeError struct {
 }
 
 func newDecodeError(r *Record, field string, err error) error {
-	return &DecodeError{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Field: field, Err: err}
+	return &DecodeError{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Key: string(r.Key), Field: field, Err: err}
 }
 
 // Error implements error.

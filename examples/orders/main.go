@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -88,7 +89,9 @@ type page struct {
 // ServeHTTP responds to /?customer=ann&after=CURSOR.
 func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rows, err := s.byCustomer.Prefix(r.FormValue("customer")).Reverse().After(r.FormValue("after")).Page(r.Context(), pageSize)
-	if errors.Is(err, leat.ErrInvalidConfig) {
+	if bad, ok := errors.AsType[*leat.DecodeError](err); ok { // the other rows are still there
+		slog.Warn("an order cannot be read; replace or delete it", "key", bad.Key, "err", err)
+	} else if errors.Is(err, leat.ErrInvalidConfig) {
 		http.Error(w, "invalid cursor", http.StatusBadRequest)
 		return
 	} else if err != nil {

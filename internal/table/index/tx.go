@@ -42,6 +42,10 @@ func (r Range) scan(tx *update.Tx, yield func(Match, error) bool) error {
 			return err
 		}
 		if p.has(entry) && !yield(Match{p.row, entry}, p.invalid) {
+			if p.invalid != nil {
+				// The table has failed the query, and would fail every other. Process must not hold that against its record.
+				_ = rows.Fail(p.invalid) // the loop has the error already
+			}
 			break
 		}
 	}

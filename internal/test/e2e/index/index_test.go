@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -283,5 +284,32 @@ func TestViewWithoutAReplicaIsNotStarvedByPuts(t *testing.T) {
 			}))
 		}
 		require.LessOrEqual(t, slices.Max(runs), 4, "%v", runs)
+	})
+}
+
+func TestProcessWaitsForAnUndecodableRow(t *testing.T) {
+	standalone(t, func(t *testing.T, l *leat.Log, table *docs, x *docIndex) {
+		raw, err := leat.OpenTable(t.Context(), l, "docs", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{RowTTL: time.Hour, DeleteRetention: leat.AtOnce})
+		require.NoError(t, err)
+		require.NoError(t, raw.Put(t.Context(), "bad", "not JSON"))
+		fixture.CreateTopic(t, l, "in", leat.TopicConfig{Partitions: 1})
+		fixture.Produce(t, l, "in", 0, "healthy")
+
+		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
+		defer stop()
+		failures, succeeded := 0, false
+		err = l.Process(ctx, "g", []string{"in"}, func(tx *leat.Tx, _ leat.Record) error {
+			for _, err := range x.All().ScanTx(tx) {
+				bad, _ := errors.AsType[*leat.DecodeError](err)
+				if failures++; failures == 5 && bad != nil {
+					return errors.Join(err, raw.Delete(t.Context(), bad.Key))
+				}
+				return err
+			}
+			succeeded = true
+			stop()
+			return nil
+		}, leat.StartAt(leat.Earliest), leat.WithRetry(leat.RetryConfig{MaxAttempts: 2}), leat.WithDeadLetters(""))
+		require.True(t, succeeded, "the record was given up: %v", err)
 	})
 }

@@ -65,7 +65,7 @@ func requireDecodeError(t *testing.T, err error, field string, offset leat.Offse
 	t.Helper()
 	e, ok := errors.AsType[*leat.DecodeError](err)
 	require.True(t, ok, "%v", err)
-	require.Equal(t, leat.DecodeError{Topic: "numbers", Offset: offset, Field: field, Err: e.Err}, *e)
+	require.Equal(t, leat.DecodeError{Topic: "numbers", Offset: offset, Key: e.Key, Field: field, Err: e.Err}, *e)
 }
 
 type modelKey struct {
