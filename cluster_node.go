@@ -133,19 +133,19 @@ func (c *Config) clusterConfig() core.Config {
 		ReplicationFactor: n.ReplicationFactor, ShardsPerFactor: n.ShardsPerFactor, HeartbeatInterval: n.HeartbeatInterval,
 		SessionTimeout: n.SessionTimeout, CloseTimeout: n.CloseTimeout, SnapshotBytesPerSecond: n.SnapshotBytesPerSecond,
 		ReplaceAfter: n.ReplaceAfter, DisableBalancing: n.DisableBalancing, GrowTo: n.growTo(c.Cluster.ReplicationFactor),
-		Network: c.Machine.Network, RaftFS: c.raftFS(), RaftLogEntries: c.Machine.RaftLogEntries, Numbers: c.Machine.Numbers,
+		Network: c.Machine.Network, RaftFS: c.raftFS(c.Machine.FS), RaftLogEntries: c.Machine.RaftLogEntries, Numbers: c.Machine.Numbers,
 		LowestVersion: c.Machine.LowestVersion, Spread: c.TopicDefaults.Spread}
 }
 
-// raftFS returns the file system for dragonboat's files; nil is the operating system's.
-func (c *Config) raftFS() *replication.FS {
+// raftFS returns the file system for dragonboat's files, given that of the store. nil is the operating system's.
+func (c *Config) raftFS(storeFS store.FS) *replication.FS {
 	switch fs, _ := c.Machine.RaftFS.(*replication.FS); {
 	case fs != nil:
 		return fs
 	case c.InMemory:
 		return replication.NewMemFS()
-	case c.Machine.FS != nil:
-		return replication.NewFS(c.Machine.FS)
+	case storeFS != nil:
+		return replication.NewFS(storeFS)
 	}
 	return nil
 }
@@ -188,13 +188,17 @@ func (c *ClusterConfig) listenerOptions(name string) (opts []KafkaOption, err er
 
 // openStoppedNode is loss.Options.OpenNode.
 func (c *Config) openStoppedNode(s *store.Store) (loss.Node, error) {
-	return recovery.OpenNode(s, c.raftFS(), c.Dir)
+	return recovery.OpenNode(s, c.raftFS(s.FS()), c.Dir)
 }
 
 // recoverNode implements Recover. cfg is validated and has its defaults.
 func recoverNode(ctx context.Context, cfg Config, what RecoverConfig) (Recovery, error) {
-	asked := recovery.Config{Dir: cfg.Dir, Lost: what.Lost, Execute: what.Execute,
-		FS: cfg.Machine.FS, RaftFS: cfg.raftFS(), Network: cfg.Machine.Network, Clock: cfg.Clock, Logger: cfg.Logger}
+	keys, err := cfg.Encryption.load(ctx)
+	if err != nil {
+		return Recovery{}, err
+	}
+	asked := recovery.Config{Dir: cfg.Dir, Keys: keys, Lost: what.Lost, Execute: what.Execute,
+		FS: cfg.Machine.FS, RaftFS: cfg.raftFS(nil), Network: cfg.Machine.Network, Clock: cfg.Clock, Logger: cfg.Logger}
 	for i, report := range what.Others {
 		other, err := recovery.ParseRemains(report)
 		if err != nil {

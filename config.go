@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/group/groupconfig"
@@ -73,6 +74,12 @@ type Config struct {
 	//
 	// [read-only Logs]: https://github.com/leatlog/leat/blob/main/docs/reference/directory.md#read-only-logs
 	ReadOnly bool
+	// Encryption, if set, encrypts the files in Dir and its checkpoints: for example, [KeyFile]("/run/secrets/leat.keys"). Without the
+	// key, the data is lost. If the keys do not fit the directory, Open returns [ErrEncryptionKey]. To encrypt an existing directory,
+	// use [Convert]. A bucket needs [EncryptedBucket]. See [encryption].
+	//
+	// [encryption]: https://github.com/leatlog/leat/blob/main/docs/how-to/encryption.md
+	Encryption KeySource
 
 	// TopicDefaults supplies the values of fields that a topic's config leaves zero.
 	TopicDefaults TopicConfig
@@ -290,6 +297,11 @@ func (c Config) validate() error {
 		}
 		if err := c.Remote.internal().Validate(c.Cluster != nil); err != nil {
 			return public(err)
+		}
+		uploadsPlaintext := !bucket.IsEncrypted(c.Remote.Bucket) && !c.Remote.ReadOnly && !c.ReadOnly
+		if c.Encryption != nil && uploadsPlaintext && !c.Remote.AllowUnencrypted {
+			return bad("Remote.AllowUnencrypted", "false", "must be set if the directory is encrypted and the bucket is not, because the bucket "+
+				"would get the records as plaintext; otherwise use EncryptedBucket")
 		}
 	}
 	if d := &c.TopicDefaults; d.RemoteStorage || d.RemoteCopyDisabled || d.RemoteDeleteOnDisable {

@@ -93,6 +93,9 @@ type RemoteConfig struct {
 	// are discarded, and stay restorable only for Retention; to keep them, start with an empty directory.
 	// Set TakeOver for one start, and never in a permanent configuration.
 	TakeOver bool
+	// AllowUnencrypted lets a Log with Config.Encryption upload to a Bucket that is not the direct result of [EncryptedBucket].
+	// Set it if the object store encrypts, or if your own Bucket wraps an encrypted one.
+	AllowUnencrypted bool
 }
 
 func (c *RemoteConfig) internal() *remote.Config {
@@ -128,8 +131,8 @@ func (l *Log) WaitBackup(ctx context.Context) error {
 //
 // Once Restore has found the backup, it outlasts an outage of the bucket until ctx is done. After an error or a crash,
 // dir has no Log, and another call reuses the downloaded files. Restore returns [ErrNoBackup], [ErrRemote],
-// [ErrDiskFull], [ErrNewerFormat], [ErrLocked], a [*DirectoryError] or the context's error. If an object is missing or
-// corrupt, the error names it and the last good time.
+// [ErrDiskFull], [ErrNewerFormat], [ErrLocked], [ErrEncryptionKey], a [*DirectoryError] or the context's error. If an object is
+// missing or corrupt, the error names it and the last good time.
 func Restore(ctx context.Context, b Bucket, dir string, at time.Time, opts ...RestoreOption) error {
 	if err := checkBucket(ctx, b); err != nil {
 		return err
@@ -152,7 +155,11 @@ func restore(ctx context.Context, b Bucket, dir string, at time.Time, o restoreO
 	if err != nil {
 		return err
 	}
-	target := archive.Target{FS: store.Disk(), Dir: dir, Retrying: o.retrying, Progress: func(p archive.Progress) { o.progress(RestoreProgress(p)) }}
+	keys, err := o.keys.load(ctx)
+	if err != nil {
+		return err
+	}
+	target := archive.Target{FS: store.Disk(), Dir: dir, Keys: keys, Retrying: o.retrying, Progress: func(p archive.Progress) { o.progress(RestoreProgress(p)) }}
 	return public(archive.Restore(ctx, remote.Guard(b), target, at))
 }
 
@@ -169,6 +176,13 @@ type RestoreOption func(*restoreOptions)
 type restoreOptions struct {
 	progress func(RestoreProgress)
 	retrying func(error)
+	keys     KeySource
+}
+
+// WithRestoreEncryption has Restore encrypt the directory, like Config.Encryption. The keys need not be those of the Log that was
+// backed up. Without this option, the directory is not encrypted, even if the bucket is.
+func WithRestoreEncryption(keys KeySource) RestoreOption {
+	return func(o *restoreOptions) { o.keys = keys }
 }
 
 // WithRestoreRetrying has Restore call fn with the error of a request that it keeps repeating, at most every 30 s. To give

@@ -84,8 +84,8 @@ type LostReplica struct {
 // Execute, or after an error or an earlier crash, the data is unchanged. The damaged files are kept in the subdirectory
 // "damaged" until the next salvage.
 //
-// Salvage returns a [*ConfigError], a [*DirectoryError] if the directory has no Log, [ErrLocked], [ErrRemote], a file system error
-// or the context's error. It returns [ErrCorrupt] for damage that it cannot repair, such as that of the MANIFEST, the
+// Salvage returns a [*ConfigError], a [*DirectoryError] if the directory has no Log, [ErrLocked], [ErrEncryptionKey], [ErrRemote],
+// a file system error or the context's error. It returns [ErrCorrupt] for damage that it cannot repair, such as that of the MANIFEST, the
 // write-ahead log or a node's copy of the cluster metadata.
 func Salvage(ctx context.Context, cfg Config, what SalvageConfig) (SalvageReport, error) {
 	if err := cmp.Or(contextError(ctx), cfg.validate()); err != nil {
@@ -103,13 +103,17 @@ func Salvage(ctx context.Context, cfg Config, what SalvageConfig) (SalvageReport
 }
 
 func (c *Config) salvage(ctx context.Context, what SalvageConfig) (loss.Report, error) {
+	keys, err := c.Encryption.load(ctx)
+	if err != nil {
+		return loss.Report{}, err
+	}
 	budget := memory.Resolve(c.MemoryBudget)
 	bucket, err := remote.New(remote.Options{Config: c.Remote.internal(), FS: c.Machine.FS, Dir: c.Dir, Clock: c.Clock, Logger: c.Logger, Memory: budget})
 	defer bucket.StopReads() // the Service has no backup to complete
 	if err != nil {
 		return loss.Report{}, err
 	}
-	return loss.Salvage(ctx, loss.Options{Execute: what.Execute, Full: what.Full, WaitForLock: c.WaitForLock, OpenNode: c.openStoppedNode,
+	return loss.Salvage(ctx, loss.Options{Keys: keys, Execute: what.Execute, Full: what.Full, WaitForLock: c.WaitForLock, OpenNode: c.openStoppedNode,
 		Store: store.Options{Dir: c.Dir, FS: c.Machine.FS, Clock: c.Clock, Logger: c.Logger, Memory: budget, MemTableBytes: c.MemTableBytes,
 			ApartBytes: c.Machine.ApartBytes, Segments: bucket.Segments()}})
 }

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"os"
@@ -146,7 +147,13 @@ type storeFile struct {
 	}
 	stat func() (os.FileInfo, error)
 	at   int64
+	// header is the start of a snapshot until Sync or Close. dragonboat writes zeros there first and the values last, but an
+	// encrypted file cannot be changed in place.
+	header []byte
 }
+
+// snapshotHeaderBytes is the size of the header of dragonboat's snapshot files.
+const snapshotHeaderBytes = 1024
 
 var _ vfs.File = (*storeFile)(nil)
 
@@ -160,7 +167,10 @@ func (f *storeFile) Read(b []byte) (int, error) {
 }
 
 func (f *storeFile) Write(b []byte) (int, error) {
-	n, err := f.f.WriteAt(b, f.at)
+	if f.at == 0 && bytes.Equal(b, make([]byte, snapshotHeaderBytes)) {
+		f.header = make([]byte, snapshotHeaderBytes)
+	}
+	n, err := f.WriteAt(b, f.at)
 	f.at += int64(n)
 	return n, err
 }
@@ -186,8 +196,32 @@ func (f *storeFile) Seek(offset int64, whence int) (int64, error) {
 	return offset, nil
 }
 
-func (f *storeFile) ReadAt(b []byte, at int64) (int, error)  { return f.f.ReadAt(b, at) }
-func (f *storeFile) WriteAt(b []byte, at int64) (int, error) { return f.f.WriteAt(b, at) }
-func (f *storeFile) Stat() (os.FileInfo, error)              { return f.stat() }
-func (f *storeFile) Sync() error                             { return f.f.Sync() }
-func (f *storeFile) Close() error                            { return f.f.Close() }
+func (f *storeFile) WriteAt(b []byte, at int64) (int, error) {
+	if at >= 0 && at+int64(len(b)) <= int64(len(f.header)) {
+		return copy(f.header[at:], b), nil
+	}
+	return f.f.WriteAt(b, at)
+}
+
+// writeHeader can be repeated after an error.
+func (f *storeFile) writeHeader() error {
+	if f.header == nil {
+		return nil
+	}
+	_, err := f.f.WriteAt(bytes.Clone(f.header), 0) // WriteAt may change its argument
+	if err == nil {
+		f.header = nil
+	}
+	return err
+}
+
+func (f *storeFile) Sync() error {
+	if err := f.writeHeader(); err != nil {
+		return err
+	}
+	return f.f.Sync()
+}
+
+func (f *storeFile) ReadAt(b []byte, at int64) (int, error) { return f.f.ReadAt(b, at) }
+func (f *storeFile) Stat() (os.FileInfo, error)             { return f.stat() }
+func (f *storeFile) Close() error                           { return errors.Join(f.writeHeader(), f.f.Close()) }

@@ -142,7 +142,8 @@ func (a *app) root() *cobra.Command {
 	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON")
 	a.client.addFlags(root.PersistentFlags(), a.getenv)
 	a.dir.addFlags(root.PersistentFlags())
-	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.tableCommand(), a.groupCommand(), a.queueCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.eraseCommand(), a.salvageCommand(), a.mirrorCommand(), a.benchCommand())
+	a.addDirKeyFlag(root.PersistentFlags(), &a.dir.keys, `a stopped --dir, and of the directory that "cluster backup" writes`)
+	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.tableCommand(), a.groupCommand(), a.queueCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.eraseCommand(), a.salvageCommand(), a.convertCommand(), a.mirrorCommand(), a.benchCommand())
 	root.InitDefaultCompletionCmd() // cobra would add it too late for the calls below
 	decimalCommand(root)
 	noStrayArguments(root)

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 )
 
 func (a *app) backupCommand() *cobra.Command {
@@ -133,16 +134,23 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 			"  leat backup restore file:///mnt/backup/shop data --time 2026-01-31T12:00:00.5Z",
 	}
 	when := addTimeFlag(cmd)
+	var dirKeys keyFile
+	a.addDirKeyFlag(cmd.Flags(), &dirKeys, "DIR, and of BACKUP if that is a directory")
 	fromBucket := a.onBucket(cmd, 2, func(ctx context.Context, b leat.Bucket, keys keyFile, args []string) error {
 		at, err := when()
 		if err != nil {
 			return err
 		}
+		encryption, err := dirKeys.source()
+		if err != nil {
+			return err
+		}
 		out, bars := restoredBackup{Dir: args[1]}, a.stages()
-		err = leat.Restore(ctx, b, out.Dir, at, leat.WithRestoreRetrying(a.warnOfRetry), leat.WithRestoreProgress(func(p leat.RestoreProgress) {
-			out.Time = p.Time.UTC()
-			showRestore(bars, archive.Progress(p))
-		}))
+		err = leat.Restore(ctx, b, out.Dir, at, leat.WithRestoreEncryption(encryption), leat.WithRestoreRetrying(a.warnOfRetry),
+			leat.WithRestoreProgress(func(p leat.RestoreProgress) {
+				out.Time = p.Time.UTC()
+				showRestore(bars, archive.Progress(p))
+			}))
 		bars.end()
 		if err != nil {
 			return err
@@ -151,6 +159,9 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 			serve := "leat serve --dir " + shellWord(out.Dir) + " --bucket " + shellWord(bucket.Location(b))
 			if keys != "" {
 				serve += " --" + keyFileFlag + " " + shellWord(string(keys))
+			}
+			if dirKeys != "" {
+				serve += " --" + dirKeyFlag + " " + shellWord(string(dirKeys))
 			}
 			fmt.Fprintf(w, "restored the state of %s to %s\n", exactTime(out.Time), printable(out.Dir))
 			fmt.Fprintf(w, "to serve a copy, which leaves the bucket unchanged:\n  %s --bucket-read-only\n", serve)
@@ -178,7 +189,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		case cmd.Flags().Changed("time"):
 			return usagef("--time requires a bucket's URL: %s", bucketForms)
 		}
-		return a.restoreDirectory(cmd.Context(), from, dir)
+		return a.restoreDirectory(cmd.Context(), from, dir, dirKeys)
 	}
 	return cmd
 }
@@ -188,8 +199,12 @@ type restoredDirectory struct {
 	Dir string `json:"dir"`
 }
 
-func (a *app) restoreDirectory(ctx context.Context, from, dir string) error {
-	if err := backup.Restore(ctx, from, dir); err != nil {
+func (a *app) restoreDirectory(ctx context.Context, from, dir string, keyFile keyFile) error {
+	keys, err := keyFile.read()
+	if err != nil {
+		return err
+	}
+	if err := backup.Restore(ctx, from, dir, keys); err != nil {
 		return err
 	}
 	return a.print(restoredDirectory{dir}, func(w io.Writer) { row(w, "restored "+from+" to "+dir) })
@@ -212,7 +227,8 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		Use:   "verify URL",
 		Short: "Check that a backup can be restored",
 		Long: "Verify restores the newest state, or the one at --time, into a temporary directory, and checks all of its\n" +
-			"data, including the tiered records. For the other times it checks that no object is missing.\n\n" +
+			"data, including the tiered records. For the other times it checks that no object is missing. The temporary\n" +
+			"files are encrypted with a key that is never stored.\n\n" +
 			"Without --time, the command fails if the backup has ended because its Log became a cluster. An idle Log and\n" +
 			"a Log that has lost its --bucket setting both upload nothing. Set --max-age to detect a stale backup of a busy Log.",
 		Example: "  leat backup verify s3://backups/shop --dir /var/tmp",
@@ -234,7 +250,7 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 		bars := a.stages()
-		out, err := remote.Verify(ctx, b, archive.Target{FS: store.Disk(), Dir: dir, Retrying: a.warnOfRetry, Progress: func(p archive.Progress) { showRestore(bars, p) }},
+		out, err := remote.Verify(ctx, b, archive.Target{FS: cryptfs.Temporary(store.Disk()), Dir: dir, Retrying: a.warnOfRetry, Progress: func(p archive.Progress) { showRestore(bars, p) }},
 			at, func(bytes int64) { bars.add("tiered bytes", bytes, -1) })
 		bars.end()
 		if err != nil {
@@ -273,7 +289,7 @@ func (a *app) backupCopyCommand() *cobra.Command {
 	var toKeys keyFile
 	cmd.Flags().Var(&toKeys, "to-key-file", "`file` with the encryption keys of DST (default --bucket-key-file)")
 	decrypt := cmd.Flags().Bool("decrypt", false, "do not encrypt DST")
-	scratch := cmd.Flags().String("dir", "", "existing `directory` for the unencrypted objects in transit (default: the system's temporary directory)")
+	scratch := cmd.Flags().String("dir", "", "existing `directory` for the objects in transit (default: the system's temporary directory)")
 	return a.onBucket(cmd, 2, func(ctx context.Context, from leat.Bucket, keys keyFile, args []string) error {
 		if *decrypt && toKeys != "" {
 			return usagef("--decrypt and --to-key-file are mutually exclusive")

@@ -8,55 +8,18 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/spf13/pflag"
-
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/backup/bucket"
-	"github.com/leatlog/leat/internal/base/textfile"
 	"github.com/leatlog/leat/leats3"
 )
 
-const (
-	bucketForms = "s3://name/prefix or file:///absolute/path"
-	keyFileFlag = "bucket-key-file"
-)
-
-// keyFile is a flag that names a file of encryption keys. It rejects an empty name, which an unset shell variable
-// would turn into a bucket without encryption.
-type keyFile string
-
-var _ pflag.Value = (*keyFile)(nil)
-
-func (k *keyFile) Set(s string) error {
-	*k = keyFile(s)
-	if s == "" {
-		return errors.New("must name a file")
-	}
-	return nil
-}
-
-func (k *keyFile) String() string { return string(*k) }
-func (*keyFile) Type() string     { return "string" }
-
-// addKeyFileFlag adds --bucket-key-file to a command other than serve, with serve's variable as its default.
-func (a *app) addKeyFileFlag(f *pflag.FlagSet, k *keyFile) {
-	*k = keyFile(a.getenv(envName(keyFileFlag)))
-	f.Var(k, keyFileFlag, "`file` with the bucket's encryption keys ($"+envName(keyFileFlag)+")")
-}
+const bucketForms = "s3://name/prefix or file:///absolute/path"
 
 // openBucket returns the bucket at a URL, without a request to it. The caller must call release. Errors name the
 // argument, and not the URL, which may contain credentials.
 func openBucket(argument, rawURL string, keys keyFile) (b leat.Bucket, release func(), err error) {
-	var secrets [][]byte
-	if keys != "" {
-		text, err := textfile.Read(string(keys), textfile.SecretBytesMax)
-		if err != nil {
-			return nil, nil, fmt.Errorf("key file: %w", err)
-		}
-		secrets, err = bucket.ParseKeys(text)
-		if err != nil {
-			return nil, nil, usagef("key file %s: %w", keys, err)
-		}
+	secrets, err := keys.read()
+	if err != nil {
+		return nil, nil, err
 	}
 	if strings.HasPrefix(rawURL, "s3:") {
 		s3, err := leats3.Open(rawURL)

@@ -40,7 +40,8 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		Short: "Back up topics, consumer groups, queues and ACLs to a data directory or a bucket",
 		Long: "Backup copies the cluster's data to a local directory. \"leat backup restore\" turns the backup into a standalone\n" +
 			"Log or a new cluster's first node. Backups into the same directory are incremental, and an\n" +
-			"interrupted backup is resumed. A topic's backup includes the configs that it inherits from the brokers.\n\n" +
+			"interrupted backup is resumed. A topic's backup includes the configs that it inherits from the brokers.\n" +
+			"DIR is encrypted only with --dir-key-file, whether or not the cluster is.\n\n" +
 			"With --bucket, the new files of DIR are then uploaded, and tiered records go to the bucket instead of\n" +
 			"DIR. The bucket's prefix must not be the cluster's own. \"leat backup restore\" restores from it.\n\n" +
 			"The user needs these ACLs:\n" +
@@ -57,7 +58,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&users, "users", false, "include the users' SCRAM credentials, and restrict DIR to its owner; a later backup without this flag drops them")
 	upload.addFlags(a, cmd.Flags())
 	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
-		if err := upload.check(cmd.Flags()); err != nil {
+		if err := upload.check(cmd.Flags(), a.dir.keys); err != nil {
 			return err
 		}
 		if err := rejectLiteralDirectory("DIR", args[0]); err != nil {
@@ -103,6 +104,10 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 
 // backUp backs up the cluster to dir, with or without its users. to is nil without a bucket.
 func (a *app) backUp(ctx context.Context, fsys store.FS, dir string, users bool, to *backupUpload) (backupResult, error) {
+	keys, err := a.dir.keys.read()
+	if err != nil {
+		return backupResult{}, err
+	}
 	a.client.failSilent = true // without shunning: the broker may return before the next attempt
 	client, err := a.connect(ctx)
 	if err != nil {
@@ -119,6 +124,7 @@ func (a *app) backUp(ctx context.Context, fsys store.FS, dir string, users bool,
 	o := backup.Options{
 		Dir:     dir,
 		FS:      fsys,
+		Keys:    keys,
 		Private: users,
 		Begin: func(partitions int, bytes int64) { // bytes is 0 if the brokers do not report sizes
 			stage = fmt.Sprintf("bytes of %d partitions", partitions)

@@ -24,6 +24,7 @@ import (
 type backupUpload struct {
 	url              string
 	keys             keyFile
+	allowUnencrypted bool
 	every, retention time.Duration
 
 	job remote.ClusterBackup // set by open
@@ -32,16 +33,20 @@ type backupUpload struct {
 func (u *backupUpload) addFlags(a *app, f *pflag.FlagSet) {
 	f.StringVar(&u.url, "bucket", "", "`URL` to upload the backup to, with DIR as the staging directory: "+bucketForms)
 	a.addKeyFileFlag(f, &u.keys)
+	f.BoolVar(&u.allowUnencrypted, unencryptedFlag, false, unencryptedFlagUsage)
 	f.DurationVar(&u.every, "every", 0, "repeat the upload at this `interval` until SIGINT or SIGTERM, also after failures")
 	f.DurationVar(&u.retention, "retention", 0, "`time` for which earlier backups stay in the bucket (default: as stored in the bucket, at first 24h)")
 }
 
 // check validates the flags.
-func (u *backupUpload) check(f *pflag.FlagSet) error {
-	for _, name := range []string{keyFileFlag, "every", "retention"} {
+func (u *backupUpload) check(f *pflag.FlagSet, dirKeys keyFile) error {
+	for _, name := range []string{keyFileFlag, unencryptedFlag, "every", "retention"} {
 		if f.Changed(name) && !f.Changed("bucket") {
 			return usagef("--%s requires --bucket", name)
 		}
+	}
+	if f.Changed("bucket") && dirKeys != "" && u.keys == "" && !u.allowUnencrypted {
+		return errUnencryptedBucket
 	}
 	if f.Changed("every") && u.every <= 0 || f.Changed("retention") && u.retention <= 0 {
 		return usagef("--every and --retention must be positive")

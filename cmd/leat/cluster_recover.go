@@ -24,6 +24,7 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 	var cfg recovery.Config
 	var lost []uint
 	var others []string
+	var keys keyFile
 	cmd := &cobra.Command{
 		Use:   "recover --dir DIR --lost NODES",
 		Short: "Recover from permanent quorum loss (may lose data)",
@@ -41,6 +42,7 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().StringVar(&cfg.Dir, "dir", "", "data `directory` of the surviving node")
+	a.addDirKeyFlag(cmd.Flags(), &keys, "--dir")
 	cmd.Flags().UintSliceVar(&lost, "lost", nil, "ids of the permanently lost `nodes`")
 	cmd.Flags().StringSliceVar(&others, "others", nil, "`files` with the --json output of the other surviving nodes")
 	cmd.Flags().BoolVar(&cfg.Execute, "execute", false, "perform the recovery")
@@ -55,7 +57,11 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 		}
 		return nil
 	}
-	cmd.RunE = a.runE(func(ctx context.Context, _ []string) error {
+	cmd.RunE = a.runE(func(ctx context.Context, _ []string) (err error) {
+		cfg.Keys, err = keys.read()
+		if err != nil {
+			return err
+		}
 		for _, n := range lost {
 			cfg.Lost = append(cfg.Lost, uint64(n))
 		}

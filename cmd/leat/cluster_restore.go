@@ -8,6 +8,7 @@ import (
 
 func (a *app) clusterRestoreCommand() *cobra.Command {
 	var dir string
+	var keys keyFile
 	cmd := &cobra.Command{
 		Use:     "restore BACKUP --dir DIR",
 		Short:   "Alias of \"leat backup restore\" for a backup directory",
@@ -18,6 +19,7 @@ func (a *app) clusterRestoreCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "data `directory` to create")
+	a.addDirKeyFlag(cmd.Flags(), &keys, "the backup")
 	hideInherited(cmd, "json")
 	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
 		if dir == "" {
@@ -26,7 +28,7 @@ func (a *app) clusterRestoreCommand() *cobra.Command {
 		if err := rejectLiteralDirectory("--dir", dir); err != nil {
 			return err
 		}
-		return a.restoreDirectory(ctx, args[0], dir)
+		return a.restoreDirectory(ctx, args[0], dir, keys)
 	})
 	return cmd
 }

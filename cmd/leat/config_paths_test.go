@@ -113,6 +113,7 @@ func fileUses(t *testing.T) (ofServe, ofOthers map[string]string) {
 		"raft-tls-ca":           node + withTLS,
 		"admin-password-file":   "--admin root",
 		"token-keys":            "",
+		"dir-key-file":          "",
 		"bucket-key-file":       "--bucket file://" + t.TempDir(),
 		"console-password-file": "--console 127.0.0.1:0",
 		"schema-registry-ca":    "--console 127.0.0.1:0 --schema-registry https://127.0.0.1:0",
@@ -142,6 +143,7 @@ func fileUses(t *testing.T) (ofServe, ofOthers map[string]string) {
 		"bucket-key-file":      "backup list --bucket-key-file FILE" + bucket,
 		"to-key-file":          "backup copy --to-key-file FILE" + bucket + " file://" + t.TempDir(),
 		"dir-bucket-key-file":  "topic list --dir-bucket-key-file FILE --dir " + t.TempDir() + " --dir-bucket" + bucket,
+		"dir-key-file":         "topic list --dir-key-file FILE --dir " + t.TempDir(),
 		"others":               "cluster recover --lost 2 --others FILE --dir " + t.TempDir(),
 	}
 	return ofServe, ofOthers

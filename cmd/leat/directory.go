@@ -41,6 +41,7 @@ var readingCommands = map[string][]string{
 // directory is the data directory that a client command uses instead of brokers.
 type directory struct {
 	path, bucket, keyFile string
+	keys                  keyFile // of path
 
 	stopped *leat.Log    // the Log, if this process has opened it read-only
 	release func() error // closes it
@@ -142,6 +143,10 @@ func needsRunningLog(cmd *cobra.Command) string {
 // open opens the Log read-only, and serves it in this process until close.
 func (d *directory) open(ctx context.Context, logger *slog.Logger) (_ *inprocess.Listener, err error) {
 	cfg, releaseBucket := leat.Config{Dir: d.path, ReadOnly: true, Logger: logger}, func() {}
+	cfg.Encryption, err = d.keys.source()
+	if err != nil {
+		return nil, err
+	}
 	if d.bucket != "" {
 		cfg.Remote = new(leat.RemoteConfig)
 		cfg.Remote.Bucket, releaseBucket, err = openBucket("--dir-bucket", d.bucket, keyFile(d.keyFile))

@@ -18,7 +18,7 @@ type flagGroup struct {
 // serveFlagGroups has every flag of serveConfig once, in the order of the help and of the manual.
 var serveFlagGroups = []flagGroup{
 	{"Configuration", []string{"config", "check"}},
-	{"Data directory", []string{"dir", "in-memory", "wait-for-lock", "socket"}},
+	{"Data directory", []string{"dir", "dir-key-file", "in-memory", "wait-for-lock", "socket"}},
 	{"Listeners and TLS", []string{"listen", "advertise", "tls-cert", "tls-key", "tls-client-ca", "insecure", "allow-dial", "listener"}},
 	{"Authentication and ACLs", []string{"authorize", "admin", "admin-password-file", "reset-admin-password", "super-user",
 		"allow-anonymous", "allow-without-rule", "session-lifetime", "certificate-names", "sasl-enabled-mechanisms", "require-sasl",
@@ -32,7 +32,7 @@ var serveFlagGroups = []flagGroup{
 	{"Cluster membership", []string{"node-id", "seeds", "join", "cluster-id", "raft-listen", "raft-advertise", "raft-tls-ca", "moved-from",
 		"node-heartbeat-interval", "node-session-timeout"}},
 	{"Replication", []string{"replication-factor", "rack", "shards-per-factor", "snapshot-bytes-per-second", "replace-after", "no-balancing"}},
-	{"Backup and tiered storage", []string{"bucket", "bucket-key-file", "bucket-interval", "bucket-retention", "bucket-name",
+	{"Backup and tiered storage", []string{"bucket", "bucket-key-file", "bucket-allow-unencrypted", "bucket-interval", "bucket-retention", "bucket-name",
 		"bucket-read-only", "bucket-take-over", "end-backup"}},
 	{"Memory", []string{"memory-budget", "cache-bytes", "tail-cache-bytes", "memtable-bytes"}},
 	{"Limits for clients", []string{"max-connections", "max-connections-per-address", "max-in-flight", "max-fetch-sessions",

@@ -31,7 +31,11 @@ func TestHelpListsEveryFlag(t *testing.T) {
 				return
 			}
 			// Without its other flags the command cannot start.
-			r := leatIn(t, testContext(t), "", append(path, "--"+f.Name+"="+strings.Trim(f.DefValue, "[]"))...)
+			value := strings.Trim(f.DefValue, "[]")
+			if _, ok := f.Value.(*keyFile); ok {
+				value = "keys" // it rejects its default
+			}
+			r := leatIn(t, testContext(t), "", append(path, "--"+f.Name+"="+value)...)
 			assert.Regexp(t, "--"+f.Name+" .*does not apply", r.stderr, "%s hides the flag", cmd.CommandPath())
 		}
 		cmd.LocalFlags().VisitAll(check)

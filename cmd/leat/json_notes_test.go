@@ -43,6 +43,7 @@ var jsonNotes = map[string]string{
 	"Report.goes_on":                      "The shards that continue from this node's replica",
 	"Report.gone":                         "The partitions without a surviving replica",
 	"Report.anew":                         "The partitions that restart empty, because the surviving replica of their shard is older than they are",
+	"converted.skipped":                   "The names in FROM that were not copied, because the Log does not need them",
 	"salvaged.loss":                       "Data is lost. Unless executed is true, the exit status is then 1",
 	"salvaged.executed":                   "--execute was set, so any loss is accepted",
 	"salvaged.files":                      "The damaged files, relative to the directory",

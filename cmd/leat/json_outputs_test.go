@@ -79,6 +79,7 @@ var jsonOutputs = map[string][]jsonOutput{
 	"quota delete":          {{value: object("", "altered")}},
 	"quota list":            {{value: []listedQuota{}}},
 	"quota set":             {{value: object("", "altered")}},
+	"convert":               {{value: converted{}}},
 	"salvage":               {{value: salvaged{}}},
 	"serve":                 serveOutputs,
 	"table get":             {{value: printedRow{}}},

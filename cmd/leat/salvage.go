@@ -39,6 +39,7 @@ func (a *app) salvageCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVar(&d.path, "dir", "", "data `directory` of the stopped Log or node")
+	a.addDirKeyFlag(f, &d.keys, "--dir")
 	f.StringVar(&d.bucket, "dir-bucket", "", "`URL` of the bucket with the tiered records, which salvage may need to read")
 	f.StringVar(&d.keyFile, "dir-bucket-key-file", "", "`file` with the encryption keys of --dir-bucket")
 	f.BoolVar(&what.Execute, "execute", false, "accept the loss")
@@ -56,14 +57,18 @@ func (a *app) salvageCommand() *cobra.Command {
 }
 
 func (a *app) salvage(ctx context.Context, d *directory, what leat.SalvageConfig) error {
-	cfg := leat.Config{Dir: d.path, Logger: slog.New(slog.NewTextHandler(escapingWriter{a.stderr}, nil))}
+	keys, err := d.keys.source()
+	if err != nil {
+		return err
+	}
+	cfg := leat.Config{Dir: d.path, Encryption: keys, Logger: slog.New(slog.NewTextHandler(escapingWriter{a.stderr}, nil))}
 	if d.bucket != "" {
 		b, release, err := openBucket("--dir-bucket", d.bucket, keyFile(d.keyFile))
 		if err != nil {
 			return err
 		}
 		defer release()
-		cfg.Remote = &leat.RemoteConfig{Bucket: b}
+		cfg.Remote = &leat.RemoteConfig{Bucket: b, AllowUnencrypted: true} // Salvage uploads nothing
 	}
 	found, err := leat.Salvage(ctx, cfg, what)
 	switch {

@@ -105,6 +105,7 @@ var withoutScenario = map[string]string{
 	"backup":          "works on a bucket, and connects to no broker",
 	"serve":           "sends no request",
 	"cluster recover": "sends no request",
+	"convert":         "sends no request",
 	"salvage":         "sends no request",
 	"cluster restore": "sends no request",
 	"completion":      "sends no request",

@@ -19,6 +19,7 @@ type serveBucket struct {
 func (b *serveBucket) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&b.url, "bucket", "", "`URL` of the bucket for tiered storage, and for the continuous backup of a standalone server: "+bucketForms)
 	f.Var(&b.keys, keyFileFlag, "`file` with keys of 32 bytes in hex or base64, one per line. The first key encrypts new objects, and every key can decrypt")
+	f.BoolVar(&b.remote.AllowUnencrypted, unencryptedFlag, false, unencryptedFlagUsage)
 	f.DurationVar(&b.remote.Interval, "bucket-interval", 0, "longest `time` between a write and the start of its upload to the bucket; standalone only (default 1s)")
 	f.DurationVar(&b.remote.Retention, "bucket-retention", 0, "`time` that a point-in-time restore can go back; standalone only (default: the value last used with this bucket, or 24h for a new bucket)")
 	f.StringVar(&b.remote.Name, "bucket-name", "", "`name` that identifies this server in the bucket. If the server crashes, a replacement with the same name can take the bucket over automatically (default: the host name and --dir)")
@@ -43,6 +44,9 @@ func (c *serveConfig) remoteConfig() (_ *leat.RemoteConfig, release func(), err 
 	}
 	if b.url == "" {
 		return nil, func() {}, nil
+	}
+	if c.dirKeys != "" && b.keys == "" && !b.remote.AllowUnencrypted && !b.remote.ReadOnly {
+		return nil, nil, errUnencryptedBucket
 	}
 	remote := b.remote
 	remote.Bucket, release, err = openBucket("--bucket", b.url, b.keys)

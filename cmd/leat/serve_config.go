@@ -17,6 +17,7 @@ import (
 // serveConfig holds the flags of serve, which the environment and the config file can also set.
 type serveConfig struct {
 	dir         string
+	dirKeys     keyFile
 	inMemory    bool
 	waitForLock bool
 	socket      bool
@@ -103,6 +104,7 @@ func (u *serveMaintenance) addFlags(f *pflag.FlagSet) {
 
 func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.dir, "dir", "", "data `directory`; created if missing")
+	f.Var(&c.dirKeys, dirKeyFlag, "`file` with keys of 32 bytes in hex or base64, one per line. The first key encrypts --dir, and every key can open it")
 	f.BoolVar(&c.inMemory, "in-memory", false, "keep everything in memory only, instead of --dir")
 	f.BoolVar(&c.waitForLock, "wait-for-lock", false, "if another process is using --dir or a port that this server needs, wait until it is free instead of failing")
 	f.BoolVar(&c.socket, "socket", false, "serve a Unix socket in --dir, which gives full access to commands that run as the same system user")
@@ -196,6 +198,11 @@ func (c *serveConfig) logConfig(logger *slog.Logger) (leat.Config, error) {
 		return cfg, usagef("--pprof requires --metrics")
 	case c.console.listen == "" && (c.console.readOnly || c.console.passwordFile != "" || c.console.login):
 		return cfg, usagef("the --console-* flags require --console")
+	}
+	var err error
+	cfg.Encryption, err = c.dirKeys.source()
+	if err != nil {
+		return cfg, err
 	}
 	if c.socket {
 		cfg.Socket = leat.UnixSocket()

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/inuse"
 	"github.com/leatlog/leat/internal/store/volume"
@@ -31,13 +32,15 @@ const (
 
 // directory is the destination of a backup.
 type directory struct {
-	fs     store.FS
+	fs     store.FS // without encryption
+	keys   cryptfs.Keys
 	dir    string
 	clock  base.Clock
 	logger *slog.Logger
 
-	created bool  // this Run created the unfinished directory
-	corrupt error // why this Run did not reuse the previous backup
+	view    store.FS // through which the files of the unfinished directory are used
+	created bool     // this Run created the unfinished directory
+	corrupt error    // why this Run did not reuse the previous backup
 }
 
 func (d *directory) unfinished() string { return d.dir + unfinishedSuffix }
@@ -160,6 +163,9 @@ func (d *directory) open(load func(*store.Store) error) (*store.Store, error) {
 	}
 	d.created = !begun
 	if !begun && whole {
+		if _, err := store.Unseal(d.fs, d.dir, d.keys); err != nil {
+			return nil, err
+		}
 		if err := d.linkTo(scratch); err != nil {
 			return nil, errors.Join(err, inuse.Retrying(d.fs).RemoveAll(scratch))
 		}
@@ -198,8 +204,12 @@ func (d *directory) makePrivate() error {
 	return os.Chmod(d.unfinished(), 0o700)
 }
 
-func (d *directory) openStore(load func(*store.Store) error) (*store.Store, error) {
-	s, err := store.Open(store.Options{Dir: d.unfinished(), FS: d.fs, Clock: d.clock, Logger: d.logger,
+func (d *directory) openStore(load func(*store.Store) error) (_ *store.Store, err error) {
+	d.view, err = store.UnsealForWrite(d.fs, d.unfinished(), d.keys, nil)
+	if err != nil {
+		return nil, err
+	}
+	s, err := store.Open(store.Options{Dir: d.unfinished(), FS: d.view, Clock: d.clock, Logger: d.logger,
 		CacheBytes: 8 << 20, MemTableBytes: 4 << 20, TailCacheBytes: 1 << 20})
 	if err != nil {
 		return nil, err

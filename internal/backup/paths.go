@@ -40,8 +40,8 @@ func destination(fsys store.FS, dir string) (string, error) {
 	return target, nil
 }
 
-// isWithin reports whether path, which need not exist, is known to be the existing directory dir or below it.
-func isWithin(path, dir string) bool {
+// IsWithin reports whether path, which need not exist, is known to be the existing directory dir or below it.
+func IsWithin(path, dir string) bool {
 	outer, err := os.Stat(dir)
 	if err != nil {
 		return false

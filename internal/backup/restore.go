@@ -16,20 +16,24 @@ import (
 	"github.com/leatlog/leat/internal/directory/readonly"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 const restoringSuffix = ".restoring"
 
 // Restore copies the backup or checkpoint in from to the new directory to, which appears complete or not at all.
-// It only reads the backup, and fails if that is corrupt or incomplete.
-func Restore(ctx context.Context, from, to string) error {
+// It only reads the backup, and fails if that is corrupt or incomplete. The copy of an encrypted backup has the same keys.
+func Restore(ctx context.Context, from, to string, keys cryptfs.Keys) error {
 	lacks := func(name string) bool {
 		_, err := os.Stat(filepath.Join(from, name))
 		return errors.Is(err, fs.ErrNotExist)
 	}
 	if lacks(Mark) && lacks(DefaultsFile) { // the first Open removes both
 		return &engine.DirectoryError{Dir: from, Rule: "directory is not a backup, or is a backup that has been opened as a Log"}
+	}
+	if _, err := store.Unseal(nil, from, keys); err != nil {
+		return err
 	}
 	before, err := os.Stat(from)
 	if err != nil {
@@ -43,7 +47,7 @@ func Restore(ctx context.Context, from, to string) error {
 		return d.reject("directory exists; a restore never replaces data")
 	}
 	partial := d.dir + restoringSuffix
-	if isWithin(partial, from) || isWithin(from, partial) {
+	if IsWithin(partial, from) || IsWithin(from, partial) {
 		return d.reject("a restore works in %s, which overlaps the backup; specify another directory", partial)
 	}
 	if err := os.RemoveAll(partial); err != nil { // left by an interrupted restore
@@ -61,7 +65,7 @@ func Restore(ctx context.Context, from, to string) error {
 		err = errors.Join(fmt.Errorf("%s was replaced by a newer backup during the copy; restore it again", from), serr)
 	}
 	if err == nil {
-		if err = verify(ctx, partial); err != nil && ctx.Err() == nil {
+		if err = verify(ctx, partial, keys); err != nil && ctx.Err() == nil {
 			err = fmt.Errorf("backup %s failed verification (if there is no other, copy it with cp -a to use what is intact): %w", from, err)
 		}
 	}
@@ -72,8 +76,12 @@ func Restore(ctx context.Context, from, to string) error {
 }
 
 // verify reads all local data of a backup without changing it.
-func verify(ctx context.Context, dir string) (err error) {
-	view, dir, err := readonly.View(nil, dir, memory.Default)
+func verify(ctx context.Context, dir string, keys cryptfs.Keys) (err error) {
+	view, err := store.Unseal(nil, dir, keys)
+	if err != nil {
+		return err
+	}
+	view, dir, err = readonly.View(view, dir, memory.Default)
 	if err != nil {
 		return err
 	}

@@ -20,21 +20,21 @@ func TestRestoreRejectsOverlapAndDamage(t *testing.T) {
 	require.NoError(t, err)
 
 	for _, to := range []string{filepath.Join(root, "data"), filepath.Join(from, "a", "b")} {
-		require.ErrorContains(t, backup.Restore(t.Context(), from, to), "overlaps the backup")
+		require.ErrorContains(t, backup.Restore(t.Context(), from, to, nil), "overlaps the backup")
 	}
-	require.NoError(t, backup.Restore(t.Context(), from, filepath.Join(root, "intact")))
+	require.NoError(t, backup.Restore(t.Context(), from, filepath.Join(root, "intact"), nil))
 
 	values := filepath.Join(from, "values", "00000001.values")
 	corrupt(t, store.Disk(), values)
-	require.ErrorIs(t, backup.Restore(t.Context(), from, to), store.ErrCorrupt)
+	require.ErrorIs(t, backup.Restore(t.Context(), from, to, nil), store.ErrCorrupt)
 	require.NoError(t, os.Remove(values))
-	require.ErrorIs(t, backup.Restore(t.Context(), from, to), store.ErrCorrupt)
+	require.ErrorIs(t, backup.Restore(t.Context(), from, to, nil), store.ErrCorrupt)
 
 	begun := t.TempDir() // a transfer that has ended after one file
 	require.NoError(t, os.WriteFile(filepath.Join(begun, backup.Mark), nil, 0o600))
-	require.ErrorContains(t, backup.Restore(t.Context(), begun, to), "contains no Log")
+	require.ErrorContains(t, backup.Restore(t.Context(), begun, to, nil), "contains no Log")
 	require.NoError(t, os.Mkdir(filepath.Join(begun, "values"), 0o700))
-	require.ErrorIs(t, backup.Restore(t.Context(), begun, to), store.ErrCorrupt)
+	require.ErrorIs(t, backup.Restore(t.Context(), begun, to, nil), store.ErrCorrupt)
 	require.NoDirExists(t, to)
 	require.NoDirExists(t, to+".restoring")
 }

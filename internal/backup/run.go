@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -39,6 +40,8 @@ type Options struct {
 	FS     store.FS     // nil: the OS file system
 	Clock  base.Clock   // nil: the system clock
 	Logger *slog.Logger // nil: no logging
+	// Keys, if not nil, encrypt the backup. The default is the user's keys of FS, if that encrypts.
+	Keys cryptfs.Keys
 	// Private restricts the directory to its owner. Later Runs keep the directory's mode.
 	Private bool
 	// ScrubBytes is the least that a Run checks of the previous backup, unless it reaches the end. 0: 256 MiB.
@@ -59,6 +62,10 @@ func (o Options) withDefaults() Options {
 	if o.FS == nil {
 		o.FS = store.Disk()
 	}
+	if o.Keys == nil {
+		o.Keys = cryptfs.KeysOf(o.FS)
+	}
+	o.FS = cryptfs.Raw(o.FS) // the backup has its own data keys, so that any node with the user's key can update it
 	if o.Clock == nil {
 		o.Clock = base.SystemClock{}
 	}
@@ -139,7 +146,7 @@ func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 	if err := r.listContents(ctx); err != nil {
 		return Result{}, err
 	}
-	d := &directory{fs: o.FS, dir: dir, clock: o.Clock, logger: o.Logger}
+	d := &directory{fs: o.FS, keys: o.Keys, dir: dir, clock: o.Clock, logger: o.Logger}
 	lock, err := d.lock()
 	if err != nil {
 		return Result{}, err
@@ -239,7 +246,7 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	}
 	defaults := r.contents.Defaults
 	defaults.AsOf = r.listedAt
-	if err := WriteDefaults(r.FS, d.unfinished(), defaults); err != nil {
+	if err := WriteDefaults(d.view, d.unfinished(), defaults); err != nil {
 		return err
 	}
 	return errors.Join(r.record.save(r.s), d.mark(r.record))

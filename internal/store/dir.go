@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/salvage"
@@ -60,6 +61,16 @@ func isImmutable(name string) bool {
 func OwnsFile(name string) bool {
 	return isImmutable(name) || name == vlog.Dir || name == integrity.SyncedName || integrity.IsWAL(name) || strings.HasPrefix(name, "MANIFEST-") || strings.HasPrefix(name, "marker.") || salvage.IsCopy(name)
 }
+
+// IsRestore reports whether a name is that of a subdirectory in which a restore from a bucket works.
+func IsRestore(name string) bool { return name == RestoreUnfinishedDir || name == RestoreFinishedDir }
+
+// A restore works inside its directory, which may be a mount point. It fills RestoreUnfinishedDir, renames that to
+// RestoreFinishedDir, and then moves the files up.
+const (
+	RestoreUnfinishedDir = "restore.unfinished"
+	RestoreFinishedDir   = "restore.finished"
+)
 
 // FS returns the file system that the store was opened with, wrapped in an inuse.Layer where that is needed.
 func (s *Store) FS() FS { return s.inUse.IfNeeded() }
@@ -138,6 +149,9 @@ func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) er
 	}
 	if err == nil {
 		err = removeLogs(fsys, unfinished)
+	}
+	if err == nil {
+		err = cryptfs.WriteKeys(fsys, unfinished)
 	}
 	if err == nil {
 		err = s.values.LinkTo(fsys, unfinished)

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/salvage"
@@ -20,6 +22,9 @@ import (
 // returns the listing that it has checked.
 func (s *Store) verifyFiles(lock *pebble.Lock) (verified integrity.Verified, names []string, err error) {
 	names, err = s.plainFS.List(s.opts.Dir)
+	if err == nil && slices.ContainsFunc(names, cryptfs.IsKeyFile) {
+		err = cryptfs.RejectEncrypted(s.plainFS, s.opts.Dir) // every file would look damaged
+	}
 	if err == nil && slices.ContainsFunc(names, salvage.IsCopy) {
 		if err = salvage.Resume(s.plainFS, s.opts.Dir); err == nil {
 			names, err = s.plainFS.List(s.opts.Dir)
@@ -35,6 +40,9 @@ func (s *Store) verifyFiles(lock *pebble.Lock) (verified integrity.Verified, nam
 	defer release()
 	verified, err = integrity.Verify(integrity.Options{FS: s.plainFS, Dir: s.opts.Dir, Names: names, Pebble: o,
 		Read: func(db *pebble.DB) error { return (&Store{opts: s.opts, db: database{db}}).readMetadata() }})
+	if err != nil {
+		err = cmp.Or(cryptfs.RejectLostKeys(s.plainFS, s.opts.Dir), err)
+	}
 	return verified, names, err
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/openfiles"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/inuse"
@@ -142,7 +143,7 @@ func newStore(opts Options) (_ *Store, err error) {
 // resolveDir creates the directory and makes its path canonical. The store must keep creating files
 // there if the process changes its working directory, and the in-process lock is keyed by path.
 func resolveDir(o *Options) error {
-	onDisk := o.FS == vfs.Default
+	onDisk := cryptfs.Raw(o.FS) == vfs.Default
 	if onDisk {
 		abs, err := filepath.Abs(o.Dir)
 		if err != nil {
@@ -318,7 +319,11 @@ func Exists(fs FS, dir string) (bool, error) {
 		return false, err
 	}
 	// Pebble looks only for its marker file, which may be lost. An interrupted salvage may have all files in its copy.
-	if names, err := fs.List(dir); err == nil && (slices.ContainsFunc(names, integrity.IsData) || slices.ContainsFunc(names, salvage.IsCopy)) {
+	// Pebble also cannot read an encrypted directory.
+	isEvidence := func(name string) bool {
+		return integrity.IsData(name) || salvage.IsCopy(name) || cryptfs.IsKeyFile(name)
+	}
+	if names, err := fs.List(dir); err == nil && slices.ContainsFunc(names, isEvidence) {
 		return true, nil
 	}
 	desc, err := pebble.Peek(dir, fs)

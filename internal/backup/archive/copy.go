@@ -8,12 +8,14 @@ import (
 	"io/fs"
 	"iter"
 	"os"
+	"path/filepath"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 )
 
 const (
@@ -201,11 +203,16 @@ func copiedNames(ctx context.Context, b bucket.Bucket) iter.Seq2[string, error] 
 
 // object copies one object. Bucket.Create needs its size in advance, and may read it twice.
 func (c *copier) object(ctx context.Context, name string) (err error) {
-	temp, err := os.CreateTemp(c.scratch, "leat-copy-")
+	dir, err := os.MkdirTemp(c.scratch, "leat-copy-")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, temp.Close(), os.Remove(temp.Name())) }()
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	temp, err := openLocal(cryptfs.Temporary(store.Disk()), filepath.Join(dir, "object")) // the object is decrypted in between
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, temp.Close()) }()
 	var size int64
 	err = bucket.Retry(ctx, func() error {
 		body, err := bucket.ReadResuming(ctx, c.from, name, 0, bucket.ToEnd)

@@ -93,12 +93,13 @@ func (d *download) file(ctx context.Context, f file) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	local, err := d.fs.OpenReadWrite(localPath(d.fs, d.dir, f.Path), "restore")
+	path := localPath(d.fs, d.dir, f.Path)
+	local, err := openLocal(d.fs, path)
 	if err != nil {
 		return err
 	}
 	w := &fileWriter{d: d, want: &f, buf: make([]byte, min(copyBytes, max(f.Size, 0)))}
-	info, err := local.Stat()
+	info, err := d.fs.Stat(path)
 	if err == nil {
 		err = w.copy(ctx, io.NewSectionReader(local, 0, info.Size()), nil)
 	}

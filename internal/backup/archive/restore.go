@@ -13,16 +13,15 @@ import (
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/inuse"
 	"github.com/leatlog/leat/internal/store/volume"
 )
 
-// A restore works inside its directory, which may be a mount point. It fills unfinishedDir, renames that to
-// finishedDir, and then moves the files up.
 const (
-	unfinishedDir = "restore.unfinished"
-	finishedDir   = "restore.finished"
+	unfinishedDir = store.RestoreUnfinishedDir
+	finishedDir   = store.RestoreFinishedDir
 	lockName      = "LOCK"
 	// chosenName is an empty file in unfinishedDir while a given time is restored.
 	chosenName = "time-chosen"
@@ -40,6 +39,8 @@ const retryingInterval = 30 * time.Second
 type Target struct {
 	FS  store.FS
 	Dir string
+	// Keys, if not nil, encrypt Dir. They are for an FS that does not encrypt yet.
+	Keys cryptfs.Keys
 	// Progress is called often, by one goroutine at a time. It must not be nil.
 	Progress func(Progress)
 	// Retrying is called while the bucket is unavailable or stalls, by one goroutine at a time, at most every retryingInterval. It may be nil.
@@ -114,7 +115,8 @@ func (t *Target) checkEmpty(others bool) error {
 		return err
 	}
 	for _, name := range names {
-		if name != lockName && name != unfinishedDir && name != "lost+found" && (!others || name == finishedDir || store.OwnsFile(name)) {
+		ignored := name == lockName || name == unfinishedDir || name == "lost+found" || cryptfs.IsKeyFile(name)
+		if !ignored && (!others || name == finishedDir || store.OwnsFile(name)) {
 			return &engine.DirectoryError{Dir: t.Dir, Rule: fmt.Sprintf("directory is not empty (it has %q); restore into a new directory", name)}
 		}
 	}
@@ -134,6 +136,13 @@ func (t *Target) locked(ctx context.Context, others bool, fn func() error) (err 
 	defer func() { err = errors.Join(err, lock.Close()) }()
 	if err := t.checkEmpty(others); err != nil {
 		return err
+	}
+	t.FS, err = store.UnsealForWrite(t.FS, t.Dir, t.Keys, nil)
+	if err != nil {
+		return err
+	}
+	if t.Keys != nil {
+		defer func() { err = errors.Join(err, store.RemoveUnusedKeys(t.FS, t.Dir)) }()
 	}
 	if err = fn(); err != nil && (ctx.Err() != nil || errors.Is(err, ErrFenced) || errors.Is(err, store.ErrRemote) && !isLost(err)) {
 		return err

@@ -3,7 +3,6 @@ package archive
 import (
 	"encoding/binary"
 	"errors"
-	"io"
 	"time"
 
 	"github.com/leatlog/leat/internal/store"
@@ -21,20 +20,13 @@ const (
 	spoolLengthBytes              = 4
 )
 
-type spoolFile interface {
-	io.ReaderAt
-	io.WriterAt
-	io.Closer
-	Sync() error
-}
-
 // spool keeps the small log objects of a replay for the next attempt, since a postponed snapshot is followed by up to a week
 // of them. The file has each object in order, after its length plus one. A large one has no bytes there. The zero value
 // keeps nothing.
 type spool struct {
 	fs        store.FS
 	dir       string
-	file      spoolFile
+	file      *localFile
 	offset    int64
 	reading   bool // until the first object that the file lacks
 	unchecked int
@@ -42,7 +34,7 @@ type spool struct {
 }
 
 func (s *spool) open(fsys store.FS, dir string) error {
-	f, err := fsys.OpenReadWrite(fsys.PathJoin(dir, spoolName), "restore")
+	f, err := openLocal(fsys, fsys.PathJoin(dir, spoolName))
 	if err != nil {
 		return err
 	}

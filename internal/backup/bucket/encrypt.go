@@ -89,6 +89,12 @@ func Encrypted(b Bucket, keys ...[]byte) (Bucket, error) {
 	return e, nil
 }
 
+// IsEncrypted reports whether b is a result of Encrypted.
+func IsEncrypted(b Bucket) bool {
+	_, ok := b.(*encrypted)
+	return ok
+}
+
 func (e *encrypted) String() string { return Location(e.inner) }
 
 func (e *encrypted) Create(ctx context.Context, name string, r io.ReaderAt, size int64) error {

@@ -49,8 +49,12 @@ func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Opt
 	}
 	o.Numbering = func(ctx context.Context) (segments.Numbering, error) { return c.uploader.Numbering(ctx) }
 	o.Finished = func(dir string, r backup.Result) (err error) {
+		view, err := store.Unseal(o.FS, dir, o.Keys)
+		if err != nil {
+			return err
+		}
 		var stored bool
-		out.UploadedBytes, stored, err = c.uploader.Upload(ctx, archive.Staged{FS: o.FS, Dir: dir, AsOf: r.AsOf, Needs: r.Needs,
+		out.UploadedBytes, stored, err = c.uploader.Upload(ctx, archive.Staged{FS: view, Dir: dir, AsOf: r.AsOf, Needs: r.Needs,
 			Numbering: r.Numbering, Segments: r.Segments, Begin: c.Begin, Progress: c.Progress})
 		r.Warnings = append(r.Warnings, c.uploader.Alerts()...)
 		out.Result = r

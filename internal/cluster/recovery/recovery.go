@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -52,8 +53,9 @@ type Config struct {
 	Lost    []uint64 // the permanently lost nodes
 	Others  []Remains
 	Execute bool
+	Keys    cryptfs.Keys // of an encrypted directory
 
-	// FS, RaftFS, Network and Clock default to the operating system's. A nil Logger disables
+	// FS, Network and Clock default to the operating system's, and RaftFS to FS. A nil Logger disables
 	// logging.
 	FS      store.FS
 	RaftFS  *replication.FS
@@ -146,9 +148,19 @@ func Recover(ctx context.Context, cfg Config) (_ *Report, err error) {
 	case !ok:
 		return nil, &engine.DirectoryError{Dir: cfg.Dir, Rule: "directory contains no log"}
 	}
+	cfg.FS = cmp.Or(cfg.FS, store.Disk())
+	lock, err := store.LockDir(cfg.FS, cfg.Dir)
+	if err != nil {
+		return nil, fmt.Errorf("opening %s: %w", cfg.Dir, err)
+	}
+	cfg.FS, err = store.Unseal(cfg.FS, cfg.Dir, cfg.Keys)
+	if err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
+	cfg.RaftFS = cmp.Or(cfg.RaftFS, replication.NewFS(cfg.FS))
 	// Without Options.Salvage, because a dry run must change nothing. A node salvages its files when it starts, even
 	// without a quorum.
-	s, err := store.Open(store.Options{Dir: cfg.Dir, FS: cfg.FS, Clock: cfg.Clock, Logger: cfg.Logger})
+	s, err := store.Open(store.Options{Dir: cfg.Dir, FS: cfg.FS, Lock: lock, Clock: cfg.Clock, Logger: cfg.Logger})
 	if err != nil {
 		return nil, err
 	}

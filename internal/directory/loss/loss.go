@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/standalone"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 )
 
@@ -21,6 +22,7 @@ import (
 type Options struct {
 	// Store must have a Clock and a Logger.
 	Store                      store.Options
+	Keys                       cryptfs.Keys
 	Execute, Full, WaitForLock bool
 	// OpenNode is called if the directory belongs to a member of a cluster.
 	OpenNode func(s *store.Store) (Node, error)
@@ -71,6 +73,11 @@ func Salvage(ctx context.Context, o Options) (_ Report, err error) {
 	lock, err := dirlock.Acquire(ctx, dirlock.Options{FS: o.Store.FS, Dir: dir, Wait: o.WaitForLock, Logger: o.Store.Logger})
 	if err != nil {
 		return Report{}, err
+	}
+	defer lock.Release(&err)
+	o.Store.FS, err = store.Unseal(o.Store.FS, dir, o.Keys)
+	if err != nil {
+		return Report{}, fmt.Errorf("leat: %w", err)
 	}
 	o.Store.Lock = lock.Transfer()
 	a := &acceptance{opts: o}

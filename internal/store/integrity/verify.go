@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/wal"
 
+	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
@@ -104,7 +105,7 @@ func (v *verifier) checkForeign() error {
 
 // isText reports whether a file begins with text. A WAL begins with a binary header, or with zeros.
 func (v *verifier) isText(id fileID) bool {
-	f, err := v.FS.Open(v.path(id))
+	f, err := cryptfs.Raw(v.FS).Open(v.path(id)) // the program's own files are not encrypted
 	if err != nil {
 		return false // checkWALs reports it, if the file is needed
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/openfiles"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 )
 
 const (
@@ -59,7 +60,8 @@ func New(fsys vfs.FS, o Options) *Layer {
 
 // IfNeeded returns l, or the file system below it if that is known to have no rules for open files.
 func (l *Layer) IfNeeded() vfs.FS {
-	if _, mem := l.FS.(*vfs.MemFS); mem || l.FS == vfs.Default && runtime.GOOS != "windows" {
+	raw := cryptfs.Raw(l.FS)
+	if _, mem := raw.(*vfs.MemFS); mem || raw == vfs.Default && runtime.GOOS != "windows" {
 		return l.FS
 	}
 	return l

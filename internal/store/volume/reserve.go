@@ -93,6 +93,14 @@ func (r *reserve) release() bool {
 	return true
 }
 
+// ReleaseReserve removes one file of the reserve of a directory whose store is not open, and reports whether it did.
+func ReleaseReserve(fsys vfs.FS, dir string) bool {
+	names, err := fsys.List(dir)
+	r := reserve{fs: fsys, dir: dir}
+	r.adopt(names)
+	return err == nil && r.release()
+}
+
 // AdoptReserve takes over the reserve of an earlier Open, given the names in the directory. It must
 // precede the first write.
 func (v *Volume) AdoptReserve(names []string) { v.reserve.adopt(names) }

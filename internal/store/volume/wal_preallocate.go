@@ -4,6 +4,8 @@ import (
 	"os"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/store/cryptfs"
 )
 
 // A write-ahead log file is preallocated by the bytes logged since Open, clamped to these bounds. Each step slows a commit.
@@ -77,7 +79,7 @@ func (l *logFile) Write(p []byte) (int, error) {
 		// Both calls are only optimizations. If the disk is full, the write reports it.
 		_ = l.File.Preallocate(from, l.taken-from)
 		if l.hasPath() {
-			_ = os.Truncate(l.path, l.taken)
+			_ = os.Truncate(l.path, cryptfs.StoredSize(l.v.fs, l.taken))
 		}
 	}
 	n, err := l.File.Write(p)

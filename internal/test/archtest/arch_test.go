@@ -179,7 +179,7 @@ func TestCheck(t *testing.T) {
 		{"randomness in pure", pkg{ImportPath: in("internal/coordinator/assignor"), Imports: []string{"math/rand/v2"}}, "must be pure"},
 		{"rapid with random seeds", pkg{ImportPath: module, TestImports: []string{"pgregory.net/rapid"}}, "call testenv.Main"},
 		{"Pebble at home", pkg{ImportPath: in("internal/store"), Imports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, ""},
-		{"Pebble elsewhere", pkg{ImportPath: module, Imports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, "which only [internal/store internal/store/diskfs internal/store/inuse internal/store/integrity internal/store/overlay internal/store/purge internal/store/salvage internal/store/tuning internal/store/vlog internal/store/volume internal/sim/faultdisk internal/test/scale] may"},
+		{"Pebble elsewhere", pkg{ImportPath: module, Imports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, "which only [internal/store internal/store/cryptfs internal/store/diskfs internal/store/inuse internal/store/integrity internal/store/overlay internal/store/purge internal/store/salvage internal/store/tuning internal/store/vlog internal/store/volume internal/sim/faultdisk internal/test/scale] may"},
 		{"Pebble in a test of leat", pkg{ImportPath: module, XTestImports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, ""},
 		{"Pebble in another's test", pkg{ImportPath: in("kafka"), TestImports: []string{"github.com/cockroachdb/pebble/v2"}}, "the tests of"},
 		{"dragonboat elsewhere", pkg{ImportPath: in("raftmeta"), Imports: []string{"github.com/lni/dragonboat/v4"}}, "which only [replication] may"},

@@ -39,6 +39,7 @@ type Setting struct {
 var Settings = []Setting{
 	{Field: "Dir", Flag: "dir", Name: "log.dirs", Joint: true,
 		Type: List, Doc: "The node's data directory."},
+	{Field: "Encryption", Flag: "dir-key-file"},
 	{Field: "InMemory", Flag: "in-memory"},
 	{Field: "WaitForLock", Flag: "wait-for-lock"},
 	{Field: "Socket", Flag: "socket"},
@@ -66,6 +67,7 @@ var Settings = []Setting{
 	{Field: "MemTableBytes", Flag: "memtable-bytes"},
 
 	{Field: "Remote.Bucket", Flag: "bucket"},
+	{Field: "Remote.AllowUnencrypted", Flag: "bucket-allow-unencrypted"},
 	{Field: "Remote.Interval", Flag: "bucket-interval"},
 	{Field: "Remote.Retention", Flag: "bucket-retention"},
 	{Field: "Remote.Name", Flag: "bucket-name"},
