@@ -39,6 +39,8 @@ type Config struct {
 	RecycledBytes int64
 	// Buffered makes the raw file write through the page cache. Other systems ignore it.
 	Buffered bool
+	// Key, if not nil, makes leat and JetStream encrypt their files.
+	Key []byte
 }
 
 // Goal selects a Producer's tuning, in systems that support it.

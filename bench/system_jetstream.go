@@ -76,14 +76,16 @@ type jetStreamInstance struct {
 
 func openJetStream(ctx context.Context, cfg Config, mode jetStreamMode) (_ Instance, err error) {
 	s, err := server.NewServer(&server.Options{
-		ServerName: "bench",
-		Host:       "127.0.0.1",
-		Port:       server.RANDOM_PORT,
-		JetStream:  true,
-		StoreDir:   cfg.Dir,
-		SyncAlways: mode == jetStreamFsync,
-		NoLog:      true,
-		NoSigs:     true,
+		ServerName:      "bench",
+		Host:            "127.0.0.1",
+		Port:            server.RANDOM_PORT,
+		JetStream:       true,
+		StoreDir:        cfg.Dir,
+		SyncAlways:      mode == jetStreamFsync,
+		JetStreamKey:    string(cfg.Key),
+		JetStreamCipher: server.AES,
+		NoLog:           true,
+		NoSigs:          true,
 	})
 	if err != nil {
 		return nil, err

@@ -30,7 +30,11 @@ type leatInstance struct {
 }
 
 func openLeat(ctx context.Context, cfg Config) (Instance, error) {
-	log, err := leat.Open(ctx, leat.Config{Dir: cfg.Dir})
+	c := leat.Config{Dir: cfg.Dir}
+	if cfg.Key != nil {
+		c.Encryption = leat.Keys(cfg.Key)
+	}
+	log, err := leat.Open(ctx, c)
 	if err != nil {
 		return nil, err
 	}
