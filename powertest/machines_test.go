@@ -26,6 +26,7 @@ import (
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/history"
 	"github.com/leatlog/leat/internal/test/procs"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // logEnv names a directory for the nodes' logs.
@@ -48,7 +49,7 @@ func runNode(c *procs.Child) error {
 	}
 	var opened seam.Node
 	clients, raft := strings.Split(c.Args[3], ","), strings.Split(c.Args[4], ",")
-	cfg := leat.Config{Dir: c.Args[1], MemTableBytes: 1 << 20, TailCacheBytes: 1 << 20,
+	cfg := leat.Config{Dir: c.Args[1], Encryption: testenv.Encryption(), MemTableBytes: 1 << 20, TailCacheBytes: 1 << 20,
 		Machine: seam.Machine{ApartBytes: []int{0, 1, 200}[variant%3], RaftLogEntries: []int{0, 1000}[variant%2], Opened: func(n seam.Node) { opened = n }},
 		Groups:  leat.GroupsConfig{OffsetsPartitions: 2, SessionTimeout: 3 * time.Second, HeartbeatInterval: 300 * time.Millisecond, InitialRebalanceDelay: leat.AtOnce}}
 	if dir := os.Getenv(logEnv); dir != "" {

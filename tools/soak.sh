@@ -8,7 +8,7 @@
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 
-all_parts=(tests damage availability dialed modules race torture processes power clients console dashboard deploy upgrade builds pebble platforms scale fuzz)
+all_parts=(tests damage availability dialed modules race torture processes power encrypted clients console dashboard deploy upgrade builds pebble platforms scale fuzz)
 logs="soak-logs"
 seed=${SEED:-0}
 ((seed != 0)) || seed=$((RANDOM << 15 | RANDOM | 1))
@@ -52,6 +52,16 @@ part_processes() {
 }
 
 part_power() { step power "make torture-power SEEDS=2 SEED=$seed DURATION=20s"; }
+
+# The tests of faults once more, with encrypted directories.
+part_encrypted() {
+	go_test encrypted-power-loss "LEAT_ENCRYPT=1 $soak go test -count=1 -run TestPowerLossAtDirectorySyncs" ./internal/store
+	go_test encrypted-remote "LEAT_ENCRYPT=1 go test -count=1" ./internal/test/e2e/remote
+	step encrypted-damage "LEAT_ENCRYPT=1 $soak go test -count=1 -v -timeout 1h ./internal/test/damage -leat.sample 300"
+	step encrypted-torture "LEAT_ENCRYPT=1 make torture SEEDS=1 SEED=$seed DURATION=0"
+	step encrypted-power "LEAT_ENCRYPT=1 make torture-power SEEDS=1 SEED=$seed DURATION=20s"
+}
+
 part_clients() { step clients "make test-clients"; }
 part_console() { step console "make check-console"; }
 part_dashboard() { step dashboard "make check-dashboard"; }

@@ -83,8 +83,13 @@ func TestPowerLossAtDirectorySyncs(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var a acks
 	crashes := 0
+	view := func(t *testing.T, fs FS, dir string) FS {
+		fs, err := UnsealForWrite(fs, dir, testenv.Keys(), nil)
+		require.NoError(t, err)
+		return fs
+	}
 	check := func(t *testing.T, fs FS, dir string) {
-		s, err := Open(Options{Dir: dir, FS: fs})
+		s, err := Open(Options{Dir: dir, FS: view(t, fs, dir)})
 		if err != nil {
 			names, _ := fs.List(dir) // only for the failure message
 			require.NoError(t, err, "%v", names)
@@ -113,21 +118,21 @@ func TestPowerLossAtDirectorySyncs(t *testing.T) {
 		})
 	}
 	open := func(t *testing.T, fs FS) *Store {
-		s, err := Open(Options{Dir: "log", FS: fs})
+		s, err := Open(Options{Dir: "log", FS: view(t, fs, "log")})
 		require.NoError(t, err)
 		return s
 	}
 	step("a new directory", func(t *testing.T, fs FS) { require.NoError(t, open(t, fs).Close()) })
 
 	disk = faultdisk.NewMem()
-	db, err := pebble.Open("log", &pebble.Options{FS: disk, FormatMajorVersion: pebble.FormatMinSupported, Logger: quiet{}})
+	db, err := pebble.Open("log", &pebble.Options{FS: view(t, disk, "log"), FormatMajorVersion: pebble.FormatMinSupported, Logger: quiet{}})
 	require.NoError(t, err)
 	require.NoError(t, db.Set(keys.Meta(formatKey), []byte{formatVersion}, pebble.Sync))
 	require.NoError(t, db.Close())
 	step("a database of an earlier format", func(t *testing.T, fs FS) { require.NoError(t, open(t, fs).Close()) })
 
 	for i := range 3 {
-		s, p := openPartition(t, Options{Dir: "log", FS: disk})
+		s, p := openPartition(t, Options{Dir: "log", FS: view(t, disk, "log")})
 		for j := range 5 {
 			v := fmt.Sprint(i, j)
 			a.add(1, appendTo(t, p, sealed(t, -1, -1, -1, 1, v)), v)

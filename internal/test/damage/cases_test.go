@@ -74,7 +74,9 @@ func sharesShard(a, b *file) bool {
 
 // rows returns the rows whose files exist in the topology.
 func (tp topology) rows() []row {
-	return slices.DeleteFunc(allRows(), func(r row) bool { return r.absent != "" || r.cluster && tp.replicas == 0 })
+	return slices.DeleteFunc(allRows(), func(r row) bool {
+		return r.absent != "" || r.cluster && tp.replicas == 0 || r.encrypted && testenv.Keys() == nil
+	})
 }
 
 // A victim is a file of a node.

@@ -31,6 +31,8 @@
 // A standalone Log has the cases of every file. In a cluster, the seed selects one file of the row for each part and finder.
 // The crashes cover one file of each row: at every fsync of a standalone Log, and at every 16th of a cluster node.
 //
+// With LEAT_ENCRYPT=1 the directories are encrypted, which adds the row keyfile and the part header.
+//
 // The gate runs a seeded sample, and the soak runs all cases. Images differ slightly from run to run, so keep them with
 // -leat.images to repeat a failure:
 //

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 const (
@@ -143,7 +144,7 @@ func (e openError) Unwrap() error { return e.error }
 
 func (n *node) config() leat.Config {
 	cfg := leat.Config{
-		Dir: dir, Logger: n.host.logger, Remote: n.host.remote,
+		Dir: dir, Logger: n.host.logger, Remote: n.host.remote, Encryption: testenv.Encryption(),
 		// Without caches, every read reaches the disk.
 		MemoryBudget: 16 << 20, MemTableBytes: 1 << 20, CacheBytes: 1, TailCacheBytes: 1,
 		// The steps of a case run this work, so that the model knows what it removes.

@@ -2,7 +2,9 @@ package damage
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"path"
 	"slices"
@@ -13,7 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // A file is a file of an image.
@@ -41,7 +45,27 @@ const blobFooterBytes = 38
 func classify(t *testing.T, files []file, eventsShard uint64) {
 	disk := faultdisk.New(0)
 	require.NoError(t, restore(disk, files))
-	options := &pebble.Options{FS: disk.FS(), ReadOnly: true, Logger: quietLogger{pebble.DefaultLogger}}
+	view, err := store.Unseal(disk.FS(), dir, testenv.Keys())
+	require.NoError(t, err)
+	contents := func(f *file) []byte {
+		opened, err := view.Open(f.Path)
+		require.NoError(t, err)
+		data, err := io.ReadAll(opened)
+		require.NoError(t, errors.Join(err, opened.Close()))
+		return data
+	}
+	// stored translates the parts of the contents to those of the stored file, which has a header if it is encrypted.
+	stored := func(f *file, parts []part) []part {
+		header := int64(len(f.Data) - len(contents(f)))
+		for i := range parts {
+			parts[i].Offset += header
+		}
+		if header > 0 {
+			parts = append(parts, part{"header", header / 2})
+		}
+		return parts
+	}
+	options := &pebble.Options{FS: view, ReadOnly: true, Logger: quietLogger{pebble.DefaultLogger}}
 	options.EnsureDefaults()
 	db, err := pebble.Open(dir, options)
 	require.NoError(t, err)
@@ -59,10 +83,12 @@ func classify(t *testing.T, files []file, eventsShard uint64) {
 		r := fileRow(f.Path)
 		f.Row, f.Price = r.name, r.price
 		require.NotEmpty(t, f.Row, "the type of %s has no row", f.Path)
-		f.Parts = plainParts(int64(len(f.Data)))
+		f.Parts = stored(f, plainParts(int64(len(contents(f)))))
 		switch f.Row {
+		case "keyfile":
+			f.Parts = plainParts(int64(len(f.Data)))
 		case "blob":
-			f.Parts = blobParts(f.Data)
+			f.Parts = stored(f, blobParts(contents(f)))
 		case "values": // only the topic events has large batches
 			f.Shards = []uint64{eventsShard}
 		case "wal", "manifest": // only the last one is in use
@@ -80,7 +106,7 @@ func classify(t *testing.T, files []file, eventsShard uint64) {
 			if level == 0 || level == 6 {
 				f.Row, f.Price = fmt.Sprintf("%s-L%d", kind.name, level), kind.price
 			}
-			f.Parts = tableParts(t, f.Data, options)
+			f.Parts = stored(f, tableParts(t, contents(f), options))
 			f.Shards = shardsBetween(members, first, last)
 			for _, id := range table.GetBlobReferenceFiles() {
 				blob := byPath[path.Join(dir, fmt.Sprintf("%06d.blob", uint64(id)))]

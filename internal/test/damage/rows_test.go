@@ -33,6 +33,8 @@ type row struct {
 	pattern string
 	// cluster is set if only cluster nodes have such files.
 	cluster bool
+	// encrypted is set if only encrypted directories have such files.
+	encrypted bool
 	// killed is set if such files have contents only after a kill.
 	killed bool
 	// alike is set if one file can stand for all.
@@ -70,6 +72,7 @@ var fileRows = []row{
 	{name: "values", pattern: `values/\d+\.values`, price: holes},
 	{name: "wal", pattern: `\d+\.log`, price: directory, killed: true},
 	{name: "manifest", pattern: `MANIFEST-\d+`, price: directory},
+	{name: "keyfile", pattern: `(ENCRYPTION-KEYS|marker\.format-version\.999999\.999)`, encrypted: true},
 	{name: "marker", pattern: `marker\..*`, price: directory},
 	{name: "options", pattern: `OPTIONS-\d+`, price: deleteFile},
 	{name: "synced", pattern: `SYNCED`},

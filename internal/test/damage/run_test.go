@@ -170,7 +170,7 @@ func (r *run) holdUploads() {
 			return ctx.Err()
 		}
 	})
-	r.host.remote = &leat.RemoteConfig{Bucket: bucket}
+	r.host.remote = &leat.RemoteConfig{Bucket: bucket, AllowUnencrypted: true}
 }
 
 // repeat repeats a step until it succeeds. The owner reacts to each failure.

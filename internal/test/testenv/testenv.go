@@ -6,6 +6,7 @@
 package testenv
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"os"
@@ -17,8 +18,9 @@ import (
 )
 
 const (
-	soakEnv = "LEAT_SOAK"
-	seedEnv = "LEAT_SEED"
+	soakEnv    = "LEAT_SOAK"
+	seedEnv    = "LEAT_SEED"
+	encryptEnv = "LEAT_ENCRYPT"
 
 	// parallelTests exceeds the CPU count of a small machine, because tests with sockets mostly
 	// wait.
@@ -54,6 +56,22 @@ func setDefault(name string, value any) {
 
 // Soak reports whether LEAT_SOAK is non-empty.
 func Soak() bool { return os.Getenv(soakEnv) != "" }
+
+// Keys returns a key if LEAT_ENCRYPT is non-empty, and otherwise nil. The tests of faults encrypt their directories with it.
+func Keys() [][]byte {
+	if os.Getenv(encryptEnv) == "" {
+		return nil
+	}
+	return [][]byte{[]byte("a key of 32 bytes, only in tests")}
+}
+
+// Encryption is Keys as a leat.KeySource.
+func Encryption() func(context.Context) ([][]byte, error) {
+	if Keys() == nil {
+		return nil
+	}
+	return func(context.Context) ([][]byte, error) { return Keys(), nil }
+}
 
 // SoakOnly skips the test in the gate. The reason says why the test is slow or depends on chance.
 func SoakOnly(t testing.TB, reason string) {

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/history"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // backupWithin is the time limit for a backup that is disturbed by a fault.
@@ -78,7 +79,7 @@ func (r *torture) readCopy(cfg leat.Config, checkQueue func(context.Context, *le
 	ctx, cancel := context.WithTimeout(r.t.Context(), settleWithin)
 	defer cancel()
 	clock := new(wallClock)
-	cfg.Clock = clock
+	cfg.Clock, cfg.Encryption = clock, testenv.Encryption()
 	l, err := leat.Open(ctx, cfg)
 	if err != nil {
 		r.t.Errorf("opening a copy of the cluster: %v", err)

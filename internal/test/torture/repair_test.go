@@ -9,11 +9,15 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/simcluster"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // replaceAfter is how long a node may be down before its replicas are rebuilt on other nodes.
@@ -44,13 +48,7 @@ func (r *torture) rot() {
 	}
 	for i, id := range []int{a, b} {
 		rec := rs[len(rs)*(i+2)/4]
-		logged := r.inWriteAheadLog(id, rec.Value) // check first: data only moves from the write-ahead log to other files
-		// Spare the write-ahead log: if it is corrupt, a node cannot start after power loss. The
-		// damage fault covers that.
-		files, err := r.c.Disk(id).Rot(simcluster.Dir, rec.Value, ".log")
-		if err != nil {
-			r.t.Fatal(err)
-		}
+		files, logged := r.rotValue(id, rec.Value)
 		r.fault("node %d has a flipped bit in %s, offset %d of partition %d, in %q", id, rec.Value, rec.Offset, p, files)
 		if has, err := info(r.ctx, r.c.Node(id), partition(p)); len(files) == 0 && !logged && !r.isTiered(rec.Value) && err == nil && has.LogStart <= rec.Offset && rec.Offset < has.HighWatermark {
 			r.t.Errorf("no file of node %d has %q", id, rec.Value)
@@ -61,26 +59,47 @@ func (r *torture) rot() {
 	wait()
 }
 
-// inWriteAheadLog reports whether a node's write-ahead log contains value.
-func (r *torture) inWriteAheadLog(id int, value []byte) bool {
+// rotValue flips a bit of value in each file of a node that has it, and returns those files. It spares the write-ahead log, and
+// reports whether that has the value: if the log is corrupt, a node cannot start after power loss. The damage fault covers that.
+func (r *torture) rotValue(id int, value []byte) (rotten []string, logged bool) {
 	disk := r.c.Disk(id)
-	files, err := disk.Files(simcluster.Dir, ".log")
+	view, err := store.Unseal(disk.FS(), simcluster.Dir, testenv.Keys())
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	return slices.ContainsFunc(files, func(name string) bool {
-		f, err := disk.FS().Open(name)
-		if errors.Is(err, fs.ErrNotExist) {
-			return false // flushed concurrently
-		} else if err != nil {
+	for _, inLog := range []bool{true, false} { // the log first, because data only moves from there to other files
+		files, err := disk.Files(simcluster.Dir, "")
+		if err != nil {
 			r.t.Fatal(err)
 		}
-		data, err := io.ReadAll(f)
-		if err = errors.Join(err, f.Close()); err != nil {
-			r.t.Fatal(err)
+		for _, name := range files {
+			if strings.HasSuffix(name, ".log") != inLog {
+				continue
+			}
+			at, err := indexInFile(view, name, value)
+			switch {
+			case at < 0:
+			case inLog:
+				logged = true
+			default:
+				err = disk.FlipAt(name, cryptfs.StoredSize(view, int64(at+len(value)/2)))
+				rotten = append(rotten, name)
+			}
+			if err != nil && !errors.Is(err, fs.ErrNotExist) { // the node removes files concurrently
+				r.t.Fatal(err)
+			}
 		}
-		return bytes.Contains(data, value)
-	})
+	}
+	return rotten, logged
+}
+
+func indexInFile(fsys store.FS, name string, value []byte) (int, error) {
+	f, err := fsys.Open(name)
+	if err != nil {
+		return -1, err
+	}
+	data, err := io.ReadAll(f)
+	return bytes.Index(data, value), errors.Join(err, f.Close())
 }
 
 // awaitRepaired reads a partition through the given nodes until all their data matches its

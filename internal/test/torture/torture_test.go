@@ -185,7 +185,7 @@ func (r *torture) run(t *testing.T) {
 		cfg.MemTableBytes = 1 << 20
 		cfg.TailCacheBytes = 1 << 20
 		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: simcluster.HeartbeatInterval, SessionTimeout: simcluster.SessionTimeout, ShardsPerFactor: sharedShards, ReplaceAfter: replaceAfter}
-		cfg.Clock = r.clock(id)
+		cfg.Clock, cfg.Encryption = r.clock(id), testenv.Encryption()
 		cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
 		if !*tortureLog {
 			cfg.Logger = slog.New(slog.NewTextHandler(r.logTailOf(id), nil))
@@ -198,7 +198,7 @@ func (r *torture) run(t *testing.T) {
 		cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries = r.valueLogBytes, logEntries
 		cfg.Machine.MergeWindow = time.Duration(id%2) * time.Millisecond // the load is too low for merges otherwise
 		if r.tier != nil {
-			cfg.Remote = &leat.RemoteConfig{Bucket: r.tier.connect(id, func() bool { return true })} // a late segment is harmless
+			cfg.Remote = &leat.RemoteConfig{Bucket: r.tier.connect(id, func() bool { return true }), AllowUnencrypted: true} // a late segment is harmless
 		}
 		cfg.Machine.Network = messageNetwork{cfg.Machine.Network, r}
 		cfg.Machine.Opened = func(n seam.Node) {

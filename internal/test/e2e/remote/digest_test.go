@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // digest hashes all keys but the settings that a restore changes. No goroutine is running meanwhile.
@@ -22,7 +23,9 @@ func digest(t *testing.T, s *store.Store) [32]byte {
 // digestOf is digest for a directory that no Log has opened.
 func digestOf(t *testing.T, m *machine) [32]byte {
 	t.Helper()
-	s, err := store.Open(store.Options{Dir: dataDir, FS: m.disk.FS()})
+	view, err := store.Unseal(m.disk.FS(), dataDir, testenv.Keys())
+	require.NoError(t, err)
+	s, err := store.Open(store.Options{Dir: dataDir, FS: view})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	return digest(t, s)

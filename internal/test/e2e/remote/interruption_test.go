@@ -80,7 +80,7 @@ func TestNodeReportsAnUnusableBucket(t *testing.T) {
 func (m *machine) cluster(opts ...leattest.Option) *leattest.Cluster {
 	return leattest.NewCluster(m.t, 1, append(opts, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
 		cfg.Logger, cfg.Dir, cfg.Remote, cfg.RetentionCheckInterval = nil, m.config.Dir, &m.remote, time.Second
-		cfg.Machine.FS = m.disk.FS()
+		cfg.Machine.FS, cfg.Encryption = m.disk.FS(), m.config.Encryption
 	}))...)
 }
 

@@ -56,8 +56,8 @@ const dataDir = "leat"
 
 func newMachine(t *testing.T, b *leattest.Bucket, name string) *machine {
 	m := &machine{t: t, disk: faultdisk.New(1), bucket: b.Client()}
-	m.remote = leat.RemoteConfig{Bucket: m.bucket, Name: name}
-	m.config = leat.Config{Dir: dataDir, AutoCreateTopics: true, MemTableBytes: 1 << 20, Remote: &m.remote, CompactionInterval: time.Hour}
+	m.remote = leat.RemoteConfig{Bucket: m.bucket, Name: name, AllowUnencrypted: true}
+	m.config = leat.Config{Dir: dataDir, Encryption: testenv.Encryption(), AutoCreateTopics: true, MemTableBytes: 1 << 20, Remote: &m.remote, CompactionInterval: time.Hour}
 	m.config.Machine.ApartBytes = 2 << 10
 	m.config.Machine.StoreOpened = func(s *store.Store) { m.store = s }
 	t.Cleanup(m.kill)
@@ -176,7 +176,7 @@ func (m *machine) write(batches, size int) leat.Offset {
 
 // restore restores a time to the machine's disk.
 func (m *machine) restore(at time.Time) error {
-	return archive.Restore(m.t.Context(), m.remote.Bucket, archive.Target{FS: m.disk.FS(), Dir: dataDir, Progress: func(archive.Progress) {}}, at)
+	return archive.Restore(m.t.Context(), m.remote.Bucket, archive.Target{FS: m.disk.FS(), Dir: dataDir, Keys: testenv.Keys(), Progress: func(archive.Progress) {}}, at)
 }
 
 // restoredEnd returns the end of the topic "s" at a time.

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/backup/archive"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -47,7 +48,7 @@ func TestSecondRepairDoesNotReuseTheCorruptObject(t *testing.T) {
 				damage(t, b, victims[len(victims)-1], true)
 				awaitRepair()
 				restored := newMachine(t, b, "copy")
-				require.NoError(t, archive.Restore(t.Context(), b, archive.Target{FS: restored.disk.FS(), Dir: dataDir, Strict: true,
+				require.NoError(t, archive.Restore(t.Context(), b, archive.Target{FS: restored.disk.FS(), Dir: dataDir, Keys: testenv.Keys(), Strict: true,
 					Progress: func(archive.Progress) {}}, time.Time{}), "without an older snapshot")
 			})
 		})

@@ -3,8 +3,10 @@ package remote
 import (
 	"context"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +18,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup/archive"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
 )
@@ -79,7 +82,7 @@ func TestRestoreOnFullDisk(t *testing.T) {
 		require.ErrorIs(t, m.open(), leat.ErrDiskFull)
 		files, err := m.disk.Files(dataDir, "")
 		require.NoError(t, err)
-		require.LessOrEqual(t, len(files), 1, "only the lock file")
+		require.LessOrEqual(t, len(slices.DeleteFunc(files, func(f string) bool { return cryptfs.IsKeyFile(path.Base(f)) })), 1, "only the lock file")
 		require.Equal(t, end+1, production.write(1, 100), "a failed restore fences nobody")
 	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup/archive"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -90,7 +91,7 @@ func TestRestoreResumes(t *testing.T) {
 			m, link := keeper(t, b), &brittle{Bucket: b}
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			require.ErrorIs(t, archive.Restore(ctx, link, archive.Target{FS: m.disk.FS(), Dir: dataDir, Progress: func(p archive.Progress) {
+			require.ErrorIs(t, archive.Restore(ctx, link, archive.Target{FS: m.disk.FS(), Dir: dataDir, Keys: testenv.Keys(), Progress: func(p archive.Progress) {
 				if p.Bytes > p.TotalBytes*3/4 {
 					cancel()
 				}
@@ -151,7 +152,7 @@ func TestOpenDoesNotCompleteAnEarlierTimeWithTheNewest(t *testing.T) {
 		for at, want := range ends {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			target := archive.Target{FS: c.disk.FS(), Dir: dataDir, Progress: func(archive.Progress) { cancel() }}
+			target := archive.Target{FS: c.disk.FS(), Dir: dataDir, Keys: testenv.Keys(), Progress: func(archive.Progress) { cancel() }}
 			require.ErrorIs(t, archive.Restore(ctx, b, target, at), context.Canceled)
 			c.remote.TakeOver = true
 			require.ErrorContains(t, c.open(), "repeat that restore")
