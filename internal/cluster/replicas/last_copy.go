@@ -24,7 +24,7 @@ func (mgr *Manager) hasIntactCopy(ctx context.Context, meta *raftmeta.Shard, m r
 			continue
 		}
 		req := progressRequest{Shard: meta.ID, Replica: r.ID}
-		isLast := len(m.Voters) == 2 && slices.Contains(meta.Before, r.Node) // a new replica was read in full when it was sent
+		isLast := remainingVoters(meta, m, dropped) == 1 && slices.Contains(meta.Before, r.Node) // a new replica was read in full when it was sent
 		if isLast || dropped.State == raftmeta.ReplicaDamaged {
 			req.Verify = meta.Version
 		}
@@ -38,6 +38,19 @@ func (mgr *Manager) hasIntactCopy(ctx context.Context, meta *raftmeta.Shard, m r
 		cause = errors.Join(cause, fmt.Errorf("node %d: %w", r.Node, err))
 	}
 	return false, errors.Join(errors.New("no other voter is known to be intact"), cause)
+}
+
+// remainingVoters counts the voters other than dropped whose removal is not decided.
+//
+// Three voters shrink to one. The first is marked as leaving, but stays in the Raft group because the second is briefly slow. The
+// second is then dropped while the group still has three voters, and nothing would check the removal of the first again.
+func remainingVoters(meta *raftmeta.Shard, m raftmeta.Membership, dropped raftmeta.Replica) (n int) {
+	for _, r := range meta.Replicas {
+		if r.ID != dropped.ID && slices.Contains(m.Voters, r.ID) && r.State != raftmeta.ReplicaLeaving && r.State != raftmeta.ReplicaLost {
+			n++
+		}
+	}
+	return n
 }
 
 // verification holds versions of a shard: the latest for which a leader has asked that the replica be read, and the latest
