@@ -197,7 +197,8 @@ func TestCompactWithFutureTimestamps(t *testing.T) {
 }
 
 func TestTimeScanFindsABatchThatIsTrimmedMeanwhile(t *testing.T) {
-	_, p := openPartition(t, Options{})
+	s, p := openPartition(t, Options{})
+	defer func() { require.NoError(t, s.Close()) }()
 	for _, ms := range []int64{10, 20} {
 		appendTo(t, p, keyed(t, nobody, ms, kv{"a", "1", 0}))
 	}
