@@ -20,6 +20,10 @@ import (
 // It returns any other result of run, such as a [*ProcessError] for a bad record, or [ErrStorageFailed]. If ctx ends or
 // the Log closes while it waits, it returns the context's error or [ErrClosed].
 func (l *Log) KeepRunning(ctx context.Context, run func() error) error {
+	if err := l.begin(ctx); err != nil {
+		return err
+	}
+	l.end() // Close must not wait for run
 	if run == nil {
 		return errNoFunction
 	}

@@ -218,3 +218,54 @@ func bill(ctx context.Context, log *leat.Log) error {
 		return tx.Produce(leat.Record{Topic: "invoices", Key: order.Key, Value: order.Value})
 	}, leat.WithRetry(leat.RetryConfig{MaxAttempts: 5}), leat.WithDeadLetters("")) // "" selects dlq.billing
 }
+
+func ordersOfAnn(ctx context.Context, log *leat.Log) error {
+	type Order struct {
+		Customer string
+		At       time.Time
+	}
+	type ByCustomer struct { // the index sorts by these fields, in this order
+		Customer string
+		At       time.Time
+	}
+
+	orders, err := leat.OpenTable(ctx, log, "orders", leat.StringCodec(), leat.JSONCodec[Order](), leat.TopicConfig{})
+	if err != nil {
+		return err
+	}
+	byCustomer := leat.NewIndex(orders, "customer", leat.TupleCodec[ByCustomer](), func(id string, o Order) []ByCustomer {
+		return []ByCustomer{{Customer: o.Customer, At: o.At}} // a row may also have no value, or several
+	})
+
+	cursor := "" // for the next page, the Cursor of the last row
+	rows, err := byCustomer.Prefix("ann").Reverse().After(cursor).Page(ctx, 20)
+	for _, row := range rows {
+		fmt.Println(row.Key, row.Value.At, row.Cursor)
+	}
+	return err
+}
+
+type User struct{ Email string }
+
+func register(tx *leat.Tx, users *leat.TypedTable[string, User], byEmail *leat.Index[string, User, string], id string, u User) error {
+	for row, err := range byEmail.Equal(u.Email).ScanTx(tx) {
+		if err != nil {
+			return err
+		}
+		if row.Key != id {
+			return errors.New("email address is taken")
+		}
+	}
+	return users.PutTx(tx, id, u)
+}
+
+type Invoice struct{ Customer string }
+type Entry struct{ Customer, ID string } // with TupleCodec
+
+func save(tx *leat.Tx, invoices *leat.TypedTable[string, Invoice], byCustomer *leat.TypedTable[Entry, string], id string, v Invoice) error {
+	old, exists, err := invoices.GetTx(tx, id)
+	if err == nil && exists {
+		err = byCustomer.DeleteTx(tx, Entry{Customer: old.Customer, ID: id})
+	}
+	return errors.Join(err, invoices.PutTx(tx, id, v), byCustomer.PutTx(tx, Entry{Customer: v.Customer, ID: id}, ""))
+}

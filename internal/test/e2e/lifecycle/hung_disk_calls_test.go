@@ -72,6 +72,10 @@ func (h *hungCall) table() *leat.TypedTable[string, string] {
 	return prepared(leat.OpenTable(h.ctx, h.Log, "rows", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{}))
 }
 
+func (h *hungCall) index() *leat.Index[string, string, string] {
+	return leat.NewIndex(h.table(), "value", leat.StringCodec(), func(_, v string) []string { return []string{v} })
+}
+
 func (h *hungCall) typed() *leat.TypedTopic[string, string] {
 	return prepared(leat.OpenTopic(h.ctx, h.Log, "t", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{}))
 }
@@ -176,6 +180,17 @@ func hungCalls() map[string]func(h *hungCall) error {
 		"Salvage": func(h H) error {
 			cfg := h.otherDisk(true)
 			return errOf(leat.Salvage(h.hang(), cfg, leat.SalvageConfig{}))
+		},
+		"Convert": func(h H) error { // it has only the OS file system, so the disk of its key file hangs instead
+			keys := func(context.Context) ([][]byte, error) { time.Sleep(time.Minute); return nil, os.ErrDeadlineExceeded }
+			h.t.Cleanup(func() { time.Sleep(time.Minute) })
+			return errOf(leat.Convert(h.hang(), leat.ConvertConfig{From: "from", To: "to", Encryption: keys}))
+		},
+		"Index.Sync":      func(h H) error { return h.index().Sync(h.hang()) },
+		"IndexRange.Page": func(h H) error { return errOf(h.index().All().Page(h.hang(), 1)) },
+		"Log.KeepRunning": func(h H) error {
+			ctx := h.hang()
+			return h.KeepRunning(ctx, func() error { return h.Update(ctx, write) })
 		},
 		"OpenTable":    func(h H) error { return errOf(leat.OpenTable(h.hang(), h.Log, "new", text, text, defaults)) },
 		"OpenTopic":    func(h H) error { return errOf(leat.OpenTopic(h.hang(), h.Log, "new", text, text, defaults)) },
@@ -392,7 +407,7 @@ func (h *hungCall) lateness(name string) time.Duration {
 		return 30 * time.Second // requests to leaders time out first
 	}
 	switch name {
-	case "Open", "Recover", "Salvage", "Restore", "DescribeBackup", "Log.ServeKafka", "Log.Work", "TypedTopic.Work", "Log.JoinGroup":
+	case "Open", "Recover", "Salvage", "Convert", "Restore", "DescribeBackup", "Log.ServeKafka", "Log.Work", "TypedTopic.Work", "Log.JoinGroup":
 		return 5 * time.Second
 	case "Log.Process", "TypedTopic.Process", "Mirror.Run", "Mirror.TranslateGroups", "Mirror.RewindGroups":
 		return 6 * time.Second
