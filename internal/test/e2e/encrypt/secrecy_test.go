@@ -70,7 +70,6 @@ func TestStandaloneWritesNoSecret(t *testing.T) {
 			disk.Crash(50)
 			_ = l.Close() // of a dead process
 		}
-		n += 300
 
 		values, err := disk.Files("data", ".values")
 		require.NoError(t, err)
