@@ -23,8 +23,9 @@ import (
 // Rows expire if the topic has [TopicConfig].RowTTL set. Lookups, scans and the initial rows of
 // Changes never include an expired row; see [Table.Changes] for later changes.
 type Table struct {
-	topic *Topic
-	rows  *table.Table
+	topic       *Topic
+	rows        *table.Table
+	consistency table.Consistency
 }
 
 // Table returns the table of a topic. It returns [ErrUnknownTopic], or a [*ConfigError] if the
@@ -38,7 +39,7 @@ func (l *Log) Table(ctx context.Context, topic string) (*Table, error) {
 	if err != nil {
 		return nil, public(err)
 	}
-	return &Table{t, rows}, nil
+	return &Table{topic: t, rows: rows}, nil
 }
 
 // inner returns nil unless t comes from Log.Table.
@@ -52,6 +53,16 @@ func (t *Table) inner() *table.Table {
 // Topic returns the table's topic.
 func (t *Table) Topic() *Topic { return t.topic }
 
+// AllowStale returns the same table with a Get and a Scan that read this node's replica without a round trip to the leader.
+// On a standalone Log it makes no difference, and neither does it for transactions, indexes or Changes.
+//
+// Such a read can miss recent writes, also the caller's own. It sees all that an ordinary Get would have seen 10 s
+// earlier, and nothing older than an earlier Get or Scan on this node. If the node cannot be sure of that, or has
+// no replica, it makes an ordinary read. After 10 s without contact to the leader, it therefore returns a [*LeaderError].
+//
+// A dialed Log reads the replica of its server. If it reconnects to another node, its reads can go backwards.
+func (t *Table) AllowStale() *Table { return &Table{t.topic, t.rows, table.Stale} }
+
 // Get returns the row for key, or false if there is none. The row is durable, and the caller owns
 // its bytes.
 //
@@ -64,7 +75,7 @@ func (t *Table) Topic() *Topic { return t.topic }
 // the transaction in another partition. [Log.Update] waits for its markers, unless they take seconds or
 // its coordinator fails. For a linearizable read on any node, use [Log.View].
 func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err error) {
-	row, ok, err := t.rows.Get(ctx, key)
+	row, ok, err := t.rows.Get(ctx, key, t.consistency)
 	return Record(row), ok, public(err)
 }
 
@@ -79,7 +90,7 @@ func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err err
 // [errors.ErrUnsupported].
 func (t *Table) Scan(ctx context.Context, keys KeyRange) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		for r, err := range t.rows.Scan(ctx, keys.internal()) {
+		for r, err := range t.rows.Scan(ctx, keys.internal(), t.consistency) {
 			if !yield(Record(r), public(err)) {
 				return
 			}
@@ -127,6 +138,6 @@ func ExpiresAt(t time.Time) Header { return table.ExpiresAt(base.UnixMillis(t)) 
 // newTables returns the set that serves the reads of the Log's tables.
 func (l *Log) newTables() *table.Set {
 	return table.NewSet(table.Options{Calls: l.calls, Catalog: l.catalog, Clock: l.cfg.Clock, Guard: l.clock, Logger: l.cfg.Logger, Labels: &l.labels,
-		Memory: l.memory, View: l.backend.Rows,
+		Memory: l.memory, View: l.backend.Rows, StaleView: l.backend.StaleRows,
 		ReadAt: l.readAt, Fetched: l.metrics.fetch.Fetched, Delivered: l.metrics.fetch.Delivered})
 }

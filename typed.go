@@ -323,6 +323,11 @@ func (t *TypedTable[K, V]) Untyped() *Table { return t.table }
 // Topic returns the table's topic, whose records are the changes of the rows.
 func (t *TypedTable[K, V]) Topic() *TypedTopic[K, V] { return t.topic }
 
+// AllowStale returns the same table with reads that can miss recent writes; see [Table.AllowStale].
+func (t *TypedTable[K, V]) AllowStale() *TypedTable[K, V] {
+	return &TypedTable[K, V]{t.table.AllowStale(), t.topic}
+}
+
 // Get returns the value for key, or the zero value and false if there is no such row; see
 // [Table.Get].
 func (t *TypedTable[K, V]) Get(ctx context.Context, key K) (value V, ok bool, err error) {

@@ -66,6 +66,19 @@ func BenchmarkKeyValue(b *testing.B) { benchKeyValue(b, 1) }
 // nodes.
 func BenchmarkClusterKeyValue(b *testing.B) { benchKeyValue(b, clusterNodes) }
 
+// BenchmarkClusterStaleGet is the get of BenchmarkClusterKeyValue with Table.AllowStale.
+func BenchmarkClusterStaleGet(b *testing.B) {
+	b.Run("callers=1/system=leat", func(b *testing.B) {
+		raiseProcs(b, clusterNodes)
+		store := openLeatStore(b, clusterNodes)
+		for i := range store {
+			store[i].rows = store[i].rows.AllowStale()
+		}
+		benchGet(b, store, 1)
+		b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "ops/s")
+	})
+}
+
 func benchKeyValue(b *testing.B, nodes int) {
 	for _, op := range []struct {
 		name string

@@ -190,6 +190,7 @@ func tables() []table {
 			standaloneRow("`Process`, records/s", process, rate),
 			standaloneRow("`Process`: CPU of all nodes, us per record", process, "cpu-ns/op").dividedBy(1e3),
 			standaloneRow("`Table.Get`, one caller, rows/s", kvGet, operations),
+			newRow("… with `AllowStale`", staleGet, operations).against("standalone", kvGet, operations),
 			newRow("`Table.Get`, 64 callers, rows/s", "Cluster"+kvGet64, operations),
 			standaloneRow("increment one row, one caller, updates/s", kvIncrement1, operations),
 			newRow("increment one row, one caller on each node, updates/s", "Cluster"+kvIncrement3, operations).

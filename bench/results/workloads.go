@@ -59,6 +59,7 @@ const (
 
 	kvGet         = "KeyValue/op=get/callers=1"
 	kvGet64       = "KeyValue/op=get/callers=64"
+	staleGet      = "ClusterStaleGet/callers=1"
 	kvPut1        = "KeyValue/op=put/callers=1"
 	kvPut64       = "KeyValue/op=put/callers=64"
 	kvIncrement1  = "KeyValue/op=increment/callers=1"
@@ -98,7 +99,7 @@ func workloads() []workload {
 
 		{name: "tables/update-64", rounds: 3, benchtime: "15000x", benchmarks: onLeat(update64)},
 		{name: "tables/process", rounds: 3, benchtime: "200000x", benchmarks: onLeat(process, "Cluster"+process)},
-		{name: "tables/cluster-update", rounds: 3, benchtime: "1s", benchmarks: onLeat("Cluster"+kvGet, "Cluster"+kvGet64, "Cluster"+update64, "Cluster"+queueInTx)},
+		{name: "tables/cluster-update", rounds: 3, benchtime: "1s", benchmarks: onLeat("Cluster"+kvGet, staleGet, "Cluster"+kvGet64, "Cluster"+update64, "Cluster"+queueInTx)},
 		{name: "tables/hot-row", rounds: 3, benchtime: "1s", benchmarks: append(
 			onLeat("Cluster"+kvIncrement1, "Cluster"+kvIncrement3), on("Cluster"+kvIncrement64, "leat", "jetstream")...)},
 		{name: "tables/get", rounds: 1, benchtime: "500000x", benchmarks: onLeat(getWarm, getCold)},

@@ -33,6 +33,11 @@ func (h *partitionHandle) Row(ctx context.Context, key []byte) (store.Row, bool,
 	return h.parts.Tables.Row(ctx, h.Partition, key)
 }
 
+// StaleRow implements engine.Partition.
+func (h *partitionHandle) StaleRow(ctx context.Context, key []byte) (store.Row, bool, error) {
+	return h.parts.Tables.StaleRow(ctx, h.Partition, key)
+}
+
 // Trim implements engine.Partition.
 func (h *partitionHandle) Trim(ctx context.Context, to base.Offset) (store.TrimStats, error) {
 	return h.parts.Cleaner.Trim(ctx, h.Partition, to)

@@ -20,6 +20,8 @@ type Committer interface {
 	// every write acknowledged before the call. Otherwise it may lag, and the caller must have
 	// Commit validate its reads.
 	Rows(ctx context.Context, current bool) (Rows, error)
+	// StaleRows is Rows with the guarantees of leat.Table.AllowStale.
+	StaleRows(ctx context.Context) (Rows, error)
 	// ReadTx starts a read-only transaction.
 	ReadTx(ctx context.Context, w Waiter) ReadTx
 	// AwaitRetry backs off before a retry after store.ErrRowChanged. tries is the number of

@@ -28,6 +28,8 @@ type Partition interface {
 	Info(ctx context.Context) (Info, error)
 	// Row returns the latest row for a key, if the partition belongs to a table.
 	Row(ctx context.Context, key []byte) (r store.Row, ok bool, err error)
+	// StaleRow is Row with the guarantees of leat.Table.AllowStale.
+	StaleRow(ctx context.Context, key []byte) (r store.Row, ok bool, err error)
 	// Opened returns the local replica if it is already open, else nil.
 	Opened() *store.Partition
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 	"github.com/leatlog/leat/kafka"
 )
@@ -38,13 +39,13 @@ func (b *backend) readPage(ctx context.Context, req *tableapi.Request, page *tab
 	case tableapi.Check:
 		page.SetKeyShape(topic.Given().KeyShape())
 	case tableapi.Get:
-		r, ok, err := t.Get(ctx, req.Key)
+		r, ok, err := t.Get(ctx, req.Key, table.Current)
 		if ok {
 			_, err = add(r)
 		}
 		return err
 	case tableapi.Scan:
-		for r, err := range t.Scan(ctx, store.KeyRange{From: req.From, To: req.To, Reverse: req.Reverse}) {
+		for r, err := range t.Scan(ctx, store.KeyRange{From: req.From, To: req.To, Reverse: req.Reverse}, table.Current) {
 			if err != nil {
 				return err
 			}

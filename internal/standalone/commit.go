@@ -22,6 +22,9 @@ func (e *Engine) Rows(ctx context.Context, _ bool) (engine.Rows, error) {
 	return rows{e.Store.RowView(), ctx}, nil
 }
 
+// StaleRows implements engine.Committer. The only replica never lags.
+func (e *Engine) StaleRows(ctx context.Context) (engine.Rows, error) { return e.Rows(ctx, true) }
+
 // AwaitRetry implements engine.Committer. The conflicting write is complete, or Commit has waited for it.
 func (e *Engine) AwaitRetry(ctx context.Context, _ int) error { return ctx.Err() }
 

@@ -188,6 +188,11 @@ func (p *partition) Row(ctx context.Context, key []byte) (store.Row, bool, error
 	return r.RowContext(ctx, key)
 }
 
+// StaleRow implements engine.Partition. The only replica never lags.
+func (p *partition) StaleRow(ctx context.Context, key []byte) (store.Row, bool, error) {
+	return p.Row(ctx, key)
+}
+
 // get returns fn's result, or the zero value if the partition cannot be opened. Callers have
 // already opened the partition or requested its bounds.
 func get[T any](p *partition, fn func(*store.Partition) T) (v T) {

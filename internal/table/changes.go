@@ -135,7 +135,7 @@ func (f *changeFeed) scan(ctx context.Context, from Position) error {
 	} else if from.scanning {
 		rest.From = []byte(from.lastKey + "\x00")
 	}
-	for r, err := range f.t.scan(ctx, rest, &f.t.set.readAhead) {
+	for r, err := range f.t.scan(ctx, rest, Current, &f.t.set.readAhead) {
 		if err != nil {
 			return err
 		}

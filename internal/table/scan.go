@@ -11,14 +11,14 @@ import (
 )
 
 // Scan iterates over a snapshot of the rows in a key range, whose bounds it retains. An error ends the iteration.
-func (t *Table) Scan(ctx context.Context, keys store.KeyRange) iter.Seq2[engine.Record, error] {
-	return t.scan(ctx, keys, nil)
+func (t *Table) Scan(ctx context.Context, keys store.KeyRange, c Consistency) iter.Seq2[engine.Record, error] {
+	return t.scan(ctx, keys, c, nil)
 }
 
 // scan is Scan. If budget is not nil, it limits the rows that are read ahead.
-func (t *Table) scan(ctx context.Context, keys store.KeyRange, budget *readAhead) iter.Seq2[engine.Record, error] {
+func (t *Table) scan(ctx context.Context, keys store.KeyRange, c Consistency, budget *readAhead) iter.Seq2[engine.Record, error] {
 	return func(yield func(engine.Record, error) bool) {
-		s, err := t.newScan(ctx, keys, budget)
+		s, err := t.newScan(ctx, keys, c, budget)
 		if err != nil {
 			yield(engine.Record{}, err)
 			return
@@ -41,13 +41,13 @@ type rowIterator interface {
 	Close()
 }
 
-func (t *Table) newScan(ctx context.Context, keys store.KeyRange, budget *readAhead) (*scan, error) {
+func (t *Table) newScan(ctx context.Context, keys store.KeyRange, c Consistency, budget *readAhead) (*scan, error) {
 	gate := t.set.opts.Calls
 	if err := gate.Begin(ctx); err != nil {
 		return nil, err
 	}
 	defer gate.End()
-	snapshot, err := t.Snapshot(ctx)
+	snapshot, err := t.snapshot(ctx, c)
 	if err != nil {
 		return nil, err
 	}

@@ -24,13 +24,19 @@ type Snapshot struct {
 }
 
 // Snapshot takes a snapshot. The caller must have entered Options.Calls for this call and those of the snapshot.
-func (t *Table) Snapshot(ctx context.Context) (*Snapshot, error) {
+func (t *Table) Snapshot(ctx context.Context) (*Snapshot, error) { return t.snapshot(ctx, Current) }
+
+func (t *Table) snapshot(ctx context.Context, c Consistency) (*Snapshot, error) {
 	parts, err := t.open()
 	if err != nil {
 		return nil, err
 	}
 	s := &Snapshot{Newest: make([]base.Offset, len(parts)), t: t, parts: parts, expiry: t.startExpiryCheck()}
-	s.view, err = t.set.opts.View(ctx, true)
+	if c == Stale {
+		s.view, err = t.set.opts.StaleView(ctx)
+	} else {
+		s.view, err = t.set.opts.View(ctx, true)
+	}
 	if err != nil {
 		return nil, t.MapError(err)
 	}

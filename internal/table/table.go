@@ -35,8 +35,9 @@ type Options struct {
 	Logger  *slog.Logger
 	Labels  *goroutine.Labels
 	Memory  memory.Budget
-	// View is engine.Committer.Rows.
-	View func(ctx context.Context, current bool) (engine.Rows, error)
+	// View is engine.Committer.Rows, and StaleView engine.Committer.StaleRows.
+	View      func(ctx context.Context, current bool) (engine.Rows, error)
+	StaleView func(ctx context.Context) (engine.Rows, error)
 	// ReadAt yields, for each partition that has one, the first record at or after the given offset, whether or
 	// not it is committed.
 	ReadAt func(ctx context.Context, offsets map[*catalog.Partition]base.Offset) iter.Seq2[engine.Record, error]
@@ -151,8 +152,16 @@ func (t *Table) MapError(err error) error {
 	return t.Topic.MapError(err)
 }
 
+// Consistency selects the guarantees of a read.
+type Consistency int8
+
+const (
+	Current Consistency = iota // as for leat.Table.Get
+	Stale                      // as for leat.Table.AllowStale
+)
+
 // Get returns the row for key, or false if there is none.
-func (t *Table) Get(ctx context.Context, key []byte) (r engine.Record, ok bool, err error) {
+func (t *Table) Get(ctx context.Context, key []byte, c Consistency) (r engine.Record, ok bool, err error) {
 	if err := t.set.opts.Calls.Begin(ctx); err != nil {
 		return r, false, err
 	}
@@ -162,7 +171,12 @@ func (t *Table) Get(ctx context.Context, key []byte) (r engine.Record, ok bool, 
 		return r, false, err
 	}
 	check := t.startExpiryCheck()
-	row, ok, err := p.At.Row(ctx, key)
+	var row store.Row
+	if c == Stale {
+		row, ok, err = p.At.StaleRow(ctx, key)
+	} else {
+		row, ok, err = p.At.Row(ctx, key)
+	}
 	if err != nil || !ok || check.Expired(t, &row) {
 		return r, false, p.MapError(err)
 	}

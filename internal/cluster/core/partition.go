@@ -253,7 +253,7 @@ func (p *Partition) Current(ctx context.Context) *store.Partition {
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpMax)
 	defer cancel()
-	if p.c.Abandoned.Wait(ctx, p.Shard) != nil || sh.Raft.ReadIndex(ctx) != nil {
+	if p.c.Abandoned.Wait(ctx, p.Shard) != nil || sh.confirm(ctx) != nil {
 		return nil
 	}
 	return p.Complete()

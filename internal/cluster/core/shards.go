@@ -24,6 +24,7 @@ type Shard struct {
 	wake chan struct{} // capacity 1; see Kick
 	// applied is the last term in which this node, as leader, had applied all earlier entries.
 	applied atomic.Uint64
+	recency recency
 }
 
 // NewShard returns the Shard of a replica that has started.

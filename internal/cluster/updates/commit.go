@@ -89,9 +89,12 @@ func NewCommitter(c *core.Core, o Options) *Committer {
 // ReleaseTurns ends the turns that this node keeps for reuse, when it closes.
 func (cm *Committer) ReleaseTurns() { cm.kept.Close() }
 
-// Wait waits for the aborts and releases of turns that continue in the background. They end soon after
+// Wait waits for the aborts, releases of turns and confirmations that continue in the background. They end soon after
 // the core is canceled.
-func (cm *Committer) Wait() { cm.tasks.Wait() }
+func (cm *Committer) Wait() {
+	cm.tasks.Wait()
+	cm.tables.tasks.Wait()
+}
 
 // updateRetryTimeout is how long an Update is retried while nodes that it needs are unreachable
 // (delivery.timeout.ms).

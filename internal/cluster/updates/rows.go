@@ -18,12 +18,13 @@ import (
 )
 
 // Rows are read from the local replica once it has caught up, and otherwise from the leader. Only
-// the first attempt of an update reads a replica that may lag: the leader validates those reads at
-// the commit.
+// two reads use a replica that may lag: a stale read, and the first attempt of an update, whose reads the
+// leader validates at the commit.
 
 // Tables reads rows and validates reads, in local replicas or at the leaders.
 type Tables struct {
-	core *core.Core
+	core  *core.Core
+	tasks core.Tasks
 }
 
 // NewTables returns the node's Tables, and registers the calls that it serves.
@@ -41,6 +42,7 @@ type rows struct {
 	tables  *Tables
 	ctx     context.Context
 	current bool
+	stale   bool // for StaleRows
 	// views holds a view for each shard that was read; nil if the leader is read instead.
 	views map[base.ShardID]*store.RowView
 	// newest caches Newest for partitions read from another node.
@@ -54,6 +56,13 @@ func (cm *Committer) Rows(ctx context.Context, current bool) (engine.Rows, error
 	return cm.tables.newRows(ctx, current), nil
 }
 
+// StaleRows implements engine.Committer.
+func (cm *Committer) StaleRows(ctx context.Context) (engine.Rows, error) {
+	r := cm.tables.newRows(ctx, false)
+	r.stale = true
+	return r, nil
+}
+
 func (tb *Tables) newRows(ctx context.Context, current bool) *rows {
 	return &rows{tables: tb, ctx: ctx, current: current, views: make(map[base.ShardID]*store.RowView), newest: make(map[*core.Partition]base.Offset)}
 }
@@ -63,7 +72,7 @@ func (tb *Tables) newRows(ctx context.Context, current bool) *rows {
 func (r *rows) viewFor(p *core.Partition) (*store.RowView, *store.Partition) {
 	v, chosen := r.views[p.Shard]
 	if !chosen {
-		if r.current && p.Current(r.ctx) != nil || !r.current && !p.Bypassed() && p.Complete() != nil {
+		if r.readsLocally(p) {
 			v = r.tables.core.Store.RowView()
 		}
 		r.views[p.Shard] = v
@@ -73,6 +82,17 @@ func (r *rows) viewFor(p *core.Partition) (*store.RowView, *store.Partition) {
 		return nil, nil
 	}
 	return v, stored
+}
+
+// readsLocally reports whether the local replica is new enough for this view. It may wait for the replica.
+func (r *rows) readsLocally(p *core.Partition) bool {
+	switch {
+	case r.current:
+		return p.Current(r.ctx) != nil
+	case r.stale:
+		return p.Recent(r.ctx, &r.tables.tasks) != nil
+	}
+	return !p.Bypassed() && p.Complete() != nil
 }
 
 // Row implements engine.Rows.
@@ -176,7 +196,17 @@ func (r *rows) Close() (err error) {
 
 // Row is engine.Partition.Row for p.
 func (tb *Tables) Row(ctx context.Context, p *core.Partition, key []byte) (store.Row, bool, error) {
-	if stored := p.Current(ctx); stored != nil {
+	return tb.row(ctx, p, p.Current(ctx), key)
+}
+
+// StaleRow is engine.Partition.StaleRow for p.
+func (tb *Tables) StaleRow(ctx context.Context, p *core.Partition, key []byte) (store.Row, bool, error) {
+	return tb.row(ctx, p, p.Recent(ctx, &tb.tasks), key)
+}
+
+// row reads a row from the local replica, or from the leader if stored is nil or is being replaced.
+func (tb *Tables) row(ctx context.Context, p *core.Partition, stored *store.Partition, key []byte) (store.Row, bool, error) {
+	if stored != nil {
 		row, ok, err := stored.Row(key)
 		if err == nil || !core.IsReplicaUnavailable(err) {
 			return row, ok, err
@@ -258,6 +288,9 @@ func (tb *Tables) pageOfLeader(ctx context.Context, p *core.Partition, req rowsR
 		page, err = rpc.Ask[rowsReply](ctx, tb.core.Transport, tb.core.RaftAddr(node), rpc.KindRows, req)
 		return p.CallError(err)
 	})
+	if err == nil {
+		p.NoteLeaderRead()
+	}
 	return page, err
 }
 

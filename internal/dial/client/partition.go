@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -132,7 +133,19 @@ func neverLower(ctx context.Context, infos map[*partition]*engine.Info) {
 }
 
 func (p *partition) Row(ctx context.Context, key []byte) (store.Row, bool, error) {
-	r, err := callAt(ctx, p, protocol.Get, key)
+	return p.get(ctx, protocol.Get, key)
+}
+
+func (p *partition) StaleRow(ctx context.Context, key []byte) (store.Row, bool, error) {
+	row, ok, err := p.get(ctx, protocol.GetStale, key)
+	if errors.Is(err, errors.ErrUnsupported) { // an older server; the current row is as good
+		return p.Row(ctx, key)
+	}
+	return row, ok, err
+}
+
+func (p *partition) get(ctx context.Context, op protocol.Op[protocol.At[[]byte], *store.Row], key []byte) (store.Row, bool, error) {
+	r, err := callAt(ctx, p, op, key)
 	if err == nil {
 		err = p.c.catchUp(ctx)
 	}

@@ -21,6 +21,7 @@ type rows struct {
 	c       *Client
 	ctx     context.Context
 	current bool
+	stale   bool          // for StaleRows, until the server turns out not to support it
 	attempt int           // of a read-only transaction; otherwise 0
 	view    *session.Call // keeps the server's view, or is nil
 	epoch   uint64        // of the attempt's first read, or 0
@@ -36,6 +37,11 @@ var (
 // Rows implements engine.Committer.
 func (c *Client) Rows(ctx context.Context, current bool) (engine.Rows, error) {
 	return &rows{c: c, ctx: ctx, current: current}, nil
+}
+
+// StaleRows implements engine.Committer.
+func (c *Client) StaleRows(ctx context.Context) (engine.Rows, error) {
+	return &rows{c: c, ctx: ctx, current: true, stale: true}, nil
 }
 
 // ReadTx implements engine.Committer. The server does the waiting.
@@ -95,13 +101,20 @@ func (v *rows) read(in engine.Partition, q protocol.ReadRequest) (r protocol.Rea
 	for {
 		view := cmp.Or(v.view, &session.Call{})
 		q.View = view.ID
-		p, err := start(v.ctx, v.c, protocol.Read, view.Epoch, q)
+		op := protocol.Read
+		if v.stale {
+			op = protocol.ReadStale
+		}
+		p, err := start(v.ctx, v.c, op, view.Epoch, q)
 		if err == nil {
 			r, err = p.wait(v.ctx)
 		}
 		switch {
 		case session.Ended(err):
 			v.view, v.torn = nil, v.epoch != 0
+			continue
+		case v.stale && errors.Is(err, errors.ErrUnsupported): // an older server; current rows are as good
+			v.stale = false
 			continue
 		case err == nil:
 			p.Reply = nil // the call lives as long as the view

@@ -33,17 +33,24 @@ const (
 )
 
 func (s *Server) handleTransactions() {
-	onPartition(s, protocol.Get, aclRead, func(c *call, p *catalog.Partition, key []byte) (*store.Row, error) {
-		row, ok, err := p.At.Row(c.Ctx, key)
+	onPartition(s, protocol.Get, aclRead, getWith(engine.Partition.Row))
+	onPartition(s, protocol.GetStale, aclRead, getWith(engine.Partition.StaleRow))
+	handle(s, protocol.Read, func(c *call, q *protocol.ReadRequest) (protocol.ReadReply, error) { return c.read(q, false) })
+	handle(s, protocol.ReadStale, func(c *call, q *protocol.ReadRequest) (protocol.ReadReply, error) { return c.read(q, true) })
+	handle(s, protocol.Validate, (*call).validate)
+	handle(s, protocol.TakeTurn, (*call).keepTurn)
+	handle(s, protocol.Commit, (*call).commit)
+}
+
+// getWith returns a handler that looks up one row.
+func getWith(get func(engine.Partition, context.Context, []byte) (store.Row, bool, error)) func(*call, *catalog.Partition, []byte) (*store.Row, error) {
+	return func(c *call, p *catalog.Partition, key []byte) (*store.Row, error) {
+		row, ok, err := get(p.At, c.Ctx, key)
 		if !ok {
 			return nil, err
 		}
 		return &row, err
-	})
-	handle(s, protocol.Read, (*call).read)
-	handle(s, protocol.Validate, (*call).validate)
-	handle(s, protocol.TakeTurn, (*call).keepTurn)
-	handle(s, protocol.Commit, (*call).commit)
+	}
 }
 
 func (c *call) keepTurn(q *protocol.TurnRequest) (bool, error) {

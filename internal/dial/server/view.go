@@ -87,7 +87,7 @@ func (s *Server) openTables() {
 	s.opened.Store(version)
 }
 
-func (c *call) read(q *protocol.ReadRequest) (r protocol.ReadReply, err error) {
+func (c *call) read(q *protocol.ReadRequest, stale bool) (r protocol.ReadReply, err error) {
 	if q.View == 0 && c.Kept(0) == nil { // unless the call runs again
 		if err := c.newView(q.Attempt != 0); err != nil {
 			return r, err
@@ -100,7 +100,7 @@ func (c *call) read(q *protocol.ReadRequest) (r protocol.ReadReply, err error) {
 	defer v.done()
 	p, err := c.partition(aclRead, q.In)
 	if err == nil {
-		err = v.prepare(p, q)
+		err = v.prepare(p, q, stale)
 	}
 	if err != nil {
 		return r, err
@@ -135,7 +135,7 @@ func (c *call) read(q *protocol.ReadRequest) (r protocol.ReadReply, err error) {
 }
 
 // prepare starts the attempt of a read if necessary, and accounts for what a cluster remembers about the read.
-func (v *view) prepare(p *catalog.Partition, q *protocol.ReadRequest) (err error) {
+func (v *view) prepare(p *catalog.Partition, q *protocol.ReadRequest, stale bool) (err error) {
 	c := v.owner
 	if q.Attempt != v.attempt {
 		v.endAttempt()
@@ -143,10 +143,13 @@ func (v *view) prepare(p *catalog.Partition, q *protocol.ReadRequest) (err error
 	v.attempt = q.Attempt
 	if v.rows == nil {
 		c.openTables()
-		if v.tx != nil {
+		switch {
+		case v.tx != nil:
 			v.rows, err = v.tx.Begin()
 			v.began = time.Now()
-		} else {
+		case stale:
+			v.rows, err = c.Engine.StaleRows(c.Ctx)
+		default:
 			v.rows, err = c.Engine.Rows(c.Ctx, q.Current)
 		}
 	}

@@ -197,7 +197,7 @@ func (s *Service) List(ctx context.Context, after string) (page []queueapi.Sched
 		return nil, "", err
 	}
 	size := 0
-	for stored, err := range t.Scan(ctx, store.KeyRange{From: append([]byte(after), 0)}) {
+	for stored, err := range t.Scan(ctx, store.KeyRange{From: append([]byte(after), 0)}, table.Current) {
 		if err != nil {
 			return nil, "", err
 		} else if size >= pageBytes {

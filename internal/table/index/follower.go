@@ -169,7 +169,7 @@ func (r *logReader) readPartition(ctx context.Context, p *catalog.Partition, thr
 		case <-stalled.C:
 			// A reader waits silently for a table that was deleted, a commit that has failed, or a server that is gone.
 			// So the query fails as soon as a lookup would.
-			_, _, err := r.follower.table.Get(ctx, []byte{})
+			_, _, err := r.follower.table.Get(ctx, []byte{}, table.Current)
 			if err = cmp.Or(opts.Failure(), err); err != nil && ctx.Err() == nil {
 				return err
 			}

@@ -95,6 +95,8 @@ func samples(t testing.TB) []sample {
 		sampleOf(protocol.Get, at("rows", keys.From), readRows),
 		sampleOf(protocol.Read, protocol.ReadRequest{Kind: protocol.ReadLast, In: ref("in")}, readIn),
 		sampleOf(protocol.Read, protocol.ReadRequest{View: viewCall, Attempt: 1, Kind: protocol.ReadRows, In: ref("rows"), Keys: keys, RowsMax: 1}, readRows),
+		sampleOf(protocol.GetStale, at("rows", keys.From), readRows),
+		sampleOf(protocol.ReadStale, protocol.ReadRequest{Kind: protocol.ReadLast, In: ref("in")}, readIn),
 		sampleOf(protocol.Validate, viewCall),
 		sampleOf(protocol.TakeTurn, protocol.TurnRequest{Claim: list(at("rows", protocol.Span{}), at("rows", protocol.Span{From: keys.From, To: keys.To, Write: true}))}, readRows, writeRows),
 		sampleOf(protocol.Commit, protocol.CommitRequest{Batches: put, Ranges: list(at("rows", store.RangeCondition{Newest: -1, Keys: list(keys)}))}, readRows, writeRows),
