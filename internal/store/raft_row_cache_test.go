@@ -4,10 +4,15 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // requireLookupsMatchScans compares a view's lookups, which use the cache, with its scans, which do not.
@@ -29,6 +34,24 @@ func requireLookupsMatchScans(t *testing.T, v *RowView, p *Partition, keys ...st
 		}
 	}
 	return hits
+}
+
+// requireRowsMatchScans compares the results of Partition.Row, which uses and fills the cache, with scans.
+func requireRowsMatchScans(t *testing.T, p *Partition, keys ...string) {
+	t.Helper()
+	v := p.store.RowView()
+	defer func() { require.NoError(t, v.Close()) }()
+	for _, key := range keys {
+		want, err := readRows(v, p, []byte(key), []byte(key+"\x00"))
+		require.NoError(t, err)
+		var got []kv
+		row, ok, err := p.Row([]byte(key))
+		require.NoError(t, err)
+		if ok {
+			got = []kv{{key, string(row.Value), row.Offset}}
+		}
+		require.Equal(t, want, got)
+	}
 }
 
 func TestReplicatedRowCacheServesOldViews(t *testing.T) {
@@ -68,8 +91,10 @@ func TestReplicatedRowCacheServesOldViews(t *testing.T) {
 				require.NoError(t, err)
 				_, _, err = a.Append(AppendCommand{Partition: 7, Position: r.last + 1, Batch: x.Batch, Header: x.Header})
 				require.NoError(t, err)
+				requireRowsMatchScans(t, p, key)
 				require.NoError(t, a.Discard())
 			}
+			requireRowsMatchScans(t, p, keys[rng.IntN(len(keys))])
 			if views = append(views, r.s.RowView()); len(views) > 4 {
 				require.NoError(t, views[0].Close())
 				views = views[1:]
@@ -99,5 +124,37 @@ func TestReplicatedRowCacheAfterRaftSnapshot(t *testing.T) {
 	require.NoError(t, r.s.InstallShard(16, applied))
 	for _, v := range []*RowView{before, r.s.RowView()} {
 		require.Zero(t, requireLookupsMatchScans(t, v, r.partition(7), "a", "b"))
+	}
+	requireRowsMatchScans(t, r.partition(7), "a", "b")
+	require.Equal(t, 2, requireLookupsMatchScans(t, r.s.RowView(), r.partition(7), "a", "b"))
+}
+
+// A reader misses the cache, and reads a row while an Apply changes it. It must not cache the old value.
+func TestReplicatedRowCacheBesideAnApply(t *testing.T) {
+	t.Parallel()
+	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r.createTable(7)
+	p, keys := r.partition(7), numbered(0, 2000)
+	var current atomic.Int32
+	var reader errgroup.Group
+	reader.Go(func() (err error) {
+		for i := current.Load(); i >= 0 && err == nil; i = current.Load() {
+			r.s.rows.cache.Forget(0)
+			_, _, err = p.Row([]byte(keys[i]))
+			for current.Load() == i && p.HighWatermark() > base.Offset(i) { // keeps what it has cached
+				runtime.Gosched()
+			}
+			runtime.Gosched()
+		}
+		return err
+	})
+	defer func() {
+		current.Store(-1)
+		require.NoError(t, reader.Wait())
+	}()
+	for i, key := range keys {
+		current.Store(int32(i))
+		r.put(7, key, "new")
+		requireRowsMatchScans(t, p, key)
 	}
 }

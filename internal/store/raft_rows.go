@@ -493,11 +493,12 @@ func (a *Apply) eachPendingRow(p *Partition, producer int64, fn func(pendingRow)
 	return nil
 }
 
-// The row cache holds the committed rows of a replicated partition that updates have read, so that
-// neither the function nor the validation on each replica has to read the database again.
+// The row cache holds the committed rows of a replicated partition that updates or Partition.Row have read, so that
+// neither the next lookup nor the validation on each replica has to read the database again.
 //
-//   - Only an Apply writes these entries, so each is the latest version of its row.
-//   - Their clock is the partition's RowsState.Changed, which a RowView finds in its snapshot.
+//   - These entries are written only with shard.mu held, and each is the latest version of its row.
+//   - Their clock is the partition's RowsState.Changed, which a RowView finds in its snapshot. It is above
+//     the high watermark only until the Apply that has changed the row is published.
 //   - Their keys start with partitionRows.cacheID. Reloading the partition, after a discarded Apply or a
 //     Raft snapshot, therefore hides all earlier entries.
 //   - Trims and compaction leave them alone, because they remove only rows that already count as absent.
@@ -520,6 +521,30 @@ func (v *RowView) cachedReplicatedRow(p *Partition, key []byte) (row []byte, ok 
 	}
 	var buf [keys.RowLen + 64]byte
 	return v.s.rows.cache.Get(nil, r.appendCacheKey(buf[:0], key), uint64(v.changed[p]), r.cacheGeneration.Load())
+}
+
+// newestReplicatedRow is newestRow for a replicated partition. The result is empty if there is no row.
+func (p *Partition) newestReplicatedRow(key []byte) ([]byte, error) {
+	importing := p.sh.importing() // before p.rows, as in cachedReplicatedRow
+	r, published, cache := p.rows.Load(), p.hw.Load(), &p.store.rows.cache
+	if importing || r == nil {
+		return p.storedRow(key)
+	}
+	var buf [keys.RowLen + 64]byte
+	cacheKey := r.appendCacheKey(buf[:0], key[keys.RowLen:])
+	if row, ok := cache.Get(key[len(key):], cacheKey, uint64(published), r.cacheGeneration.Load()); ok {
+		return row, nil
+	}
+	row, err := p.storedRow(key)
+	// An Apply may have changed the row since the read, or be about to. The row is certain to be the latest only if
+	// no Apply runs now, and none has changed a row since the high watermark was loaded.
+	if err == nil && p.sh.mu.TryLock() {
+		defer p.sh.mu.Unlock()
+		if !p.sh.importing() && p.rows.Load() == r && int64(r.Changed) <= published {
+			cache.Put(cacheKey, row, uint64(r.Changed))
+		}
+	}
+	return row, err
 }
 
 // rowVersion returns the version of a committed row, including the writes of the Apply.

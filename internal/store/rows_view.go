@@ -353,34 +353,40 @@ func (p *Partition) RowContext(ctx context.Context, key []byte) (r Row, ok bool,
 
 // newestRow returns the encoded row currently stored under key. It may use key's spare capacity.
 func (p *Partition) newestRow(key []byte) (v []byte, ok bool, err error) {
+	if p.sh != nil {
+		v, err = p.newestReplicatedRow(key)
+		return v, len(v) > 0, err
+	}
 	s := p.store
 	clock := s.rows.clock.Load()
-	v = key[len(key):]
-	if p.sh == nil {
-		v, ok = s.rows.cache.Get(v, key, clock, p.cached())
-		if ok {
-			return v, len(v) > 0, nil
-		}
+	v, ok = s.rows.cache.Get(key[len(key):], key, clock, p.cached())
+	if ok {
+		return v, len(v) > 0, nil
 	}
-	imports := p.imports()
-	found, closer, err := s.db.Get(key)
-	if imports%2 == 1 || p.imports() != imports { // an import overlapped the read, so the result may be inconsistent
-		if err == nil {
-			err = closer.Close()
-		}
-		return nil, false, errors.Join(ErrShardImporting, err)
-	}
+	v, err = p.storedRow(key)
 	if err == nil {
-		v = append(v, found...)
-		err = closer.Close()
-	}
-	if err != nil && !errors.Is(err, pebble.ErrNotFound) {
-		return nil, false, p.readRowsError(s.readError("a row", err))
-	}
-	if p.sh == nil {
 		s.rows.cache.Add(key, v, clock)
 	}
-	return v, err == nil, nil
+	return v, len(v) > 0, err
+}
+
+// storedRow is newestRow without the cache. The result is empty if there is no row.
+func (p *Partition) storedRow(key []byte) (v []byte, err error) {
+	imports := p.imports()
+	found, closer, err := p.store.db.Get(key)
+	if err == nil {
+		v = append(key[len(key):], found...)
+		err = closer.Close()
+	} else if errors.Is(err, pebble.ErrNotFound) {
+		err = nil
+	}
+	if imports%2 == 1 || p.imports() != imports { // an import overlapped the read, so the result may be inconsistent
+		return nil, errors.Join(ErrShardImporting, err)
+	}
+	if err != nil {
+		return nil, p.readRowsError(p.store.readError("a row", err))
+	}
+	return v, nil
 }
 
 // Rows reads in pages, limited by rows, bytes and skipped deleted rows, so that a slow caller holds
