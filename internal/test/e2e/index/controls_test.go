@@ -17,7 +17,7 @@ import (
 func TestEachRuleIsNeeded(t *testing.T) {
 	testenv.SoakOnly(t, "it compiles leat once for each rule")
 	for _, c := range []struct{ test, file, rule, without string }{
-		{"TestQueryWaitsForAnOpenTransaction", "table/index/follower.go", "p.At.Reader(wake, fetchBytes, true)\n", "p.At.Reader(wake, fetchBytes, true)\nif first, open := log.Unstable(); open && at.next <= first { defer func() { at.next = through + 1 }(); through = first - 1 }\n"},
+		{"TestQueryWaitsForAnOpenTransaction", "table/index/follower.go", "p.At.Reader(wake, fetchBytes, true)\n", "p.At.Reader(wake, fetchBytes, true)\nif first, open := log.Unstable(); open && at.next <= first { end := through + 1; defer func() { at.next = end }(); through = first - 1 }\n"},
 		{"TestIndexIsAheadOfTheSnapshot", "table/index/state.go", "if replaced.end <= newest[n] {", "if true {"},
 		{"TestRecordIsOlderThanTheSnapshotButItsMarkerIsNot", "table/index/follower.go", "if in.Transactional {", "if false {"},
 		{"TestMarkerIsBeyondTheFetchOfADialedLog", "table/index/follower.go", "max(fetch.HighWatermark, log.HighWatermark())", "fetch.HighWatermark"},
@@ -40,7 +40,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, os.WriteFile(changed, []byte(strings.Replace(string(source), c.rule, c.without, 1)), 0o600))
 			require.NoError(t, os.WriteFile(overlay, replace, 0o600))
-			out, _ := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-overlay", overlay, "-run", "^"+c.test+"$", ".").CombinedOutput()
+			out, _ := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-timeout", "1m", "-overlay", overlay, "-run", "^"+c.test+"$", ".").CombinedOutput()
 			require.Contains(t, string(out), "--- FAIL: "+c.test)
 		})
 	}
