@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"log/slog"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -111,4 +112,39 @@ func TestWrittenBytesDuringWrite(t *testing.T) {
 	}
 	require.NoError(t, l.Close())
 	require.Equal(t, []uint64{0, maxBufferedBytes}, during)
+}
+
+// descriptorCounter counts the calls of Fd, which only diskfs.StartWriteBack makes.
+type descriptorCounter struct {
+	vfs.File
+	calls int
+}
+
+func (f *descriptorCounter) Fd() uintptr {
+	f.calls++
+	return f.File.Fd()
+}
+
+func TestWriteBackStartsBeforeSync(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has sync_file_range")
+	}
+	l, err := Open(vfs.Default, t.TempDir(), 64<<20, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, l.Close()) }()
+	write := func(batches int) {
+		for range batches {
+			_, err := l.Write(make([]byte, writeBackBytes/2))
+			require.NoError(t, err)
+		}
+	}
+	write(1)
+	file := &descriptorCounter{File: l.file}
+	l.file = file
+	write(4)
+	require.Equal(t, 2, file.calls)
+
+	require.NoError(t, l.Sync())
+	write(1)
+	require.Equal(t, 2, file.calls, "the fsync has written the fifth batch")
 }
