@@ -53,6 +53,9 @@ type Partition struct {
 	// hidden means that the partition's creation is not yet committed. It is guarded by Store.mu.
 	hidden bool
 
+	// blockedIn is the last commitQueue.marking that found the partition in the main lane. It is guarded by committer.mu.
+	blockedIn uint64
+
 	// app is owned by the commit leader or, in a replicated partition, by the holder of sh.mu. The
 	// only exception is documented on transactions.
 	app appendState
@@ -86,6 +89,7 @@ type appendState struct {
 	sinceSnapshot int
 	timeBlock     base.Offset // of the last batch; see trackTimestamp
 	dropped       bool
+	unapplied     chan struct{} // the last committer.unapplied of a commit to this partition
 }
 
 // reset restores the zero state. The transaction state may be read concurrently.

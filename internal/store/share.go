@@ -118,7 +118,8 @@ func (x Share) Write(w queue.Write, applied func()) error {
 		return err
 	}
 	w.Clear = x.needsClear(s.db, w)
-	return s.commit(&task{wake: make(chan signal, 1), hooks: AppendHooks{Applied: applied}, build: func(b *pebble.Batch) error {
+	// The step uses no key that an append writes, so it can pass bulk appends.
+	return s.commit(&task{wake: make(chan signal, 1), size: smallTask, hooks: AppendHooks{Applied: applied}, build: func(b *pebble.Batch) error {
 		if err := x.writable(); err != nil {
 			return err
 		}

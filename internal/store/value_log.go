@@ -208,10 +208,14 @@ func (s *Store) commitThreshold(largeBytes int) int64 {
 // useValueLog reports whether a commit's large batches, largeBytes in total, reach least and go to the
 // value log. If so, the caller must hold vlog.Log.Commits until the commit is applied to Pebble.
 func (s *Store) useValueLog(largeBytes int, least int64) (bool, error) {
-	if largeBytes == 0 || s.opts.ApartBytes == 0 && int64(largeBytes) < s.opts.Shrink.ValueSize(least) {
+	if !s.reachesValueLog(largeBytes, least) {
 		return false, nil
 	}
 	return true, s.raiseFormat(formatValues)
+}
+
+func (s *Store) reachesValueLog(largeBytes int, least int64) bool {
+	return largeBytes > 0 && (s.opts.ApartBytes != 0 || int64(largeBytes) >= s.opts.Shrink.ValueSize(least))
 }
 
 // largeBytes returns the size of a batch that is eligible for the value log, or 0.
