@@ -162,11 +162,11 @@ func wait(ctx context.Context) error {
 }
 
 func (in *leatClusterInstance) NewProducer(ctx context.Context, goal Goal) (Producer, error) {
-	return leatInstance{in.logs[0]}.NewProducer(ctx, goal)
+	return leatInstance{log: in.logs[0]}.NewProducer(ctx, goal)
 }
 
 func (in *leatClusterInstance) NewConsumer(ctx context.Context) (Consumer, error) {
-	return leatInstance{in.logs[0]}.NewConsumer(ctx)
+	return leatInstance{log: in.logs[0]}.NewConsumer(ctx)
 }
 
 // NewSyncProducer gives each writer its own producer, spread round-robin over the nodes, and its

@@ -56,7 +56,7 @@ func (c *clusterProcs) fillUnderLoad(ctx context.Context, total int64) (load *st
 	_, err := c.log.CreateTopic(ctx, "foreground", leat.TopicConfig{Partitions: partitions, ReplicationFactor: clusterNodes, DedicatedShards: partitions})
 	must(c.b, err)
 	c.awaitLeaders()
-	_, err = fill(ctx, leatInstance{c.log}, NewValues(int(size1KiB.bytes)), total)
+	_, err = fill(ctx, leatInstance{log: c.log}, NewValues(int(size1KiB.bytes)), total)
 	must(c.b, err)
 	load = c.load("foreground", partitions)
 	c.b.Cleanup(load.stop)

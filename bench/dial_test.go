@@ -129,7 +129,7 @@ func withTopic(b *testing.B, l *leat.Log, partitions int) *leat.Log {
 func dialRecords(b *testing.B, client string) Instance {
 	addr, _ := startServer(b, "leat")
 	if l := withTopic(b, dialLog(b, addr, nil), partitions(b)); client == "leat" {
-		return leatInstance{l}
+		return leatInstance{log: l}
 	}
 	return kfakeInstance{addrs: []string{addr}}
 }

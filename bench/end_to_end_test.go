@@ -22,13 +22,22 @@ const warmUp = 6
 // shows latency that grows with the run's duration, and records/s below the rate.
 //
 // The plain files have no consumer, so their latency ends when a record is durable.
-func BenchmarkEndToEnd(b *testing.B) { benchRates(b, 0) }
+func BenchmarkEndToEnd(b *testing.B) { benchRates(b, prelude{}) }
+
+// BenchmarkEndToEndWarm starts the same load on a log that has been in use for a while.
+func BenchmarkEndToEndWarm(b *testing.B) { benchRates(b, prelude{warmBytes: scaled(256 << 20)}) }
 
 // BenchmarkEndToEndAfterBurst starts the same load after one second at full speed, to show whether the latency
 // returns to its level.
-func BenchmarkEndToEndAfterBurst(b *testing.B) { benchRates(b, scaled(time.Second)) }
+func BenchmarkEndToEndAfterBurst(b *testing.B) { benchRates(b, prelude{burst: scaled(time.Second)}) }
 
-func benchRates(b *testing.B, burstTime time.Duration) {
+// prelude is what a system does before the measured load.
+type prelude struct {
+	warmBytes int           // are written in small commits, after which leat reuses the files of its write-ahead log
+	burst     time.Duration // at full speed
+}
+
+func benchRates(b *testing.B, before prelude) {
 	rates := envInts(b, envRates)
 	if rates == nil {
 		rates = []int{1_000, 10_000, 50_000, 120_000}
@@ -36,16 +45,16 @@ func benchRates(b *testing.B, burstTime time.Duration) {
 	for _, rate := range rates {
 		b.Run(fmt.Sprintf("rate=%d/size=%s", rate, size1KiB.name), func(b *testing.B) {
 			keep := func(s System) bool { return s.Tails }
-			eachSystem(b, keep, func(b *testing.B, s System) { benchEndToEnd(b, s, size1KiB, rate, burstTime) })
+			eachSystem(b, keep, func(b *testing.B, s System) { benchEndToEnd(b, s, size1KiB, rate, before) })
 			// Each write is padded to a block.
 			recycled := scaled(int64(min(rate*diskBlockBytes*4, recycledBytes)))
-			b.Run("system=disk", func(b *testing.B) { benchFile(b, Config{RecycledBytes: recycled}, size1KiB, rate, burstTime) })
-			b.Run("system=file", func(b *testing.B) { benchFile(b, Config{Buffered: true}, size1KiB, rate, burstTime) })
+			b.Run("system=disk", func(b *testing.B) { benchFile(b, Config{RecycledBytes: recycled}, size1KiB, rate, before) })
+			b.Run("system=file", func(b *testing.B) { benchFile(b, Config{Buffered: true}, size1KiB, rate, before) })
 		})
 	}
 }
 
-func benchEndToEnd(b *testing.B, s System, sz size, perSecond int, burstTime time.Duration) {
+func benchEndToEnd(b *testing.B, s System, sz size, perSecond int, before prelude) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	in := open(b, s, Config{Dir: dataDir(b), Partitions: partitions(b), RecordBytes: int(sz.bytes)})
@@ -62,8 +71,16 @@ func benchEndToEnd(b *testing.B, s System, sz size, perSecond int, burstTime tim
 	must(b, p.Flush(ctx))
 	must(b, readAll(ctx, c, warmUp, func([]byte) {}))
 
-	if burstTime > 0 {
-		must(b, burst(ctx, p, c, values, burstTime))
+	const perCommit = 24
+	for range before.warmBytes / (perCommit * int(sz.bytes)) {
+		for range perCommit {
+			must(b, p.Send(ctx, nil, values.Next()))
+		}
+		must(b, p.Flush(ctx))
+		must(b, readAll(ctx, c, perCommit, func([]byte) {}))
+	}
+	if before.burst > 0 {
+		must(b, burst(ctx, p, c, values, before.burst))
 	}
 	var (
 		base      = time.Now() // epoch of the timestamps in values
@@ -132,16 +149,17 @@ func offer(ctx context.Context, b *testing.B, p Producer, values *Values, perSec
 	}
 }
 
-// benchFile offers the load to a plain file, and measures the time until each record is durable.
-func benchFile(b *testing.B, cfg Config, sz size, perSecond int, burstTime time.Duration) {
+// benchFile offers the load to a plain file, and measures the time until each record is durable. A file
+// that only grows has nothing to warm up.
+func benchFile(b *testing.B, cfg Config, sz size, perSecond int, before prelude) {
 	ctx := context.Background()
 	cfg.Dir, cfg.RecordBytes = dataDir(b), int(sz.bytes)
 	d, err := openDisk(cfg)
 	must(b, err)
 	values := NewValues(int(sz.bytes))
-	if burstTime > 0 {
+	if before.burst > 0 {
 		p := d.newProducer(Latency, func(chunk) {})
-		for start := time.Now(); time.Since(start) < burstTime; {
+		for start := time.Now(); time.Since(start) < before.burst; {
 			must(b, sendStamped(ctx, p, values, 0))
 		}
 		must(b, errors.Join(p.Flush(ctx), p.Close()))

@@ -108,11 +108,12 @@ type Consumer interface {
 func Systems() []System {
 	return []System{
 		leatLog(),
+		leatAcksLeader(),
 		jetStream(jetStreamDefault),
 		jetStream(jetStreamFsync),
 		jetStream(jetStreamTuned),
 		kfakeInMemory(),
 		kfakeSynced(),
-		disk(),
+		Disk(),
 	}
 }

@@ -23,9 +23,9 @@ const (
 	diskHeaderBytes = 4
 )
 
-// disk is the baseline: the fastest known way to make the same bytes durable. It overwrites the
+// Disk is the baseline: the fastest known way to make the same bytes durable. It overwrites the
 // blocks of one file with direct I/O and fdatasync, without checksums or an index.
-func disk() System {
+func Disk() System {
 	return System{
 		Name:       "disk",
 		Persistent: true,

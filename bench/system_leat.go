@@ -21,15 +21,24 @@ func leatLog() System {
 		Persistent:  true,
 		Partitioned: true,
 		Tails:       true,
-		Open:        openLeat,
+		Open:        func(ctx context.Context, cfg Config) (Instance, error) { return openLeat(ctx, cfg, leat.AcksAll) },
 	}
 }
 
-type leatInstance struct {
-	log *leat.Log
+// leatAcksLeader is leatLog with producers that are acknowledged before the fsync of the write-ahead log.
+func leatAcksLeader() System {
+	s := leatLog()
+	s.Name = "leat-acks1"
+	s.Open = func(ctx context.Context, cfg Config) (Instance, error) { return openLeat(ctx, cfg, leat.AcksLeader) }
+	return s
 }
 
-func openLeat(ctx context.Context, cfg Config) (Instance, error) {
+type leatInstance struct {
+	log  *leat.Log
+	acks leat.Acks
+}
+
+func openLeat(ctx context.Context, cfg Config, acks leat.Acks) (Instance, error) {
 	c := leat.Config{Dir: cfg.Dir}
 	if cfg.Key != nil {
 		c.Encryption = leat.Keys(cfg.Key)
@@ -42,11 +51,11 @@ func openLeat(ctx context.Context, cfg Config) (Instance, error) {
 	if err != nil && !errors.Is(err, leat.ErrTopicExists) {
 		return nil, errors.Join(err, log.Close())
 	}
-	return leatInstance{log}, nil
+	return leatInstance{log, acks}, nil
 }
 
 func (in leatInstance) NewProducer(_ context.Context, goal Goal) (Producer, error) {
-	var opts []leat.ProducerOption
+	opts := []leat.ProducerOption{leat.WithAcks(in.acks)}
 	if goal == Throughput {
 		opts = append(opts, leat.WithLinger(leatLinger))
 	}
@@ -58,7 +67,7 @@ func (in leatInstance) NewProducer(_ context.Context, goal Goal) (Producer, erro
 }
 
 func (in leatInstance) NewSyncProducer(context.Context, int) (SyncProducer, error) {
-	p, err := in.log.NewProducer()
+	p, err := in.log.NewProducer(leat.WithAcks(in.acks))
 	if err != nil {
 		return nil, err
 	}

@@ -33,6 +33,30 @@ func (c *cluster) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	}, slices.Concat(c.system.options, opts)...)...)
 }
 
+// acks selects when a producer's records are acknowledged.
+type acks int
+
+const (
+	acksAll    acks = iota
+	acksLeader      // before the fsync, also in leat
+)
+
+// suffix ends the name of a benchmark.
+func (a acks) suffix() string {
+	if a == acksAll {
+		return ""
+	}
+	return "/acks=1"
+}
+
+// options keeps the five requests in flight of an idempotent producer, which needs acks=all.
+func (a acks) options() []kgo.Opt {
+	if a == acksAll {
+		return nil
+	}
+	return []kgo.Opt{kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(5)}
+}
+
 // createTopic creates a topic with a replica on each node and min.insync.replicas set to a
 // majority. An existing topic is not an error.
 func (c *cluster) createTopic(ctx context.Context, admin *kgo.Client, name string, partitions int32) error {

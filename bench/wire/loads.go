@@ -16,8 +16,10 @@ type load struct {
 	part, name string
 	nodes      int // cluster size
 	run        func(ctx context.Context, on *cluster, topic string, r *reporter) error
-	skip       []string // systems that skip this workload
-	noWarmUp   bool     // a round is long, and its result depends on timeouts or on a new client process
+	// baseline, if not nil, runs once in each round, without a broker.
+	baseline func(ctx context.Context, w *workspace, r *reporter) error
+	skip     []string // systems that skip this workload
+	noWarmUp bool     // a round is long, and its result depends on timeouts or on a new client process
 }
 
 // loginsPerMinute is the rate of background authentications in the synchronous produce workload.
@@ -29,7 +31,15 @@ func (s *settings) singleLoads() (loads []load) {
 		{nodes: 1, size: size1KiB, records: s.scaled(300_000)},
 		{nodes: 1, size: size100B, records: s.scaled(1_500_000)},
 	} {
-		loads = append(loads, load{part: "stream", name: "stream-" + of.size.name, nodes: of.nodes, run: of.run})
+		loads = append(loads, load{part: "stream", name: "stream-" + of.size.name, nodes: of.nodes, run: of.run, baseline: of.onDisk})
+	}
+	variants := []string{"kfake", "kfake-fsync", "kafka-flush", aclSystem}
+	early := throughputLoad{nodes: 1, size: size1KiB, records: s.scaled(300_000), acks: acksLeader}
+	earlySync := syncLoad{nodes: 1, clients: 1, partitions: partitions, records: s.scaled(1_500), bytes: size1KiB.bytes, acks: acksLeader}
+	loads = append(loads, load{part: "acks1", name: "acks1-stream", nodes: 1, run: early.run, skip: variants},
+		load{part: "acks1", name: "acks1-sync", nodes: 1, run: earlySync.run, skip: variants})
+	for i, of := range []besideBulkLoad{{records: s.scaled(600_000)}, {records: s.scaled(600_000), sameTopic: true}} {
+		loads = append(loads, load{part: "beside-bulk", name: fmt.Sprint("beside-bulk-", i), nodes: 1, run: of.run, skip: []string{"kfake", "kfake-fsync", aclSystem}})
 	}
 	for _, of := range []syncLoad{
 		// Many clients come first, so that the JVM has compiled the request path before latency is measured.
@@ -113,6 +123,12 @@ func (s *settings) runLoads(ctx context.Context, w *workspace, systems []system,
 				dropCaches()
 				if err := s.runRound(ctx, l, c, round, r); err != nil {
 					return fmt.Errorf("%s: %s: %w", l.name, c.system.name, err)
+				}
+			}
+			if l.baseline != nil {
+				dropCaches()
+				if err := l.baseline(ctx, w, r); err != nil {
+					return fmt.Errorf("%s: raw disk: %w", l.name, err)
 				}
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"github.com/leatlog/leat/bench"
 )
 
 // sample is one measurement from one round.
@@ -35,4 +37,15 @@ func (r *reporter) add(s sample) {
 	if r.err == nil {
 		_, r.err = fmt.Fprintf(r.out, "%s%.6g %s\n", line, s.value, s.unit)
 	}
+}
+
+// addRate prints the records per second of a measurement.
+func (r *reporter) addRate(name, system string, records int, took time.Duration) {
+	r.add(sample{bench: name, system: system, value: float64(records) / took.Seconds(), unit: "records/s", operations: records, took: took})
+}
+
+// addLatencies prints the median and the 99th percentile.
+func (r *reporter) addLatencies(name, system string, l *bench.Latencies) {
+	r.add(sample{bench: name, system: system, value: float64(l.Quantile(50).Nanoseconds()) / 1e3, unit: "p50-us"})
+	r.add(sample{bench: name, system: system, value: float64(l.Quantile(99).Nanoseconds()) / 1e3, unit: "p99-us"})
 }

@@ -23,6 +23,7 @@ type syncLoad struct {
 	records    int  // total over all clients
 	bytes      int  // value size
 	logins     int  // background authentications per minute
+	acks       acks
 }
 
 func (l syncLoad) name() string {
@@ -30,7 +31,7 @@ func (l syncLoad) name() string {
 	if l.logins > 0 {
 		name += fmt.Sprintf("/logins=%d", l.logins)
 	}
-	return name
+	return name + l.acks.suffix()
 }
 
 // run runs the workload on one cluster.
@@ -46,7 +47,7 @@ func (l syncLoad) run(ctx context.Context, on *cluster, topic string, r *reporte
 	clients := make([]*kgo.Client, l.clients)
 	value := bench.NewValues(l.bytes).Next()
 	for i := range clients {
-		opts := []kgo.Opt{kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(0)}
+		opts := append(l.acks.options(), kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(0))
 		if l.pinned {
 			opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		}
@@ -101,11 +102,6 @@ func (l syncLoad) run(ctx context.Context, on *cluster, topic string, r *reporte
 	for _, other := range latency[1:] {
 		latency[0].Merge(other)
 	}
-	for _, q := range []struct {
-		unit string
-		of   float64
-	}{{"p50-us", 50}, {"p99-us", 99}} {
-		r.add(sample{bench: l.name(), system: on.system.name, value: float64(latency[0].Quantile(q.of).Nanoseconds()) / 1e3, unit: q.unit})
-	}
+	r.addLatencies(l.name(), on.system.name, latency[0])
 	return deleteTopic(ctx, admin, topic)
 }

@@ -29,6 +29,7 @@ type throughputLoad struct {
 	nodes   int
 	size    size
 	records int
+	acks    acks
 }
 
 // size is a value size with its name in the results.
@@ -38,7 +39,7 @@ type size struct {
 }
 
 func (l throughputLoad) name(verb string) string {
-	return fmt.Sprintf("Kafka%s%s/size=%s/partitions=%d", verb, nodesSuffix(l.nodes), l.size.name, partitions)
+	return fmt.Sprintf("Kafka%s%s/size=%s/partitions=%d", verb, nodesSuffix(l.nodes), l.size.name, partitions) + l.acks.suffix()
 }
 
 // run runs the workload on one cluster.
@@ -58,7 +59,7 @@ func (l throughputLoad) run(ctx context.Context, on *cluster, topic string, r *r
 	memory := watchMemory(ctx, on)
 	err = l.produceAndConsume(ctx, on, topic, r)
 	peak, merr := memory.stop()
-	r.add(sample{bench: "KafkaMemory" + nodesSuffix(l.nodes) + "/load=" + l.size.name, system: on.system.name, value: peak, unit: "RSS-MiB"})
+	r.add(sample{bench: "KafkaMemory" + nodesSuffix(l.nodes) + "/load=" + l.size.name + l.acks.suffix(), system: on.system.name, value: peak, unit: "RSS-MiB"})
 	return errors.Join(err, merr)
 }
 
@@ -93,9 +94,7 @@ func (c *cluster) measure() (measurement, error) {
 
 // end records records/s and the brokers' CPU time per record.
 func (m measurement) end(name string, records int, r *reporter) error {
-	took := time.Since(m.start)
-	r.add(sample{bench: name, system: m.on.system.name, value: float64(records) / took.Seconds(), unit: "records/s",
-		operations: records, took: took})
+	r.addRate(name, m.on.system.name, records, time.Since(m.start))
 	return m.endCPU(name, records, r)
 }
 
@@ -108,16 +107,14 @@ func (m measurement) endCPU(name string, records int, r *reporter) error {
 
 // produce returns the number of records produced, including the warm-up.
 func (l throughputLoad) produce(ctx context.Context, on *cluster, topic string, r *reporter) (int, error) {
-	c, err := on.client(kgo.DefaultProduceTopic(topic), kgo.MaxBufferedRecords(bufferedMax))
+	c, err := on.client(append(l.acks.options(), kgo.DefaultProduceTopic(topic), kgo.MaxBufferedRecords(bufferedMax))...)
 	if err != nil {
 		return 0, err
 	}
 	defer c.Close()
 	values := bench.NewValues(l.size.bytes)
-	for range warmUpRecords {
-		if err := c.ProduceSync(ctx, &kgo.Record{Value: values.Next()}).FirstErr(); err != nil {
-			return 0, err
-		}
+	if err := warmUpProducer(ctx, c, values); err != nil {
+		return 0, err
 	}
 	m, err := on.measure()
 	if err != nil {
@@ -127,6 +124,15 @@ func (l throughputLoad) produce(ctx context.Context, on *cluster, topic string, 
 		return 0, err
 	}
 	return l.records + warmUpRecords, m.end(l.name("Produce"), l.records, r)
+}
+
+func warmUpProducer(ctx context.Context, c *kgo.Client, values *bench.Values) error {
+	for range warmUpRecords {
+		if err := c.ProduceSync(ctx, &kgo.Record{Value: values.Next()}).FirstErr(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // produceValues produces n records at full speed, and waits for their acknowledgements.

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 // output for each.
 func TestSmallRun(t *testing.T) {
 	var out, diagnostics bytes.Buffer
-	err := run(t.Context(), []string{"-systems", "leat,leat-tuned,kfake,kfake-fsync", "-only", "stream,sync,transactions,share,start",
+	err := run(t.Context(), []string{"-systems", "leat,leat-tuned,kfake,kfake-fsync", "-only", "stream,sync,acks1,beside-bulk,transactions,share,start",
 		"-rounds", "1", "-scale", "0.002", "-data", t.TempDir()}, &out, &diagnostics)
 	if err != nil {
 		t.Fatalf("%v\n%s%s", err, &out, &diagnostics)
@@ -33,6 +33,10 @@ func TestSmallRun(t *testing.T) {
 	for _, want := range []string{
 		"\nBenchmarkKafkaProduce/size=1KiB/partitions=6/system=leat\t600\t",
 		"\nBenchmarkKafkaProduce/size=1KiB/partitions=6/system=kfake-fsync\t600\t",
+		"\nBenchmarkKafkaProduce/size=1KiB/partitions=6/system=disk\t600\t",
+		"\nBenchmarkKafkaProduce/size=1KiB/partitions=6/acks=1/system=leat\t600\t",
+		"\nBenchmarkKafkaProduceSync/clients=1/size=1KiB/partitions=6/acks=1/system=leat\t3\t",
+		"\nBenchmarkKafkaProduceBesideBulk/topic=other/system=leat\t1200\t",
 		"\nBenchmarkKafkaConsume/size=100B/partitions=6/system=kfake\t3018\t",
 		"\nBenchmarkKafkaProduceConsume/size=100B/partitions=6/system=leat\t1\t",
 		"\nBenchmarkKafkaProduceSync/clients=64/size=1KiB/partitions=6/system=leat\t12\t",
