@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
@@ -34,6 +33,9 @@ type Disks struct {
 
 	mu      sync.Mutex                                 // held to replace reports, and to use their Room
 	reports atomic.Pointer[map[base.NodeID]diskReport] // of the other nodes; nil for none
+	// rounds counts this node's heartbeat intervals, by which reports expire. By the clock, all would expire in a pause of
+	// the process, and a full leader would then step aside for a node that is just as full.
+	rounds atomic.Int64
 }
 
 // NewDisks returns the node's Disks, and registers the calls that it serves.
@@ -64,7 +66,7 @@ type diskReport struct {
 	// Room is nil if the node has plenty of space, or an earlier version. The receiver subtracts what it proposes.
 	Room *store.Room `json:"room,omitempty"`
 
-	expires time.Time
+	lastRound int64 // of Disks.rounds in which the report is valid
 }
 
 func (r *diskReport) isLow() bool { return r.Full || len(r.Rejected) > 0 || r.Room != nil }
@@ -80,7 +82,6 @@ func (d *Disks) reportDisk() {
 			report = diskReport{Node: d.core.Self, Full: true, Dir: full.Dir, FreeBytes: full.FreeBytes, NeededBytes: full.NeededBytes, Stalled: d.core.Transport.Stalled()}
 		}
 		report.Rejected, report.Room = d.rejected(), d.core.Store.Room()
-		timer.Reset(d.core.Config.HeartbeatInterval)
 		if report.Full != last.Full {
 			d.changed()
 		}
@@ -91,6 +92,8 @@ func (d *Disks) reportDisk() {
 		select {
 		case <-changed:
 		case <-timer.C():
+			timer.Reset(d.core.Config.HeartbeatInterval)
+			d.rounds.Add(1)
 		case <-d.core.Failing.Done():
 			return
 		case <-d.core.Ctx.Done():
@@ -118,7 +121,7 @@ func (d *Disks) sendDiskReport(report diskReport) {
 
 // serveDisk records a report. It expires with the node's session, so a stopped node blocks nothing.
 func (d *Disks) serveDisk(_ context.Context, report diskReport) (struct{}, error) {
-	now := d.core.Clock.Now()
+	now := d.rounds.Load()
 	if report.Full != d.diskReportOf(report.Node).Full {
 		defer d.changed()
 	}
@@ -128,9 +131,9 @@ func (d *Disks) serveDisk(_ context.Context, report diskReport) (struct{}, error
 	if old := d.reports.Load(); old != nil {
 		maps.Copy(next, *old)
 	}
-	report.expires = now.Add(d.core.Config.SessionTimeout)
+	report.lastRound = now + int64(d.core.Config.SessionTimeout/d.core.Config.HeartbeatInterval)
 	next[report.Node] = report
-	maps.DeleteFunc(next, func(_ base.NodeID, r diskReport) bool { return !r.isLow() || now.After(r.expires) })
+	maps.DeleteFunc(next, func(_ base.NodeID, r diskReport) bool { return !r.isLow() || now > r.lastRound })
 	if len(next) == 0 {
 		d.reports.Store(nil)
 	} else {
@@ -188,7 +191,7 @@ func (d *Disks) rejected() (shards []base.ShardID) {
 // diskReportOf returns another node's current report, or the zero value.
 func (d *Disks) diskReportOf(node base.NodeID) diskReport {
 	if reports := d.reports.Load(); reports != nil {
-		if r, ok := (*reports)[node]; ok && !d.core.Clock.Now().After(r.expires) {
+		if r, ok := (*reports)[node]; ok && d.rounds.Load() <= r.lastRound {
 			return r
 		}
 	}

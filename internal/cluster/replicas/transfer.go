@@ -24,7 +24,7 @@ func (mgr *Manager) transfer(ctx context.Context, raft *replication.Shard, candi
 		if err == nil {
 			err = raft.Transfer(ctx, to.ID, mgr.hasAppliedAll(raft.ID(), to))
 		}
-		if err == nil {
+		if err == nil || !raft.IsLeader() {
 			break
 		}
 	}

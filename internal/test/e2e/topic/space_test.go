@@ -343,6 +343,22 @@ func (u *unattended) occupy() {
 	}
 }
 
+func TestFullClusterKeepsItsLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := newUnattended(t, 3, smallVolume)
+		table := u.table(leat.TopicConfig{})
+		require.NoError(u, u.load(table, 1))
+		changes := func() int64 { return u.node(1).Metrics().Cluster.LeaderChanges }
+		before := changes()
+		u.fill(table)
+		require.LessOrEqual(u, changes()-before, int64(3), "each node steps aside once at most")
+
+		before = changes()
+		u.pass(5, time.Minute) // longer than a session, as in a pause of all processes
+		require.Equal(u, before, changes())
+	})
+}
+
 func TestFullDiskRecoversByDeletingRows(t *testing.T) {
 	for name, remove := range map[string]func(u *unattended, table *leat.TypedTable[string, []byte], rows int){
 		"expiry": func(u *unattended, _ *leat.TypedTable[string, []byte], _ int) { u.pass(1, time.Hour) },
