@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -69,6 +70,9 @@ func hintf(err error, format string, args ...any) error {
 func (a *app) run(ctx context.Context, args []string) int {
 	root := a.root()
 	root.SetArgs(args)
+	if slices.Contains(args, cobra.ShellCompRequestCmd) || slices.Contains(args, cobra.ShellCompNoDescRequestCmd) {
+		a.registerFlagCompletions(root)
+	}
 	cmd, err := root.ExecuteContextC(ctx)
 	if err = a.dir.close(err); err == nil {
 		return exitOK

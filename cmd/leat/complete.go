@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/leatlog/leat/internal/admin"
@@ -76,10 +77,38 @@ func (a *app) completeNames(cmd *cobra.Command, given []string, begun string, li
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// completeWords registers fixed completions for a flag.
+// completionAnnotation marks a flag whose value the shell can complete. It lists the words, or is empty for topic names.
+const completionAnnotation = "leat_completion"
+
+// completeWords makes the shell complete a flag with fixed words.
 func completeWords(cmd *cobra.Command, flag string, words ...string) {
-	err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
-	if err != nil {
-		panic(err) // the command has no such flag
+	f := cmd.Flag(flag)
+	if f.Annotations == nil {
+		f.Annotations = make(map[string][]string)
+	}
+	f.Annotations[completionAnnotation] = words
+}
+
+// completeTopicFlag makes the shell complete --topic with the names of topics.
+func completeTopicFlag(cmd *cobra.Command) { completeWords(cmd, "topic") }
+
+// registerFlagCompletions passes the completions of a command tree to cobra. Call it only for a completion request: cobra
+// keeps them in a global map, and with them the tree of every command that a test has run.
+func (a *app) registerFlagCompletions(cmd *cobra.Command) {
+	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		words, ok := f.Annotations[completionAnnotation]
+		if !ok {
+			return
+		}
+		complete := cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)
+		if len(words) == 0 {
+			complete = a.completeTopics
+		}
+		if err := cmd.RegisterFlagCompletionFunc(f.Name, complete); err != nil {
+			panic(err) // each flag is visited once
+		}
+	})
+	for _, c := range cmd.Commands() {
+		a.registerFlagCompletions(c)
 	}
 }

@@ -73,9 +73,7 @@ func (a *app) groupResetCommand() *cobra.Command {
 	cmd.MarkFlagsMutuallyExclusive("execute", "dry-run")
 	cmd.MarkFlagsOneRequired("to-earliest", "to-latest", "to-offset", "to-time", "shift-by")
 	cmd.MarkFlagsOneRequired("topic", "all-topics")
-	if err := cmd.RegisterFlagCompletionFunc("topic", a.completeTopics); err != nil {
-		panic(err) // there is no such flag
-	}
+	completeTopicFlag(cmd)
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
 		switch {
 		case c.earliest:

@@ -38,9 +38,7 @@ type mirrorFlags struct {
 func (f *mirrorFlags) add(a *app, cmd *cobra.Command, topicUsage string) {
 	f.target.addFlags(cmd.Flags(), a.getenv)
 	cmd.Flags().StringSliceVar(&f.topics, "topic", nil, topicUsage)
-	if err := cmd.RegisterFlagCompletionFunc("topic", a.completeTopics); err != nil {
-		panic(err) // the flag was just added
-	}
+	completeTopicFlag(cmd)
 }
 
 // parseTopics sets the topics of the config.
