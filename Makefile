@@ -78,7 +78,7 @@ E2E := ./internal/test/e2e
 DIALED_LIFECYCLE := $(patsubst %,$(E2E)/lifecycle/%_test.go,callback closed hooks misuse)
 DIALED_TEST := LEAT_E2E_DIAL=1 $(if $(RACE),$(RACE_TEST),go test) -count=1
 dialed:
-	$(DIALED_TEST) -timeout 30m $$(go list $(E2E)/... | grep -Ev '/(dialed|directory|kafka|lifecycle|links|remote|sick)$$')
+	$(DIALED_TEST) -timeout 30m $$(go list $(E2E)/... | grep -Ev '/(dialed|directory|kafka|lifecycle|links|listener|peer|remote|sick)$$')
 	$(DIALED_TEST) $(E2E)/lifecycle -run "^($$(sed -n 's/^func \(Test[^(]*\).*/\1/p' $(DIALED_LIFECYCLE) | paste -sd '|' -))$$"
 
 # Each example checks its own outcome.
