@@ -56,9 +56,10 @@ func (t *Table) Topic() *Topic { return t.topic }
 // AllowStale returns the same table with a Get and a Scan that read this node's replica without a round trip to the leader.
 // On a standalone Log it makes no difference, and neither does it for transactions, indexes or Changes.
 //
-// Such a read can miss recent writes, also the caller's own. It sees all that an ordinary Get would have seen 10 s
-// earlier, and nothing older than an earlier Get or Scan on this node. If the node cannot be sure of that, or has
-// no replica, it makes an ordinary read. After 10 s without contact to the leader, it therefore returns a [*LeaderError].
+// Such a read can miss recent writes, also the caller's own. It sees all that an ordinary Get would have seen 10 s earlier.
+// In each partition, it sees nothing older than an earlier Get or Scan on this node did. If the node cannot be sure of
+// that, or has no replica, it makes an ordinary read. The first read after a pause of 10 s therefore takes a round trip,
+// and after 10 s without contact to the leader, reads return a [*LeaderError].
 //
 // A dialed Log reads the replica of its server. If it reconnects to another node, its reads can go backwards.
 func (t *Table) AllowStale() *Table { return &Table{t.topic, t.rows, table.Stale} }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
@@ -120,6 +121,17 @@ func TestSmallCommitPassesBulkCommits(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSmallCommitsHideNoHungCommit(t *testing.T) {
+	withOverlap(t, func(t *testing.T, o *overlap) {
+		for i := range int32(3) {
+			time.Sleep(time.Second)
+			o.appendOther(i, "small")
+		}
+		require.Len(t, o.errs, 3)
+		require.NotEmpty(t, o.s.StallAlerts())
+	})
 }
 
 func TestSmallCommitKeepsItsPlaceInAPartition(t *testing.T) {

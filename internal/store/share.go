@@ -118,7 +118,7 @@ func (x Share) Write(w queue.Write, applied func()) error {
 		return err
 	}
 	w.Clear = x.needsClear(s.db, w)
-	// The step uses no key that an append writes, so it can pass bulk appends.
+	// The step can pass bulk appends. Only those with holds use its keys, and they read them when they are built.
 	return s.commit(&task{wake: make(chan signal, 1), size: smallTask, hooks: AppendHooks{Applied: applied}, build: func(b *pebble.Batch) error {
 		if err := x.writable(); err != nil {
 			return err

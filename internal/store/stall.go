@@ -14,7 +14,7 @@ const hungAfter = 2500 * time.Millisecond
 // WritesStalled returns how long durable writes have been waiting without one of them ending, in real time. A
 // measurement of the free space counts as a write.
 func (s *Store) WritesStalled() time.Duration {
-	return max(s.committer.writes.Stalled(), s.volume.Stalled())
+	return max(s.committer.writes[mainLane].Stalled(), s.committer.writes[passingLane].Stalled(), s.volume.Stalled())
 }
 
 // StallAlerts returns an alert while the disk hangs.

@@ -59,7 +59,9 @@ func (p *Partition) Recent(ctx context.Context, tasks *Tasks) *store.Partition {
 	if last == nil || last.leaderReads != r.leaderReads.Load() {
 		return p.Current(ctx)
 	}
-	age := time.Since(last.began)
+	// The monotonic clock stops while the host is suspended, so the wall clock counts too.
+	now := time.Now()
+	age := max(now.Sub(last.began), now.Round(0).Sub(last.began))
 	if age > stalenessMax {
 		return p.Current(ctx)
 	}

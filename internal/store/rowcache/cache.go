@@ -15,7 +15,7 @@ import (
 // Each cached row has a commit clock from which on it matches the database; a read at an
 // earlier clock misses. The commit leader updates a row before the commit that changes it is
 // applied. A reader adds a row only if no row with a similar hash has changed since the read.
-// Rows that only their writer adds, with Put and Replace, may have a clock of their own.
+// Rows that are added only under the lock of their writer, with Put and Replace, may have a clock of their own.
 //
 // If a partition had no rows at its first lookup, the cache holds all its rows for as long as they
 // fit, so a lookup of a new key needs no database read.
@@ -231,7 +231,7 @@ func (c *Cache) Change(key, value []byte, clock, whole uint64) {
 	c.replace(s, hash, key, value, clock, whole)
 }
 
-// Put is Add for the row's only writer.
+// Put is Add for a caller that excludes the row's writer.
 func (c *Cache) Put(key, value []byte, asOf uint64) {
 	if len(key)+len(value) > rowCachedMax {
 		return
