@@ -71,7 +71,7 @@ func (r row) dividedBy(divisor float64) row {
 // headlineLabels holds the README's names for the systems. Each says whether the system fsyncs, as leat does.
 var headlineLabels = map[string]string{
 	"jetstream": "JetStream, no fsync", "jetstream-tuned": "JetStream, tuned, no fsync", "jetstream-fsync": "JetStream with fsync",
-	"kafka": "Kafka, no fsync", "kafka-flush": "Kafka with fsync",
+	"kafka": "Kafka, no fsync", "kafka-flush": "Kafka with fsync", "disk": "raw disk with fsync",
 }
 
 // throughputHeadline returns a row of the README that compares leat's records per second with one system's.
@@ -100,8 +100,21 @@ func latencyRows() (rows []row) {
 			newRow(figure(float64(rate))+" records/s: p50, ms", endToEnd(rate), "p50-us", latencySystems...).dividedBy(1e3),
 			newRow(figure(float64(rate))+" records/s: p99, ms", endToEnd(rate), "p99-us", latencySystems...).dividedBy(1e3))
 	}
+	for _, rate := range latencyRates[2:] {
+		warm := newRow(figure(float64(rate))+" records/s on a warm log: p50, ms", warmEndToEnd(rate), "p50-us")
+		rows = append(rows, warm.withPeersOf(newRow("", endToEnd(rate), "p50-us", "file")).dividedBy(1e3))
+	}
 	highest := endToEnd(latencyRates[len(latencyRates)-1])
 	return append(rows, newRow("highest rate after a burst: p50, ms", afterBurst, "p50-us").against("no burst", highest, "p50-us").dividedBy(1e3))
+}
+
+// besideBulkRows returns the figures of a synchronous producer beside a bulk producer.
+func besideBulkRows(prefix, benchmark string, systems ...string) []row {
+	return []row{
+		newRow(prefix+": p99 of the sync producer, ms", benchmark+otherTopic, "p99-us", systems...).dividedBy(1e3),
+		newRow("… if both write to the same partitions", benchmark+sameTopic, "p99-us", systems...).dividedBy(1e3),
+		newRow(prefix+": the bulk producer, records/s", benchmark+otherTopic, rate, systems...),
+	}
 }
 
 // standaloneRow returns a row that compares a benchmark's variant on three nodes with the benchmark.
@@ -136,6 +149,7 @@ const (
 	wireConsume1KiB = "KafkaConsume/size=1KiB/partitions=6"
 	wireConsume100B = "KafkaConsume/size=100B/partitions=6"
 	wireSync1       = "KafkaProduceSync/clients=1/size=1KiB/partitions=6"
+	acks1           = "/acks=1"
 	wireShare       = "KafkaShare/size=200B/partitions=1"
 	wireIdle        = "KafkaIdle/consumers=1000/groups=100"
 	wire3Produce    = "KafkaProduce/nodes=3/size=1KiB/partitions=6"
@@ -150,19 +164,26 @@ func tables() []table {
 	plainJobs := newRow("", queuePlain, rate, "jetstream-tuned", "goqite")
 	return []table{
 		{name: "headline", headline: true, rows: []row{
+			throughputHeadline("Embedded: throughput", produce1KiB, "disk"),
 			throughputHeadline("Embedded: throughput", produce1KiB, "jetstream-tuned"),
+			latencyHeadline("Embedded: latency with acks=1", sync1, "jetstream-tuned").on("leat-acks1"),
+			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "disk"),
 			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "kafka-flush"),
 			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "kafka"),
+			throughputHeadline("Kafka protocol: throughput with acks=1", wireProduce1KiB+acks1, "kafka"),
 			latencyHeadline("Kafka protocol: latency", wireSync1, "kafka-flush"),
 			latencyHeadline("Kafka protocol: latency", wireSync1, "kafka"),
+			latencyHeadline("Kafka protocol: latency with acks=1", wireSync1+acks1, "kafka"),
 			latencyHeadline("Three embedded nodes: latency", clusterSync1, "jetstream-fsync"),
 			latencyHeadline("Three embedded nodes: latency", clusterSync1, "jetstream"),
 		}},
 		{name: "embedded", rows: []row{
 			newRow("produce 1 KiB, 6 partitions, records/s", produce1KiB, rate, "jetstream", "jetstream-tuned", "kfake-fsync", "disk"),
+			newRow("… with `AcksLeader`", produce1KiB, rate, "jetstream-tuned").on("leat-acks1"),
 			newRow("produce 100 B, records/s", produce100B, rate, "jetstream", "jetstream-tuned", "kfake", "disk"),
 			newRow("64 sync producers, 1 KiB, records/s", sync64, rate, "jetstream", "jetstream-tuned", "kfake-fsync"),
 			newRow("one sync producer, p50, us", sync1, "p50-us", "disk"),
+			newRow("… with `AcksLeader`", sync1, "p50-us", "jetstream-tuned").on("leat-acks1"),
 			newRow("one sync producer, p99, us", sync1, "p99-us", "disk"),
 			newRow("consume 100 B from disk, records/s", consumeDisk, rate, "jetstream"),
 			newRow("consume 100 B from the tail, records/s", consumeTail, rate, "jetstream"),
@@ -175,6 +196,7 @@ func tables() []table {
 			newRow("resident memory added by an idle, empty Log, MiB", openEmpty, "added-RSS-MiB"),
 		}},
 		{name: "latency", rows: latencyRows()},
+		{name: "beside-bulk", rows: append(besideBulkRows("embedded", besideBulk), besideBulkRows("Kafka protocol", "Kafka"+besideBulk, "kafka-flush")...)},
 		{name: "tables", rows: []row{
 			newRow("`Update` of four batches and a row, one caller, p50, us", update1, "p50-us").against("`ProduceSync`", sync1, "p50-us"),
 			newRow("`Update`, 64 callers, updates/s", update64, "updates/s"),
@@ -215,13 +237,15 @@ func tables() []table {
 			newRow("with the delayed records: resident memory, MiB", manyDelayed, "RSS-MiB").against("none", noneDelayed, "RSS-MiB"),
 		}},
 		{name: "kafka", rows: []row{
-			newRow("produce 1 KiB, acks=all, records/s", wireProduce1KiB, rate, "kafka", "kafka-flush", "kfake"),
+			newRow("produce 1 KiB, acks=all, records/s", wireProduce1KiB, rate, "kafka", "kafka-flush", "kfake", "disk"),
+			newRow("… with acks=1", wireProduce1KiB+acks1, rate, "kafka"),
 			newRow("produce 100 B, records/s", wireProduce100B, rate, "kafka", "kafka-flush", "kfake"),
 			newRow("consume 1 KiB, records/s", wireConsume1KiB, rate, "kafka", "kfake"),
 			newRow("consume 100 B, records/s", wireConsume100B, rate, "kafka", "kfake"),
 			newRow("broker CPU to produce and consume 1 KiB, us per record", "KafkaProduceConsume/size=1KiB/partitions=6", serverCPU, "kafka").dividedBy(1e3),
 			newRow("broker CPU with 100 B, us per record", "KafkaProduceConsume/size=100B/partitions=6", serverCPU, "kafka").dividedBy(1e3),
 			newRow("one sync client, 1 KiB, p50, us", wireSync1, "p50-us", "kafka", "kafka-flush", "kfake"),
+			newRow("… with acks=1", wireSync1+acks1, "p50-us", "kafka"),
 			newRow("64 sync clients, 1 KiB, acks/s", "KafkaProduceSync/clients=64/size=1KiB/partitions=6", rate, "kafka", "kafka-flush"),
 			newRow("transactions of 100 records of 1 KiB, records/s", "KafkaTransactions/records=100/size=1KiB/partitions=6", rate, "kafka", "kafka-tuned"),
 			newRow("Kafka Streams with `exactly_once_v2`, one row and one output per record, records/s", "KafkaStreams/size=200B", rate, "kafka", "kafka-tuned"),

@@ -41,6 +41,9 @@ const (
 	produce100B = "Produce/size=100B/acks=all"
 	sync64      = "ProduceSync/writers=64/size=1KiB"
 	sync1       = "ProduceSync/writers=1/size=1KiB"
+	besideBulk  = "ProduceBesideBulk"
+	otherTopic  = "/topic=other"
+	sameTopic   = "/topic=same"
 	consumeDisk = "Consume/size=100B/from=disk"
 	consumeTail = "Consume/size=100B/from=tail"
 	openEmpty   = "Open/size=empty"
@@ -85,13 +88,16 @@ const (
 // Starting a JVM or a cluster takes longer than most measurements, so those workloads have few rounds.
 func workloads() []workload {
 	return []workload{
-		{name: "embedded/produce-1KiB", rounds: 3, warmUp: true, benchtime: "300000x", benchmarks: on(produce1KiB, "leat", "jetstream", "jetstream-tuned", "kfake-fsync", "disk")},
+		{name: "embedded/produce-1KiB", rounds: 3, warmUp: true, benchtime: "300000x", benchmarks: on(produce1KiB, "leat", "leat-acks1", "jetstream", "jetstream-tuned", "kfake-fsync", "disk")},
 		{name: "embedded/produce-100B", rounds: 3, benchtime: "1s", benchmarks: on(produce100B, "leat", "jetstream", "jetstream-tuned", "kfake", "disk")},
 		{name: "embedded/sync-64", rounds: 3, benchtime: "25000x", benchmarks: on(sync64, "leat", "jetstream", "jetstream-tuned", "kfake-fsync")},
-		{name: "embedded/sync-1", rounds: 3, benchtime: "2000x", benchmarks: append(on(sync1, "leat", "disk"), onLeat(update1)...)},
+		{name: "embedded/sync-1", rounds: 3, benchtime: "2000x", benchmarks: append(on(sync1, "leat", "disk", "leat-acks1", "jetstream-tuned"), onLeat(update1)...)},
+		{name: "embedded/beside-bulk", rounds: 3, benchtime: "1000000x", benchmarks: onLeat(besideBulk+otherTopic, besideBulk+sameTopic)},
 		{name: "embedded/consume-disk", rounds: 1, benchtime: "1s", benchmarks: on(consumeDisk, "leat", "jetstream")},
 		{name: "embedded/consume-tail", rounds: 3, benchtime: "250ms", benchmarks: on(consumeTail, "leat", "jetstream")},
-		latency(latencyRates[0]), latency(latencyRates[1]), latency(latencyRates[2]), latency(latencyRates[3], fullName(afterBurst, "leat")),
+		latency(latencyRates[0]), latency(latencyRates[1]),
+		latency(latencyRates[2], onLeat(warmEndToEnd(latencyRates[2]))...),
+		latency(latencyRates[3], onLeat(warmEndToEnd(latencyRates[3]), afterBurst)...),
 		{name: "embedded/partitions", rounds: 3, benchtime: "200000x", benchmarks: onLeat(fewUnkeyed, manyUnkeyed, fewKeyed, manyKeyed)},
 		{name: "embedded/open", rounds: 1, benchtime: "5x", benchmarks: append(on(openEmpty, "leat", "jetstream"), on(open1GiB, "leat", "jetstream")...)},
 		{name: "embedded/queue", rounds: 3, benchtime: "1s", benchmarks: append(on(queuePlain, "leat", "jetstream", "jetstream-tuned", "jetstream-fsync", "goqite"), onLeat(queueOrdered, queueInTx)...)},
@@ -110,7 +116,8 @@ func workloads() []workload {
 			on(kvIncrement1, "leat", "jetstream", "jetstream-fsync", "bbolt"),
 			on(kvIncrement64, "leat", "jetstream", "jetstream-fsync", "bbolt", "bbolt-batch"))},
 
-		{name: "kafka/produce-consume", rounds: 3, wire: "-only stream,sync -systems leat,leat-rights,kfake,kafka,kafka-flush"},
+		{name: "kafka/produce-consume", rounds: 3, wire: "-only stream,sync,acks1 -systems leat,leat-rights,kfake,kafka,kafka-flush"},
+		{name: "kafka/beside-bulk", rounds: 3, wire: "-only beside-bulk -systems leat,kafka-flush"},
 		{name: "kafka/transactions", rounds: 2, wire: "-only transactions,streams -systems leat,kafka,kafka-tuned"},
 		{name: "kafka/share", rounds: 2, wire: "-only share -systems leat,leat-tuned,kafka-tuned"},
 		{name: "kafka/share-defaults", rounds: 1, wire: "-only share -systems kafka -scale 0.2"},
@@ -141,6 +148,8 @@ var latencyRates = []int{1_000, 10_000, 50_000, 120_000}
 var latencySystems = []string{"file", "disk", "jetstream"}
 
 func endToEnd(rate int) string { return fmt.Sprintf("EndToEnd/rate=%d/size=1KiB", rate) }
+
+func warmEndToEnd(rate int) string { return fmt.Sprintf("EndToEndWarm/rate=%d/size=1KiB", rate) }
 
 const afterBurst = "EndToEndAfterBurst/rate=120000/size=1KiB"
 
