@@ -13,6 +13,7 @@ import (
 	"testing"
 	"testing/cryptotest"
 	"testing/iotest"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -122,13 +123,15 @@ func (b cutBucket) Read(ctx context.Context, name string, offset, length int64) 
 }
 
 func TestEncryptedTransportError(t *testing.T) {
-	raw := faultbucket.New()
-	require.NoError(t, bucket.Put(t.Context(), raw, "a", seal(t, "a", buckettest.Bytes(2*block))))
-	for _, after := range []int64{0, 5, header, header + 9, header + sealed} {
-		_, err := bucket.Get(t.Context(), encrypt(t, cutBucket{raw, after}, key(1)), "a", 0, bucket.ToEnd, nil)
-		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
-		require.NotErrorIs(t, err, bucket.ErrCorrupt)
-	}
+	synctest.Test(t, func(t *testing.T) { // the reads are retried with a backoff
+		raw := faultbucket.New()
+		require.NoError(t, bucket.Put(t.Context(), raw, "a", seal(t, "a", buckettest.Bytes(2*block))))
+		for _, after := range []int64{0, 5, header, header + 9, header + sealed} {
+			_, err := bucket.Get(t.Context(), encrypt(t, cutBucket{raw, after}, key(1)), "a", 0, bucket.ToEnd, nil)
+			require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+			require.NotErrorIs(t, err, bucket.ErrCorrupt)
+		}
+	})
 }
 
 func TestEncryptedRequests(t *testing.T) {
