@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -48,9 +49,9 @@ func (r *torture) rot() {
 	}
 	for i, id := range []int{a, b} {
 		rec := rs[len(rs)*(i+2)/4]
-		files, logged := r.rotValue(id, rec.Value)
+		files, inPebble := r.rotValue(id, rec.Value)
 		r.fault("node %d has a flipped bit in %s, offset %d of partition %d, in %q", id, rec.Value, rec.Offset, p, files)
-		if has, err := info(r.ctx, r.c.Node(id), partition(p)); len(files) == 0 && !logged && !r.isTiered(rec.Value) && err == nil && has.LogStart <= rec.Offset && rec.Offset < has.HighWatermark {
+		if has, err := info(r.ctx, r.c.Node(id), partition(p)); len(files) == 0 && !inPebble && !r.isTiered(rec.Value) && err == nil && has.LogStart <= rec.Offset && rec.Offset < has.HighWatermark {
 			r.t.Errorf("no file of node %d has %q", id, rec.Value)
 		}
 	}
@@ -59,9 +60,10 @@ func (r *torture) rot() {
 	wait()
 }
 
-// rotValue flips a bit of value in each file of a node that has it, and returns those files. It spares the write-ahead log, and
-// reports whether that has the value: if the log is corrupt, a node cannot start after power loss. The damage fault covers that.
-func (r *torture) rotValue(id int, value []byte) (rotten []string, logged bool) {
+// rotValue flips a bit of value in each value log file of a node that has it, and returns those files. It reports whether
+// one of Pebble's files has the value, and spares those: a node stops for their damage until it is reopened.
+// The damage fault and package damage cover that.
+func (r *torture) rotValue(id int, value []byte) (rotten []string, inPebble bool) {
 	disk := r.c.Disk(id)
 	view, err := store.Unseal(disk.FS(), simcluster.Dir, testenv.Keys())
 	if err != nil {
@@ -79,8 +81,8 @@ func (r *torture) rotValue(id int, value []byte) (rotten []string, logged bool) 
 			at, err := indexInFile(view, name, value)
 			switch {
 			case at < 0:
-			case inLog:
-				logged = true
+			case !strings.HasSuffix(name, vlog.Suffix):
+				inPebble = true
 			default:
 				err = disk.FlipAt(name, cryptfs.StoredSize(view, int64(at+len(value)/2)))
 				rotten = append(rotten, name)
@@ -90,7 +92,7 @@ func (r *torture) rotValue(id int, value []byte) (rotten []string, logged bool) 
 			}
 		}
 	}
-	return rotten, logged
+	return rotten, inPebble
 }
 
 func indexInFile(fsys store.FS, name string, value []byte) (int, error) {
