@@ -15,8 +15,6 @@ package main
 
 import (
 	"context"
-	"encoding/base64"
-	"encoding/hex"
 	"errors"
 	"flag"
 	"fmt"
@@ -24,7 +22,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leats3"
@@ -47,6 +44,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("recovertopic", flag.ExitOnError)
 	topic := flags.String("topic", "", "`name` of the deleted topic")
 	from := flags.String("from", "", "`directory` with a restored backup that has the topic")
+	dirKeyFile := flags.String("dir-key-file", "", "`file` with the encryption keys of -from")
 	bucketURL := flags.String("bucket", "", "s3:// or file:// `URL` of the bucket, if the topic has tiered records")
 	keyFile := flags.String("key-file", "", "`file` with the encryption keys of -bucket")
 	dir := flags.String("dir", "", "data `directory` of the running Log, which needs --socket")
@@ -60,6 +58,9 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 
 	cfg := leat.Config{Dir: *from, ReadOnly: true}
+	if *dirKeyFile != "" {
+		cfg.Encryption = leat.KeyFile(*dirKeyFile)
+	}
 	if *bucketURL != "" {
 		bucket, err := openBucket(*bucketURL)
 		if err != nil {
@@ -69,7 +70,11 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 			defer c.Close()
 		}
 		if *keyFile != "" {
-			if bucket, err = encrypted(bucket, *keyFile); err != nil {
+			keys, err := leat.KeyFile(*keyFile)(ctx)
+			if err != nil {
+				return err
+			}
+			if bucket, err = leat.EncryptedBucket(bucket, keys...); err != nil {
 				return err
 			}
 		}
@@ -104,28 +109,4 @@ func openBucket(rawURL string) (leat.Bucket, error) {
 		return leat.DirBucket(path), nil
 	}
 	return leats3.Open(rawURL)
-}
-
-// encrypted wraps a bucket with the keys of a file, which has one key in hex or base64 on each line.
-func encrypted(bucket leat.Bucket, keyFile string) (leat.Bucket, error) {
-	text, err := os.ReadFile(keyFile)
-	if err != nil {
-		return nil, err
-	}
-	var keys [][]byte
-	for i, line := range strings.Split(string(text), "\n") {
-		line, _, _ = strings.Cut(line, "#")
-		if line = strings.TrimSpace(line); line == "" {
-			continue
-		}
-		key, err := hex.DecodeString(line)
-		if err != nil {
-			key, err = base64.StdEncoding.DecodeString(line)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("%s: line %d is not a key in hex or base64", keyFile, i+1)
-		}
-		keys = append(keys, key)
-	}
-	return leat.EncryptedBucket(bucket, keys...)
 }

@@ -131,7 +131,7 @@ func (s *scene) committed(group string) map[int32]leat.Offset {
 }
 
 // lose writes to another topic, deletes the orders, and restores a time before both.
-func (s *scene) lose() {
+func (s *scene) lose(opts ...leat.RestoreOption) {
 	require.NoError(s, s.log.WaitBackup(s.ctx))
 	before := time.Now()
 	s.create("t", leat.TopicConfig{})
@@ -139,7 +139,7 @@ func (s *scene) lose() {
 	require.NoError(s, s.log.WaitBackup(s.ctx))
 	require.NoError(s, s.log.DeleteTopic(s.ctx, "orders"))
 	require.NoError(s, s.log.WaitBackup(s.ctx))
-	require.NoError(s, leat.Restore(s.ctx, s.bucket, s.restored, before))
+	require.NoError(s, leat.Restore(s.ctx, s.bucket, s.restored, before, opts...))
 }
 
 // recover runs the command of the guide, with further flags.
@@ -200,6 +200,17 @@ func TestRecoveryKeepsRecordsAndConfig(t *testing.T) {
 	_, err = s.recover()
 	require.ErrorContains(t, err, "topic orders exists")
 	require.ElementsMatch(t, want, s.records("orders"))
+}
+
+func TestRecoveryFromAnEncryptedDirectory(t *testing.T) {
+	s := newScene(t, leat.TopicConfig{})
+	s.produce("orders", record("ada", "lamp"))
+	s.lose(leat.WithRestoreEncryption(leat.KeyFile(s.keyFile)))
+
+	_, err := s.recover()
+	require.ErrorIs(t, err, leat.ErrEncryptionKey)
+	s.mustRecover("-dir-key-file", s.keyFile)
+	require.Equal(t, []string{"lamp"}, s.values("orders"))
 }
 
 func TestRecoveryKeepsJobsWhoseRecordsExpired(t *testing.T) {
