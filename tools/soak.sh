@@ -17,7 +17,7 @@ soak="LEAT_SOAK=1 LEAT_SEED=$seed"
 exclusive='^Test(Torture|Years|NetworkNamespaces|Power|Prometheus|HealthyNodesProgress|Damage)$'
 
 part_tests() { go_test tests "$soak go test -count=1 -timeout 40m -skip '$exclusive'"; }
-part_damage() { go_test damage "$soak go test -count=1 -v -timeout 3h" ./internal/test/damage; }
+part_damage() { go_test damage "$soak go test -count=1 -v -timeout 3h -skip TestChild" ./internal/test/damage; }
 part_availability() { go_test availability "$soak go test -count=1 -v -timeout 1h" ./internal/test/availability; }
 part_dialed() { step dialed "LEAT_SEED=$seed make dialed"; }
 
@@ -57,7 +57,7 @@ part_power() { step power "make torture-power SEEDS=2 SEED=$seed DURATION=20s"; 
 part_encrypted() {
 	go_test encrypted-power-loss "LEAT_ENCRYPT=1 $soak go test -count=1 -run TestPowerLossAtDirectorySyncs" ./internal/store
 	go_test encrypted-remote "LEAT_ENCRYPT=1 go test -count=1" ./internal/test/e2e/remote
-	step encrypted-damage "LEAT_ENCRYPT=1 $soak go test -count=1 -v -timeout 1h ./internal/test/damage -leat.sample 300"
+	step encrypted-damage "LEAT_ENCRYPT=1 $soak go test -count=1 -v -timeout 1h -skip TestChild ./internal/test/damage -leat.sample 300"
 	step encrypted-torture "LEAT_ENCRYPT=1 make torture SEEDS=1 SEED=$seed DURATION=0"
 	step encrypted-power "LEAT_ENCRYPT=1 make torture-power SEEDS=1 SEED=$seed DURATION=20s"
 }
