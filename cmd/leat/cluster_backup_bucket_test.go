@@ -84,7 +84,8 @@ func TestCommandsReadSlowTieredStorage(t *testing.T) {
 			segments, _ := b.Size("segments/")
 			return segments >= 8
 		}, 2*time.Minute, time.Second)
-		var downUntil atomic.Int64
+		var downUntil, readTime atomic.Int64
+		readTime.Store(int64(8 * time.Second))
 		b.SetFault(func(ctx context.Context, r leattest.BucketRequest) error {
 			if r.Op != "read" || !strings.HasPrefix(r.Name, "segments/") {
 				return nil
@@ -93,7 +94,7 @@ func TestCommandsReadSlowTieredStorage(t *testing.T) {
 				return errors.New("down")
 			}
 			select {
-			case <-time.After(8 * time.Second):
+			case <-time.After(time.Duration(readTime.Load())):
 			case <-ctx.Done():
 			}
 			return ctx.Err()
@@ -119,6 +120,8 @@ func TestCommandsReadSlowTieredStorage(t *testing.T) {
 		consume(20, 60, "--offset", "20", "-n", "40")
 		downUntil.Store(time.Now().Add(time.Minute).Unix())
 		consume(records-100, records, "-e", "--offset", "-100")
+		// The command needs two empty fetches of up to 5 s each to give up. A segment must not arrive before that.
+		usual := readTime.Swap(int64(20 * time.Second))
 		for _, args := range [][]string{nil, {"--since", "1h"}} {
 			c.Restart(leader)
 			time.Sleep(3 * time.Second)
@@ -126,6 +129,7 @@ func TestCommandsReadSlowTieredStorage(t *testing.T) {
 			require.Equal(t, exitFailed, r.status, args)
 			require.Contains(t, r.stderr, "its bucket may be slow or unreachable", args)
 		}
+		readTime.Store(usual)
 
 		dir := filepath.Join(t.TempDir(), "copy")
 		require.Greater(t, parse[backupResult](t, run("cluster", "backup", dir, "--json")).Bytes, int64(records*tieredRecordBytes))
