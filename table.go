@@ -58,8 +58,8 @@ func (t *Table) Topic() *Topic { return t.topic }
 //
 // Such a read can miss recent writes, also the caller's own. It sees all that an ordinary Get would have seen 10 s earlier.
 // In each partition, it sees nothing older than an earlier Get or Scan on this node did. If the node cannot be sure of
-// that, or has no replica, it makes an ordinary read. The first read after a pause of 10 s therefore takes a round trip,
-// and after 10 s without contact to the leader, reads return a [*LeaderError].
+// that, or has no replica, it makes an ordinary read. A partition's first read after a pause of 10 s therefore takes a round trip.
+// After at most 10 s without contact to the leader, reads wait for it, and then return a [*LeaderError].
 //
 // A dialed Log reads the replica of its server. If it reconnects to another node, its reads can go backwards.
 func (t *Table) AllowStale() *Table { return &Table{t.topic, t.rows, table.Stale} }
