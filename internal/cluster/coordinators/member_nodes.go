@@ -54,7 +54,7 @@ func (g *Groups) followNodes() {
 			changed = slices.Concat(before, sick)
 		case <-moved:
 			moved = g.core.Leaders.Next()
-			g.starts.moved.Store(new(time.Now()))
+			g.starts.observeLeaderChange()
 		case <-w.News():
 			d, _ := w.Take()
 			for b := range d.Brokers() {

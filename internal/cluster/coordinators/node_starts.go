@@ -14,8 +14,8 @@ type nodeStarts struct {
 	notify func()                         // see OnNodeStart
 	epochs map[base.NodeID]base.RaftIndex // owned by followNodes
 	count  atomic.Uint64
-	// started is the time of the latest start, and moved that of the latest change of a leader.
-	started, moved atomic.Pointer[time.Time]
+	// started is the time of the latest start, and failedOver that of the latest change of a leader that no start explains.
+	started, failedOver atomic.Pointer[time.Time]
 }
 
 // OnNodeStart has notify called whenever a node has started. It must precede Start, and notify must not block.
@@ -38,11 +38,20 @@ func (s *nodeStarts) observe(b *raftmeta.Broker) bool {
 	return true
 }
 
+// observeLeaderChange notes a possible failover. Each start is followed by elections, and by the return of the node's
+// shards. If those counted, a group that is loaded just after the start's window would keep its dead members.
+func (s *nodeStarts) observeLeaderChange() {
+	if !inReclaimWindow(s.started.Load()) {
+		s.failedOver.Store(new(time.Now()))
+	}
+}
+
+func inReclaimWindow(at *time.Time) bool { return at != nil && time.Since(*at) < base.ReclaimWindow }
+
 // latest returns the value of coordinator.NodeState.ServerStart. Groups are loaded on demand, so a start counts however
 // long ago it was. Only during a failover it does not, because the members' Logs may still be looking for another node.
 func (s *nodeStarts) latest() uint64 {
-	recent := func(at *time.Time) bool { return at != nil && time.Since(*at) < base.ReclaimWindow }
-	if recent(s.moved.Load()) && !recent(s.started.Load()) {
+	if inReclaimWindow(s.failedOver.Load()) && !inReclaimWindow(s.started.Load()) {
 		return 0
 	}
 	return s.count.Load()
