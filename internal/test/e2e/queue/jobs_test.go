@@ -228,7 +228,7 @@ func TestDeadLetterWithoutCopyStays(t *testing.T) {
 func TestCancelEndsTheContextOnAnyNode(t *testing.T) {
 	onBothEngines(t, func(c *leat.QueueConfig) { c.LockDuration = time.Hour }, func(x *queueTest) {
 		x.produce(jobRecord("a"))
-		started, ended := make(chan leat.JobID), make(chan error)
+		started, ended := make(chan leat.JobID), make(chan error, 2)
 		defer x.work(func(ctx context.Context, j *leat.Job) error {
 			started <- leat.JobID{Topic: j.Topic, Offset: j.Offset}
 			<-ctx.Done()
@@ -237,7 +237,8 @@ func TestCancelEndsTheContextOnAnyNode(t *testing.T) {
 			return errors.New("would be retried")
 		})()
 		id := <-started
-		time.Sleep(time.Second) // a new worker renews its locks once, and the rejection of that would not name the cause
+		// A rejected renewal would not name the cause. A new worker renews its locks at once, and a dialed one every second.
+		time.Sleep(1500 * time.Millisecond)
 		began := time.Now()
 		_, err := x.otherLog().CancelJob(x.ctx, "q", id)
 		require.NoError(x, err)
