@@ -92,7 +92,7 @@ func workloads() []workload {
 		{name: "embedded/produce-100B", rounds: 3, benchtime: "1s", benchmarks: on(produce100B, "leat", "jetstream", "jetstream-tuned", "kfake", "disk")},
 		{name: "embedded/sync-64", rounds: 3, benchtime: "25000x", benchmarks: on(sync64, "leat", "jetstream", "jetstream-tuned", "kfake-fsync")},
 		{name: "embedded/sync-1", rounds: 3, benchtime: "2000x", benchmarks: append(on(sync1, "leat", "disk", "leat-acks1", "jetstream-tuned"), onLeat(update1)...)},
-		{name: "embedded/beside-bulk", rounds: 3, benchtime: "1000000x", benchmarks: onLeat(besideBulk+otherTopic, besideBulk+sameTopic)},
+		{name: "embedded/beside-bulk", rounds: 3, benchtime: "5000000x", benchmarks: onLeat(besideBulk+otherTopic, besideBulk+sameTopic)},
 		{name: "embedded/consume-disk", rounds: 1, benchtime: "1s", benchmarks: on(consumeDisk, "leat", "jetstream")},
 		{name: "embedded/consume-tail", rounds: 3, benchtime: "250ms", benchmarks: on(consumeTail, "leat", "jetstream")},
 		latency(latencyRates[0]), latency(latencyRates[1]),

@@ -38,7 +38,9 @@ func (s *settings) singleLoads() (loads []load) {
 	earlySync := syncLoad{nodes: 1, clients: 1, partitions: partitions, records: s.scaled(1_500), bytes: size1KiB.bytes, acks: acksLeader}
 	loads = append(loads, load{part: "acks1", name: "acks1-stream", nodes: 1, run: early.run, skip: variants},
 		load{part: "acks1", name: "acks1-sync", nodes: 1, run: earlySync.run, skip: variants})
-	for i, of := range []besideBulkLoad{{records: s.scaled(600_000)}, {records: s.scaled(600_000), sameTopic: true}} {
+	// The synchronous client measures only while the bulk load lasts, and a p99 needs hundreds of calls.
+	bulk := s.scaled(3_000_000)
+	for i, of := range []besideBulkLoad{{records: bulk}, {records: bulk, sameTopic: true}} {
 		loads = append(loads, load{part: "beside-bulk", name: fmt.Sprint("beside-bulk-", i), nodes: 1, run: of.run, skip: []string{"kfake", "kfake-fsync", aclSystem}})
 	}
 	for _, of := range []syncLoad{

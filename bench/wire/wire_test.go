@@ -36,7 +36,7 @@ func TestSmallRun(t *testing.T) {
 		"\nBenchmarkKafkaProduce/size=1KiB/partitions=6/system=disk\t600\t",
 		"\nBenchmarkKafkaProduce/size=1KiB/partitions=6/acks=1/system=leat\t600\t",
 		"\nBenchmarkKafkaProduceSync/clients=1/size=1KiB/partitions=6/acks=1/system=leat\t3\t",
-		"\nBenchmarkKafkaProduceBesideBulk/topic=other/system=leat\t1200\t",
+		"\nBenchmarkKafkaProduceBesideBulk/topic=other/system=leat\t6000\t",
 		"\nBenchmarkKafkaConsume/size=100B/partitions=6/system=kfake\t3018\t",
 		"\nBenchmarkKafkaProduceConsume/size=100B/partitions=6/system=leat\t1\t",
 		"\nBenchmarkKafkaProduceSync/clients=64/size=1KiB/partitions=6/system=leat\t12\t",
