@@ -13,8 +13,8 @@ logs="soak-logs"
 seed=${SEED:-0}
 ((seed != 0)) || seed=$((RANDOM << 15 | RANDOM | 1))
 soak="LEAT_SOAK=1 LEAT_SEED=$seed"
-# These tests need both CPUs and run as separate parts.
-exclusive='^Test(Torture|Years|NetworkNamespaces|Power|Prometheus|HealthyNodesProgress|Damage)$'
+# These tests need both CPUs or other programs, and run as separate parts.
+exclusive='^Test(Torture|Years|NetworkNamespaces|Power|Prometheus|MirrorAlerts|HealthyNodesProgress|Damage)$'
 
 part_tests() { go_test tests "$soak go test -count=1 -timeout 40m -skip '$exclusive'"; }
 part_damage() { go_test damage "$soak go test -count=1 -v -timeout 3h -skip TestChild" ./internal/test/damage; }
