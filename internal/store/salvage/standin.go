@@ -2,11 +2,13 @@ package salvage
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
@@ -230,18 +232,38 @@ func (s *standIn) addValue(key sstable.InternalKey, lazy pebble.LazyValue) error
 // addHandle adds an entry whose value stays in its blob file.
 func (s *standIn) addHandle(key sstable.InternalKey, lazy pebble.LazyValue) error {
 	id, _ := s.blobs.References.IDByBlobFileID(lazy.Fetcher.BlobFileID) // the iterator has found the file there
+	add := func() error {
+		return s.w.AddWithBlobHandle(key, blob.InlineHandle{
+			InlineHandlePreface: blob.InlineHandlePreface{ReferenceID: id, ValueLen: lazy.Fetcher.Attribute.ValueLen},
+			HandleSuffix:        blob.DecodeHandleSuffix(lazy.ValueOrHandle),
+		}, lazy.Fetcher.Attribute.ShortAttribute, false)
+	}
 	s.entries++
-	err := s.w.AddWithBlobHandle(key, blob.InlineHandle{
-		InlineHandlePreface: blob.InlineHandlePreface{ReferenceID: id, ValueLen: lazy.Fetcher.Attribute.ValueLen},
-		HandleSuffix:        blob.DecodeHandleSuffix(lazy.ValueOrHandle),
-	}, lazy.Fetcher.Attribute.ShortAttribute, false)
 	if id > s.references {
 		// The MANIFEST numbers the references, and the stand-in has no entry for an earlier one. The writer adds the entry,
 		// and then fails to note it in a block that only the rewrite of blob files reads.
-		return s.w.Error()
+		return cmp.Or(exceptSkippedReference(add), s.w.Error())
 	}
 	s.references = max(s.references, id+1)
-	return err
+	return add()
+}
+
+// exceptSkippedReference calls add, and drops Pebble's assertion that reference ids are consecutive. In a build with the
+// race detector, Pebble panics with that error instead of returning it.
+func exceptSkippedReference(add func() error) error {
+	expected := func(err error) bool {
+		return err != nil && strings.HasPrefix(err.Error(), "jump from greatest reference ID")
+	}
+	defer func() {
+		raised := recover()
+		if assertion, _ := raised.(error); raised != nil && !expected(assertion) {
+			panic(raised)
+		}
+	}()
+	if err := add(); !expected(err) {
+		return err
+	}
+	return nil
 }
 
 // firstOfReadableEnd reads backward, and returns the last key that it gets, or nil.
