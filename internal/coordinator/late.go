@@ -122,3 +122,28 @@ func (t *tx) checkOrder(g *group, by *committer, req *CommitRequest) error {
 	}
 	return nil
 }
+
+// commitOrder orders the commits of a dialed Log's member, which connections cannot do. The member commits through
+// node 1, which is cut off from the coordinator. It moves to node 2 and commits a higher offset. When the network heals,
+// node 1 delivers the first commit, perhaps over a new connection.
+type commitOrder struct {
+	member   string
+	sequence uint64
+}
+
+// order returns the zero value for a request without a Sequence.
+func (r *CommitRequest) order() commitOrder {
+	if r.Member == "" || r.Sequence == 0 {
+		return commitOrder{}
+	}
+	return commitOrder{r.Member, r.Sequence}
+}
+
+// hasLaterCommit reports whether the offset of k is from a commit that the member sent after req. g may be nil.
+func (g *group) hasLaterCommit(k base.TopicPartition, req *CommitRequest) bool {
+	if g == nil || g.offsets[k] == nil {
+		return false
+	}
+	stored, arrived := g.offsets[k].order, req.order()
+	return stored.member == arrived.member && stored.sequence > arrived.sequence
+}

@@ -22,8 +22,9 @@ type offsetValue struct {
 	topicID     TopicID      // zero if unknown
 	source      offsetSource // stored only with a topic id, which every commit has
 
-	by    *committer // nil if unknown or in-process. Not durable.
-	local bool       // committed by an in-process caller. Not durable.
+	by    *committer  // nil if unknown or in-process. Not durable.
+	local bool        // committed by an in-process caller. Not durable.
+	order commitOrder // not durable
 	// at is the record's offset in the group partition. For a non-transactional commit that this
 	// coordinator appended, it may be lower than the real offset, but it is above those of all
 	// offsets pending at the time.

@@ -51,6 +51,8 @@ type CommitRequest struct {
 	InstanceID string
 	Offsets    []OffsetCommit
 	Origin     Origin
+	// Sequence, if not 0, grows with each commit of the member; see commitOrder.
+	Sequence uint64
 	// Producer, if not nil, makes the commit part of its transaction (Kafka's TxnOffsetCommit): the
 	// offsets are pending until EndTransaction. Such a request may have Epoch -1 and no Member or
 	// InstanceID even if the group has members (KIP-447).
@@ -225,9 +227,13 @@ func (t *tx) offsetRecords(req *CommitRequest, by *committer) ([]PartitionResult
 			results[i].ID = o.ID
 			continue
 		}
-		source := g.sourceAfter(req, base.TopicPartition{Topic: o.Topic, Partition: o.Partition})
+		k := base.TopicPartition{Topic: o.Topic, Partition: o.Partition}
+		if g.hasLaterCommit(k, req) {
+			continue // the result is the same as if the two had arrived in order
+		}
+		source := g.sourceAfter(req, k)
 		r := &offsetRecord{group, o.Topic, o.Partition, &offsetValue{offset: int64(o.Offset), leaderEpoch: int32(o.LeaderEpoch),
-			metadata: o.Metadata, commitMs: t.nowMs(), topicID: topic.ID, source: source, by: by, local: by == nil}}
+			metadata: o.Metadata, commitMs: t.nowMs(), topicID: topic.ID, source: source, by: by, local: by == nil, order: req.order()}}
 		records = append(records, r)
 		size += len(group) + len(o.Topic) + len(o.Metadata) + 65 + recordOverheadBytes
 	}

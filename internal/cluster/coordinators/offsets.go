@@ -99,7 +99,7 @@ func (g *Groups) commitPendingAt(ctx context.Context, node base.NodeID, t peer.T
 }
 
 func (g *Groups) commitAt(ctx context.Context, node base.NodeID, req coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
-	k := peer.CommitRequest{Group: req.Group, Epoch: req.Epoch, MemberID: req.Member, InstanceID: req.InstanceID}
+	k := peer.CommitRequest{Group: req.Group, Epoch: req.Epoch, MemberID: req.Member, InstanceID: req.InstanceID, Sequence: req.Sequence}
 	if req.Member == "" {
 		k.Epoch = -1
 	}

@@ -17,6 +17,7 @@ type CommitRequest struct {
 	Epoch      int32
 	MemberID   string
 	InstanceID string // group.instance.id; empty for none
+	Sequence   uint64 // orders the commits of the member; 0 for none
 	Offsets    []CommitOffset
 }
 
@@ -36,6 +37,7 @@ func (p *Pool) OffsetCommit(ctx context.Context, id base.NodeID, r CommitRequest
 	}
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation, req.MemberID, req.InstanceID = r.Group, r.Epoch, r.MemberID, wire.Nullable(r.InstanceID)
+	wire.SetCommitSequence(req, r.Sequence)
 	for i := range index.topics {
 		t := kmsg.NewOffsetCommitRequestTopic()
 		t.Topic, t.TopicID = index.topics[i].Topic, index.topics[i].TopicID

@@ -27,6 +27,7 @@ func (s *Server) handleGroups() {
 		if err != nil {
 			return nil, err
 		}
+		q.Sequence = c.ID()
 		return g.CommitOffsets(c.Ctx, *q)
 	})
 	handle(s, protocol.ResetOffsets, func(c *call, q *coordinator.ResetRequest) ([]coordinator.PartitionResult, error) {

@@ -73,6 +73,9 @@ type Request struct {
 	finished, abandoned bool
 }
 
+// ID returns the number of the call. A client numbers its calls in ascending order across all its sessions.
+func (r *Request) ID() uint64 { return r.id }
+
 // admit starts a request once there is memory for it. After an error, the client sends it again.
 func (s *session) admit(a *attachment, f *frame, in handover.Frame) error {
 	decode := func() *Request {
