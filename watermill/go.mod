@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.2
-	github.com/leatlog/leat v0.0.0-20270103173640-dbcaf15c73de
+	github.com/leatlog/leat v0.0.0-20270105105103-cfe00570564b
 	github.com/sony/gobreaker v1.0.0
 	github.com/stretchr/testify v1.12.1
 	go.uber.org/goleak v1.3.0
