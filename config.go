@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/memory"
+	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
@@ -93,7 +94,7 @@ type Config struct {
 	// in its console and in dialed Logs (delete.topic.enable=false). Its own DeleteTopic still works.
 	DisableTopicDeletion bool
 
-	// Logger receives diagnostics. If nil, they are discarded.
+	// Logger receives diagnostics. If nil, warnings and errors go to [slog.Default]. For silence, use [slog.DiscardHandler].
 	Logger *slog.Logger
 	// Clock is the time source. If nil, the system clock is used. A step of the clock does not add to the age of
 	// data, and data that became due during downtime is deleted only after about an hour; see [wrong clocks].
@@ -191,9 +192,7 @@ func (c Config) withDefaults() Config {
 	if c.Clock == nil {
 		c.Clock = base.SystemClock{}
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = statelog.OrDefault(c.Logger)
 	c.RetentionCheckInterval = cmp.Or(c.RetentionCheckInterval, defaultRetentionCheck)
 	c.CompactionInterval = cmp.Or(c.CompactionInterval, defaultCompactionInterval)
 	c.CompactionBytesPerSecond = cmp.Or(c.CompactionBytesPerSecond, defaultCompactionRate)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -39,7 +40,7 @@ type SubscriberConfig struct {
 	// each must be a leat.ConsumerOption. OnRevoked and OnLost have no effect, because the
 	// subscriber sets its own.
 	Options []leat.GroupOption
-	// Logger receives errors. If it is nil, nothing is logged.
+	// Logger receives errors. If it is nil, they go to [slog.Default].
 	Logger watermill.LoggerAdapter
 }
 
@@ -54,7 +55,7 @@ func (c SubscriberConfig) withDefaults() SubscriberConfig {
 		c.NackDelay = DefaultNackDelay
 	}
 	if c.Logger == nil {
-		c.Logger = watermill.NopLogger{}
+		c.Logger = watermill.NewSlogLogger(slog.Default())
 	}
 	return c
 }

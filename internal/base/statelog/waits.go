@@ -12,13 +12,10 @@ import (
 // reason as the log. The zero value has no wait. It is safe for concurrent use.
 type Waits struct{ last atomic.Pointer[string] }
 
-// Watch forgets the last wait, and returns a logger that writes to logger, which may be nil. Until stop is called,
+// Watch forgets the last wait, and returns a logger that writes to OrDefault(logger). Until stop is called,
 // it also remembers the messages from level Info that contain the word "waiting".
 func (w *Waits) Watch(logger *slog.Logger) (watched *slog.Logger, stop func()) {
-	h := &waitHandler{Handler: slog.DiscardHandler, waits: w, stopped: new(atomic.Bool)}
-	if logger != nil {
-		h.Handler = logger.Handler()
-	}
+	h := &waitHandler{Handler: OrDefault(logger).Handler(), waits: w, stopped: new(atomic.Bool)}
 	w.last.Store(nil)
 	return slog.New(h), func() { h.stopped.Store(true) }
 }
