@@ -2,13 +2,12 @@
 // directory and provides producers, consumers, consumer groups, queues, transactions and tables.
 // There is no broker to run, and no port is open unless the program opens one.
 //
-// By default, a topic deletes its records after 7 days, even if no consumer has read them. To keep them, set
-// [TopicConfig].Retention to [Forever]. Tables keep their rows, and queues their unfinished jobs.
+// A topic keeps its records until you set a retention in its [TopicConfig].
 //
 // [OpenTopic] and [OpenTable] return a topic or a table with typed keys and values. This program counts
 // each customer's orders exactly once, even if it crashes. Error handling is omitted.
 //
-//	log, err := leat.Open(ctx, leat.Config{Dir: "data", Logger: slog.Default()})
+//	log, err := leat.Open(ctx, leat.Config{Dir: "data"})
 //	orders, err := leat.OpenTopic(ctx, log, "orders", leat.StringCodec(), leat.JSONCodec[Order](), leat.TopicConfig{})
 //	counts, err := leat.OpenTable(ctx, log, "counts", leat.StringCodec(), leat.JSONCodec[int](), leat.TopicConfig{})
 //

@@ -35,11 +35,9 @@ type GroupsConfig struct {
 	// member may request (group.min.session.timeout.ms, group.max.session.timeout.ms). Defaults 6 s
 	// and 30 minutes.
 	MinSessionTimeout, MaxSessionTimeout time.Duration
-	// OffsetsRetention is how long an empty group's offsets are kept (offsets.retention.minutes), or
-	// Forever. Offsets that Process, Tx.Mark or a mirror committed never expire.
-	//
-	// By default, the offsets of Kafka clients are kept for 7 days. Those of the Go API are also kept
-	// after that, until their partition is empty or retention has passed them.
+	// OffsetsRetention is how long an empty group's offsets are kept (offsets.retention.minutes). Default
+	// Forever. Set it if your programs generate group names. Offsets that Process, Tx.Mark or a mirror
+	// committed never expire.
 	OffsetsRetention time.Duration
 }
 

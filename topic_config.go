@@ -22,8 +22,7 @@ const (
 // also zero, from the stored deletion policy (see [Config]) or the default documented on the field.
 // Durations must be whole milliseconds; sizes are in bytes.
 //
-// By default, leat deletes records after 7 days, even if no consumer has read them. To keep them, set
-// Retention to [Forever]. Tables keep their rows, and queues keep their unfinished jobs.
+// A topic keeps its records until you set Retention or RetentionBytes, or compact it.
 //
 // Every field except Partitions and ReplicationFactor corresponds to the topic property named on
 // the field; [TopicConfig.SetProperty] and [TopicConfig.Properties] convert between the two. A Log
@@ -42,7 +41,7 @@ type TopicConfig struct {
 	CleanupPolicy CleanupPolicy `json:"cleanup_policy,omitempty"`
 
 	// Retention is the minimum time a record is kept, measured from its timestamp, under
-	// CleanupPolicy Delete or CompactDelete: at least 1 ms, or Forever. Default 7 days. Kafka's
+	// CleanupPolicy Delete or CompactDelete: at least 1 ms, or Forever, the default. Kafka's
 	// retention.ms, where -1 is Forever.
 	//
 	// A table is always compacted, so Retention and RetentionBytes have no effect on it, and setting
@@ -179,7 +178,7 @@ type TopicConfig struct {
 
 	// AlterExisting makes [OpenTopic] and [OpenTable] apply the nonzero fields to a topic that exists, except for those
 	// that only a new topic takes: Partitions, ReplicationFactor, DedicatedShards, Spread and Table. A shorter
-	// retention or TTL then deletes data. Other calls ignore the field, and it is not stored.
+	// retention or TTL then deletes data, and a zero RowTTL removes a table's TTL. Other calls ignore the field, and it is not stored.
 	AlterExisting bool `json:"alter_existing,omitempty"`
 
 	// ReplaceKeyShape lets [OpenTable] change the key shape of a table whose stored shape is exactly this text, which

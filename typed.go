@@ -26,14 +26,12 @@ type TypedTopic[K, V any] struct {
 // OpenTopic returns a typed topic, and creates the topic with cfg if it does not exist. Several goroutines
 // and nodes may open a topic at once.
 //
-// By default, leat deletes records after 7 days, even if no consumer has read them. To keep them, set
-// cfg.Retention to [Forever]. Tables keep their rows, and queues keep their unfinished jobs.
+// An existing topic keeps its config, except for the fields that cfg.AlterExisting applies. Without AlterExisting, OpenTopic
+// returns a [*ConfigError] if cfg sets CleanupPolicy, Retention, RetentionBytes, DeleteRetention, MinCompactionLag or RowTTL to
+// another value than the topic has. [Log.Alerts] reports every other difference with its remedy. That includes the zero
+// fields of cfg, so every program that opens a topic should pass the same config.
 //
-// An existing topic keeps its config, except for the fields that cfg.AlterExisting applies. If it then differs from the
-// topic that cfg would create, OpenTopic logs a warning, and [Log.Alerts] reports each difference with its remedy until it is
-// resolved. That includes the zero fields of cfg, so every program that opens a topic should pass the same config.
-//
-// OpenTopic returns a [*ConfigError] for an invalid codec, the errors of [Log.CreateTopic]
+// OpenTopic also returns a [*ConfigError] for an invalid codec, the errors of [Log.CreateTopic]
 // other than ErrTopicExists, and with AlterExisting those of [Log.AlterTopic].
 func OpenTopic[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig) (*TypedTopic[K, V], error) {
 	t, err := openTopic(ctx, l, name, keys, values, cfg)
@@ -50,6 +48,10 @@ func OpenTopic[K, V any](ctx context.Context, l *Log, name string, keys Codec[K]
 func (l *Log) declare(ctx context.Context, t *Topic, cfg TopicConfig) error {
 	if cfg.AlterExisting {
 		if err := policy.Apply(ctx, l.admin, t.entry, cfg.internal()); err != nil {
+			return public(err)
+		}
+	} else if !l.cfg.ReadOnly { // which deletes nothing
+		if err := policy.Check(ctx, l.admin, t.entry, cfg.internal()); err != nil {
 			return public(err)
 		}
 	}
@@ -284,8 +286,7 @@ type TypedTable[K, V any] struct {
 }
 
 // OpenTable is like [OpenTopic] for a table. It sets cfg.Table, and defaults cfg.CleanupPolicy to
-// Compact. It returns a [*ConfigError] if the topic exists and is not a table, or has no RowTTL
-// although cfg has one and lacks AlterExisting.
+// Compact. It returns a [*ConfigError] if the topic exists and is not a table.
 //
 // A table stores the shape of its key codec, such as int64 or (User string, At time). OpenTable returns a
 // [*ConfigError] for a codec with another shape, unless cfg.ReplaceKeyShape allows the change. Fields may be renamed, but
@@ -303,10 +304,6 @@ func OpenTable[K, V any](ctx context.Context, l *Log, name string, keys Codec[K]
 	table, err := l.Table(ctx, name)
 	if err != nil {
 		return nil, err
-	}
-	if cfg.RowTTL != 0 && table.topic.Config().RowTTL == 0 && !cfg.AlterExisting {
-		return nil, topicError(name, &ConfigError{Property: "RowTTL", Value: cfg.RowTTL.String(),
-			Rule: "does not apply to the existing table, whose rows never expire: set it with Log.AlterTopic, or set AlterExisting"})
 	}
 	if err := l.adoptKeyShape(ctx, topic.topic, keys.shape, cfg.ReplaceKeyShape); err != nil {
 		return nil, err

@@ -203,7 +203,7 @@ class Client {
       ['describeCluster', () => a.describeCluster(), r => r.clusterId && r.brokers.length > 0],
       ['listTopics', () => a.listTopics(), r => r.includes(topic)],
       ['describeConfigs', () => a.describeConfigs({ resources: [{ ...resource, configNames: ['retention.ms'] }], includeSynonyms: false }),
-        r => r.resources[0].configEntries[0].configValue === '604800000'],
+        r => ['-1', '604800000'].includes(r.resources[0].configEntries[0].configValue)], // leat's default, or Kafka's
       ['createPartitions', () => a.createPartitions({ topicPartitions: [{ topic, count: 3 }] }), async () => await this.countPartitions(topic) === 3],
       ['deleteTopicRecords', () => a.deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: '5' }] }), () => true],
       ['fetchTopicOffsets', () => a.fetchTopicOffsets(topic), r => r.some(p => p.partition === 0 && p.low === '5' && p.high === '20')],

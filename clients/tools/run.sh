@@ -144,7 +144,7 @@ scenario_configs() {
 	configs --alter --entity-type topics --entity-name "$t" --delete-config retention.ms
 	out=$(configs --describe --entity-type topics --entity-name "$t")
 	lacks "$out" "retention.ms=3600000"
-	contains "$(configs --describe --all --entity-type topics --entity-name "$t")" "retention.ms=604800000.*DEFAULT_CONFIG"
+	contains "$(configs --describe --all --entity-type topics --entity-name "$t")" "retention.ms=(-1|604800000) .*DEFAULT_CONFIG"
 	if out=$(configs --alter --entity-type topics --entity-name "$t" --add-config retention.ms=never 2>&1); then
 		fail "an invalid value was accepted: $out"
 	fi

@@ -111,11 +111,14 @@ func (a *app) benchCommand() *cobra.Command {
 	return cmd
 }
 
+// benchRetentionMillis is the retention of a topic that a benchmark creates: one day.
+const benchRetentionMillis = "86400000"
+
 // benchTopic creates the topic if it is missing, and reports whether it did.
 func (a *app) benchTopic(ctx context.Context, client *kgo.Client, topic string, partitions int32, replicationFactor int16) (created bool, err error) {
 	within, cancel := a.withTimeout(ctx)
 	defer cancel()
-	r, err := kadm.NewClient(client).CreateTopic(within, partitions, replicationFactor, nil, topic)
+	r, err := kadm.NewClient(client).CreateTopic(within, partitions, replicationFactor, map[string]*string{"retention.ms": new(benchRetentionMillis)}, topic)
 	switch {
 	case err == nil:
 		created = true

@@ -133,7 +133,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.groups.MinSessionTimeout, "group-min-session-timeout", 0, "minimum session timeout of a classic group member (default 6s)")
 	f.DurationVar(&c.groups.MaxSessionTimeout, "group-max-session-timeout", 0, "maximum session timeout of a classic group member (default 30m)")
 	f.IntVar(&c.groups.OffsetsPartitions, "offsets-partitions", 0, "`partitions` of __consumer_offsets, fixed when the first group is created (default 50)")
-	f.Var((*retentionFlag)(&c.groups.OffsetsRetention), "offsets-retention", "`time` for which the offsets of an empty group are kept; also accepts \"forever\" (default 168h)")
+	f.Var((*retentionFlag)(&c.groups.OffsetsRetention), "offsets-retention", "`time` for which the offsets of an empty group are kept (default forever)")
 	f.DurationVar(&c.transactionTimeout, "max-transaction-timeout", 0, "longest transaction timeout that a producer may request (default 1h)")
 	c.maintenance.addFlags(f)
 	f.Var(&c.memoryBudget, "memory-budget", "memory that is divided among buffers and caches, at least 16MiB; not a limit on the process (default 256MiB, or a quarter of GOMEMLIMIT or of the cgroup's limit if that is less)")

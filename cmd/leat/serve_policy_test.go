@@ -35,7 +35,7 @@ func TestServeStoresOnlyTheFlagsThatAreSet(t *testing.T) {
 	require.Empty(t, alertsOf(leat.Config{Dir: dir, TopicDefaults: leat.TopicConfig{Retention: time.Hour}}))
 	alerts := serve()
 	require.Len(t, alerts, 1)
-	require.Contains(t, alerts[0], ": retention.ms is 3600000 instead of 604800000 (TopicDefaults.Retention, --topic-default);")
+	require.Contains(t, alerts[0], ": retention.ms is 3600000 instead of -1 (TopicDefaults.Retention, --topic-default);")
 	require.Contains(t, alerts[0], "--reset-deletion-policy")
 	require.Empty(t, serve("--reset-deletion-policy"))
 	require.Empty(t, serve())

@@ -59,7 +59,7 @@ func run(ctx context.Context) error {
 // store produces a day of readings. Each value is the minute of the day, so that it can be verified
 // later. One reading arrives an hour late.
 func store(ctx context.Context, log *leat.Log, midnight time.Time) error {
-	if _, err := log.CreateTopic(ctx, topic, leat.TopicConfig{Partitions: sensors, Retention: leat.Forever}); err != nil {
+	if _, err := log.CreateTopic(ctx, topic, leat.TopicConfig{Partitions: sensors}); err != nil {
 		return err
 	}
 	p, err := log.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))

@@ -63,7 +63,7 @@ func readDefaults(t *testing.T, fsys store.FS, dir string) *engine.Defaults {
 // checkpoint without any, from and to both kinds of Log.
 func TestCheckpointKeepsInheritedConfigs(t *testing.T) {
 	t.Parallel()
-	defaults := leat.TopicConfig{CleanupPolicy: leat.CompactDelete, Retention: leat.Forever, RetentionBytes: 1 << 40, MaxMessageBytes: 2 << 20,
+	defaults := leat.TopicConfig{CleanupPolicy: leat.CompactDelete, Retention: 99 * day, RetentionBytes: 1 << 40, MaxMessageBytes: 2 << 20,
 		MinCompactionLag: day, MaxCompactionLag: 9 * day, SegmentAge: day, SegmentBytes: 1 << 30, DeleteRetention: 9 * day,
 		MinCleanableDirtyRatio: 0.9, Compression: leat.Zstd, TimestampType: leat.LogAppendTime,
 		MessageTimestampBeforeMax: day, MessageTimestampAfterMax: day, MinInSyncReplicas: 2, LocalRetention: day, LocalRetentionBytes: 1 << 30}
@@ -112,7 +112,7 @@ func TestRestoreWithOtherDefaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, row := range []struct{ name, source, here, want string }{
 			{"retention.ms", "-1", "1000", "-1"},
-			{"retention.ms", "", "1000", "604800000"},
+			{"retention.ms", "", "1000", "-1"},
 			{"retention.ms", "1000", "-1", "-1"},
 			{"retention.ms", "1000", "", "1000"},
 			{"retention.bytes", "", "1000", "-1"},
@@ -136,6 +136,29 @@ func TestRestoreWithOtherDefaults(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, source.Checkpoint(t.Context(), "copy"))
 			require.Equal(t, row.want, propertiesOf(t, with("copy", row.here), "t")[row.name], "%+v", row)
+		}
+	})
+}
+
+// A backup of 0.6.0 records that release's built-in 7 days, which nobody has chosen.
+func TestRestoreDropsBuiltInRetentionOfEarlierRelease(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		for here, want := range map[time.Duration]time.Duration{0: leat.Forever, 30 * day: 30 * day, time.Hour: 7 * day} {
+			fsys := faultdisk.NewMem()
+			source := open(t, logConfig(t, fsys, "source", true))
+			_, err := source.CreateTopic(t.Context(), "t", leat.TopicConfig{})
+			require.NoError(t, err)
+			require.NoError(t, source.Checkpoint(t.Context(), "copy"))
+			d := readDefaults(t, fsys, "copy")
+			d.Topics["retention.ms"], d.Policy = "604800000", map[string]string{"version": "1"}
+			require.NoError(t, backup.WriteDefaults(fsys, "copy", *d))
+
+			cfg := logConfig(t, fsys, "copy", false)
+			cfg.TopicDefaults.Retention = here
+			topic, err := open(t, cfg).Topic(t.Context(), "t")
+			require.NoError(t, err)
+			require.Equal(t, want, topic.Config().Retention)
 		}
 	})
 }

@@ -182,5 +182,5 @@
 // Requests are neither retained nor modified, and responses belong to the caller. All methods are
 // safe for concurrent use. JoinGroup and SyncGroup block the calling goroutine; each member may
 // have one of each in flight, and a second call fails the first. Each loaded partition has one
-// goroutine, and another while it looks up bounds for offset expiry, which Unload and Close stop and wait for.
+// goroutine, which Unload and Close stop and wait for.
 package coordinator

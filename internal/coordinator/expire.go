@@ -11,35 +11,21 @@ import (
 
 // ExpireOffsets deletes the expired offsets of a partition now, instead of at the next periodic check.
 func (c *Coordinator) ExpireOffsets(ctx context.Context, number int32) error {
-	// The first check requests the bounds of partitions, and the second one uses them.
-	for checks := 0; checks < 2; {
-		var bounds *boundsLookup
-		more, err := submit(ctx, c, number, func(t *tx) (bool, error) {
-			bounds = &t.partition.bounds
-			return t.expireOffsets(), nil
-		})
-		if err != nil {
+	for {
+		more, err := submit(ctx, c, number, func(t *tx) (bool, error) { return t.expireOffsets(), nil })
+		if err != nil || !more {
 			return err
 		}
-		if more {
-			continue
-		}
-		if err := bounds.await(ctx); err != nil {
-			return err
-		}
-		checks++
 	}
-	return nil
 }
 
 // expireOffsets deletes the offsets of deleted topics, expired offsets, and then groups with
 // neither members nor offsets. It reports whether work remains that did not fit in this cycle.
 func (t *tx) expireOffsets() (more bool) {
-	wanted := make(map[topicPartition]string)
 	for _, id := range slices.Sorted(maps.Keys(t.groups)) {
 		g := t.groups[id]
 		empty := !g.occupied() && (g.classic == nil || len(g.classic.pending) == 0)
-		expired, count := t.expiryRule(g, empty, wanted), 0
+		expired, count := t.expiryRule(g, empty), 0
 		for _, k := range g.sortedOffsets() {
 			deleted := t.topicDeleted(g, k)
 			if !deleted && !expired(k) {
@@ -64,39 +50,27 @@ func (t *tx) expireOffsets() (more bool) {
 			t.deleteGroup(g)
 		}
 	}
-	t.partition.bounds.start(wanted)
 	return false
 }
 
-// expiryRule returns a function that reports whether an offset of the group has expired. The function
-// adds a partition to wanted if its bounds decide.
+// expiryRule returns a function that reports whether an offset of the group has expired.
 //
 // An offset of an empty group, or of a topic that no member subscribes to, expires
 // offsets.retention.minutes after the last member left or the commit, whichever is later (KIP-211). An
-// offset that an open transaction may change does not expire, and its offsetSource can keep it too. The
+// offset that an open transaction may change does not expire, nor does one of sourceUpdate. The
 // offsets of a mirror never expire, because it would copy its records again.
-func (t *tx) expiryRule(g *group, empty bool, wanted map[topicPartition]string) func(base.TopicPartition) bool {
-	if mirrorstate.IsMirrorGroup(g.id) {
+func (t *tx) expiryRule(g *group, empty bool) func(base.TopicPartition) bool {
+	retention := t.opts.settings(g.id).OffsetsRetention
+	if retention <= 0 || mirrorstate.IsMirrorGroup(g.id) {
 		return func(base.TopicPartition) bool { return false }
 	}
 	read, known := g.subscribedTopicSet()
-	settings, lowest, clock := t.opts.settings(g.id), g.lowestSource(), t.opts.Guard.Read()
+	clock := t.opts.Guard.Read()
 	return func(k base.TopicPartition) bool {
 		v := g.offsets[k]
 		unused := v != nil && g.pending[k] == nil && (empty || known && !read[k.Topic])
-		if !unused || settings.OffsetsRetention < 0 || !clock.Due(v.commitMs, settings.OffsetsRetention) ||
-			g.emptyMs() != 0 && !clock.Due(g.emptyMs(), settings.OffsetsRetention) {
-			return false
-		}
-		source := max(g.sourceOf(v), lowest)
-		if source != sourceProgram || !settings.KeepProgramOffsets {
-			return source < sourceUpdate
-		}
-		topic, _ := t.opts.Topics.Topic(k.Topic)
-		p := topicPartition{topic.ID, k.Partition}
-		wanted[p] = k.Topic
-		bounds, ok := t.partition.bounds.get(p)
-		return ok && !bounds.needs(v.offset)
+		emptyLongEnough := g.emptyMs() == 0 || clock.Due(g.emptyMs(), retention)
+		return unused && emptyLongEnough && clock.Due(v.commitMs, retention) && g.sourceOf(v) != sourceUpdate
 	}
 }
 

@@ -2,16 +2,15 @@ package coordinator
 
 import "github.com/leatlog/leat/internal/base"
 
-// offsetSource says who committed an offset, which decides whether it expires. The values are
-// stored, and the offsets of a higher one are kept longer.
+// offsetSource says who committed an offset, which decides whether it expires. The values are stored.
 type offsetSource int16
 
 const (
 	// sourceUnknown is the source of an offset that was stored without one; see group.sourceOf.
 	sourceUnknown offsetSource = iota
-	// sourceClient is a Kafka client. Its offsets expire as in Kafka.
+	// sourceClient is a Kafka client.
 	sourceClient
-	// sourceProgram is the Go API. See GroupSettings.KeepProgramOffsets.
+	// sourceProgram is the Go API.
 	sourceProgram
 	// sourceUpdate is a transaction of the Go API. Its offsets never expire: the transaction's other
 	// writes remain, so a redelivered record would take effect twice.
@@ -60,15 +59,4 @@ func (g *group) sourceAfter(req *CommitRequest, k base.TopicPartition) offsetSou
 		return source
 	}
 	return max(source, g.sourceOf(old))
-}
-
-// lowestSource returns the source that all offsets of the group have at least. In a group of the Go
-// API, an offset that only Kafka's tools have set belongs to the program too.
-func (g *group) lowestSource() offsetSource {
-	for _, v := range g.offsets {
-		if g.sourceOf(v) >= sourceProgram {
-			return sourceProgram
-		}
-	}
-	return sourceClient
 }

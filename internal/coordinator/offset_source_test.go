@@ -39,10 +39,3 @@ func TestOffsetSourceAfterCommit(t *testing.T) {
 		require.Equal(t, c.want, c.group.sourceAfter(&c.req, k), name)
 	}
 }
-
-func TestLogBoundsNeedOffset(t *testing.T) {
-	require.True(t, logBounds{5, 9}.needs(7), "records would be redelivered")
-	require.True(t, logBounds{5, 9}.needs(5), "a group that starts at the end would skip records")
-	require.False(t, logBounds{5, 9}.needs(4), "retention has passed the offset")
-	require.False(t, logBounds{9, 9}.needs(9), "the partition is empty")
-}

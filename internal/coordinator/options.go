@@ -52,9 +52,6 @@ type Options struct {
 	Logs func(ctx context.Context, partition int32) (Log, error)
 	// Topics is the view of the topics. Required.
 	Topics Topics
-	// Bounds returns the log start offset and the high watermark of a partition, which may be stale.
-	// It may block. See GroupSettings.KeepProgramOffsets.
-	Bounds func(ctx context.Context, topic TopicID, partition int32) (start, end base.Offset, err error)
 	// Clock defaults to the system clock.
 	Clock base.Clock
 	// Guard confirms the time for expiry. It defaults to a new one for Clock.
@@ -96,7 +93,7 @@ type Options struct {
 	// (offset.metadata.max.bytes).
 	OffsetMetadataMaxBytes int
 	// OffsetsRetention is how long an empty group's offsets are kept after the commit or after the
-	// last member left, whichever is later; default 7 days (offsets.retention.minutes). Negative
+	// last member left, whichever is later (offsets.retention.minutes). Zero or less
 	// means forever. Offsets that were committed with a Payload, or in a transaction of the Go API,
 	// never expire.
 	OffsetsRetention time.Duration
@@ -178,7 +175,6 @@ func (o Options) withDefaults() Options {
 	o.GroupMaxSize = cmp.Or(o.GroupMaxSize, DefaultGroupMaxSize)
 	o.MaxGroups = cmp.Or(o.MaxGroups, 100_000)
 	o.OffsetMetadataMaxBytes = cmp.Or(o.OffsetMetadataMaxBytes, 4096)
-	o.OffsetsRetention = cmp.Or(o.OffsetsRetention, 7*24*time.Hour)
 	o.OffsetsRetentionCheckInterval = cmp.Or(o.OffsetsRetentionCheckInterval, 10*time.Minute)
 	o.MaxBatchBytes = cmp.Or(o.MaxBatchBytes, 512<<10)
 	if o.NewMemberID == nil {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
@@ -17,7 +16,6 @@ type partition struct {
 	state     *state
 	unwatch   func()    // ends the reports of topic changes
 	nextCheck time.Time // time of the next offset expiry check
-	bounds    boundsLookup
 }
 
 var _ eventloop.StateMachine[*tx] = (*partition)(nil)
@@ -29,8 +27,7 @@ func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (
 	if err != nil {
 		return nil, err
 	}
-	p := &partition{c: c, log: log, state: newState(),
-		bounds: boundsLookup{ctx: ctx, lookUp: c.opts.Bounds, faults: statelog.New(c.opts.Logger, c.opts.Clock)}}
+	p := &partition{c: c, log: log, state: newState()}
 	p.state.since = log.Since()
 	if ended.After(p.state.since) {
 		p.state.since = ended
@@ -95,7 +92,6 @@ func (p *partition) Empty() bool { return false }
 func (p *partition) Close() {
 	p.unwatch()
 	p.c.indexes.Delete(p.state.index)
-	p.bounds.wg.Wait()
 }
 
 func (p *partition) newTx() *tx {

@@ -11,9 +11,6 @@ type GroupSettings struct {
 	SessionTimeout    time.Duration // consumer.session.timeout.ms
 	HeartbeatInterval time.Duration // consumer.heartbeat.interval.ms
 	OffsetsRetention  time.Duration // offsets.retention.minutes
-	// KeepProgramOffsets keeps an offset that the Go API committed beyond OffsetsRetention, until its
-	// partition is empty or starts after the offset. It requires Options.Bounds.
-	KeepProgramOffsets bool
 
 	ShareSessionTimeout    time.Duration // share.session.timeout.ms; default Options.SessionTimeout
 	ShareHeartbeatInterval time.Duration // share.heartbeat.interval.ms; default Options.HeartbeatInterval

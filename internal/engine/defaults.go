@@ -19,6 +19,8 @@ type Defaults struct {
 	AsOf time.Time `json:"as_of"`
 	// Topics holds the default of each topic property, by its Kafka name.
 	Topics map[string]string `json:"topics"`
+	// RetentionChosen tells a retention.ms that the source's config sets from an equal built-in default.
+	RetentionChosen bool `json:"retention_chosen,omitempty"`
 	// OffsetsRetentionMinutes is Kafka's offsets.retention.minutes.
 	OffsetsRetentionMinutes int64 `json:"offsets_retention_minutes"`
 	// Policy holds the configs of PolicyResource. It is nil if the source is Kafka or an earlier release.

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -33,7 +33,7 @@ func (b *backend) NodeConfig() []kafka.ConfigEntry {
 	}
 	all = append(all, kafka.StaticConfig("default.replication.factor", strconv.Itoa(b.o.Engine.ReplicationFactor(engine.TopicID{})), "1"))
 	all = append(all, kafka.StaticConfig(properties.OffsetsRetention, strconv.FormatInt(b.o.Policy.Effective().OffsetsRetentionMinutes(), 10),
-		strconv.FormatInt(int64(properties.DefaultOffsetsRetention/time.Minute), 10)))
+		strconv.Itoa(math.MaxInt32)))
 	versions := map[int32]string{b.NodeID(): buildinfo.Version()}
 	if v, err := b.o.Engine.View(); err == nil {
 		all = append(all, kafka.StaticConfig(properties.Transfers, clusterinfo.EncodeTransfers(&v, b.o.Clock.Now()), "[]"),

@@ -7,6 +7,6 @@
 // On a cluster with TLS but no authentication, pausing commits requires a client certificate from the cluster's CA.
 //
 // leat rejects some Kafka retention settings, such as an empty cleanup.policy. The backup then warns, and gives the topic
-// unlimited retention. A Log restored from Apache Kafka inherits Kafka's offsets.retention.minutes. A value below 7 days
-// becomes 7 days.
+// unlimited retention. A Log restored from Apache Kafka inherits the retention that Kafka's config sets, and an
+// offsets.retention.minutes above 7 days. It does not inherit Kafka's built-in 7 days.
 package backupsource

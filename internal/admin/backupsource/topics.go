@@ -182,7 +182,10 @@ func (l *topicListing) backupTopics() (all []*backup.Topic) {
 var keepAll = map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
 
 // topicConfigs are the properties that a topic sets and those that it inherits from the broker.
-type topicConfigs struct{ own, inherited map[string]string }
+type topicConfigs struct {
+	own, inherited  map[string]string
+	retentionChosen bool // the broker's config sets the inherited retention.ms
+}
 
 // describe adds the configs to topics. It requests those of each topic once per backup.
 func (s *Source) describe(ctx context.Context, topics []*backup.Topic) error {
@@ -225,6 +228,9 @@ func (s *Source) readTopicConfigs(ctx context.Context, names []string) (map[stri
 				c.own[entry.Key] = entry.MaybeValue()
 			case backup.Inheritable(entry.Key) && entry.Value != nil:
 				c.inherited[entry.Key] = *entry.Value
+				if entry.Key == "retention.ms" {
+					c.retentionChosen = entry.Source != kmsg.ConfigSourceDefaultConfig
+				}
 			}
 		}
 		all[rc.Name] = c
@@ -256,6 +262,7 @@ func (c topicConfigs) value(name string) (string, bool) {
 // setConfigs sets t's own properties, and adds the inherited ones to the backup's defaults.
 func (s *Source) setConfigs(t *backup.Topic, c topicConfigs) {
 	t.Properties = c.own
+	s.defaults.RetentionChosen = s.defaults.RetentionChosen || c.retentionChosen
 	for name, value := range c.inherited {
 		if shared, ok := s.defaults.Topics[name]; !ok {
 			s.defaults.Topics[name] = value

@@ -1,17 +1,9 @@
 package coordhost
 
 import (
-	"context"
-	"time"
-
-	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
-	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
-
-// boundsTimeout limits the lookup of a partition's offsets on another node.
-const boundsTimeout = 5 * time.Second
 
 // Topics adapts the catalog to coordinator.Topics.
 type Topics struct{ Catalog *catalog.Catalog }
@@ -38,14 +30,3 @@ func (g Topics) Names() []string {
 
 // Watch implements coordinator.Topics.
 func (g Topics) Watch(changed func(name string)) (stop func()) { return g.Catalog.Observe(changed) }
-
-// bounds implements coordinator.Options.Bounds.
-func (g Topics) bounds(ctx context.Context, id coordinator.TopicID, number int32) (start, end base.Offset, err error) {
-	p, err := g.Catalog.Partition(engine.TopicID(id), number)
-	if err != nil {
-		return 0, 0, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, boundsTimeout)
-	defer cancel()
-	return p.At.Bounds(ctx)
-}

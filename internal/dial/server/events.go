@@ -181,9 +181,11 @@ func (c *call) addMetadata(r *protocol.EventsReply, shown []engine.TopicID) {
 }
 
 func (s *Server) describe() *protocol.ServerInfo {
+	defaults := s.Topics.Catalog.Defaults()
+	defaults.Retention = defaults.WithDefaults().Retention // the client's release may have another default
 	return &protocol.ServerInfo{Clustered: s.Engine.LocksReads(), AutoCreate: s.Topics.AutoCreate, ReadOnly: s.ReadOnly,
 		MaxBatchBytes: s.Engine.MaxBatchBytes(), ReplicationFactor: s.Engine.ReplicationFactor(engine.TopicID{}),
-		TopicDefaults:  s.Topics.Catalog.Defaults().Settings(),
+		TopicDefaults:  defaults.Settings(),
 		SessionTimeout: s.GroupConfig.SessionTimeout, HeartbeatInterval: s.GroupConfig.HeartbeatInterval}
 }
 

@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -38,8 +39,9 @@ type dirInfo struct {
 	// SuperUser is the administrator of a directory whose clients had to authenticate.
 	SuperUser string `json:"super_user,omitempty"`
 
-	network       *faultnet.Network  // connects the nodes; nil creates a new network
-	remote        *leat.RemoteConfig // or nil
+	network       *faultnet.Network   // connects the nodes; nil creates a new network
+	remote        *leat.RemoteConfig  // or nil
+	keys          map[uint64][][]byte // of the encrypted directories, by node ID or 0
 	readOnly      bool
 	guarded       bool // the Log checks its clock, as it does the system's
 	defaults      leat.TopicConfig
@@ -99,6 +101,9 @@ func openAll(t testing.TB, dir string, a dirInfo) []*leat.Log {
 	var all sync.WaitGroup
 	for i, id := range ids {
 		cfg := cfg
+		if keys := a.keys[id]; keys != nil {
+			cfg.Encryption = leat.Keys(keys...)
+		}
 		if id > 0 {
 			cfg.Dir = filepath.Join(dir, strconv.FormatUint(id, 10))
 			cfg.Machine = seam.Machine{Network: network.Process()}
@@ -241,7 +246,8 @@ func readContents(t testing.TB, name string) (dirInfo, contents) {
 	s := bufio.NewScanner(decompress(t, name))
 	s.Buffer(nil, 1<<20)
 	for s.Scan() {
-		lines = append(lines, s.Text())
+		// These archives never chose 7 days. That was the default up to 0.6.0, and is now Forever.
+		lines = append(lines, strings.Replace(s.Text(), `"retention_ns":604800000000000,`, `"retention_ns":-1,`, 1))
 	}
 	err := s.Err()
 	if err == nil && len(lines) == 0 {

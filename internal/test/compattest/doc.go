@@ -28,6 +28,9 @@
 // mirror's target, with a paused queue, schedules and mirror checkpoints; see killed_test.go. Those in
 // testdata/dbcaf15/killed also have a stored policy, a correction of the clock and an interrupted erasure.
 //
+// testdata/cfe0057/killed has encrypted directories, salvaged ones, and Logs with and without a chosen retention; see
+// choices_test.go.
+//
 // To add a release, check out its commit, run
 //
 //	make stored RELEASE=v1.2.3

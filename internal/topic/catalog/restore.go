@@ -74,7 +74,7 @@ func overrides(name, source string, here kafka.ConfigValue) bool {
 	switch {
 	case here.Source == kmsg.ConfigSourceDynamicTopicConfig, p.Normal(source) == p.Normal(here.Value):
 		return false
-	case here.Source == kmsg.ConfigSourceDefaultConfig:
+	case here.Source == kmsg.ConfigSourceDefaultConfig && name != "retention.ms": // a chosen retention is in the policy
 		return true
 	}
 	switch name {

@@ -82,7 +82,7 @@ func (s *schedule) plan(o *Options, requested bool) (*plan, error) {
 	}
 	for id, st := range s.Topics {
 		t := lagging[id]
-		if !s.Requested && (p.began.Sub(st.Last).Abs() < st.Interval || t != nil && !o.Policy.Compacts(t)) {
+		if !s.Requested && (p.began.Sub(st.Last).Abs() < st.Interval || t != nil && !o.Policy.Compacts()) {
 			continue
 		}
 		if t != nil {

@@ -190,7 +190,7 @@ func (m *Manager) compactionFailed(p *catalog.Partition, err error) {
 
 // eachUnclean calls fn with the size of each partition that has new records or expired tombstones.
 func (m *Manager) eachUnclean(t *catalog.Topic, fn func(p *catalog.Partition, bytes int64)) {
-	if !t.Config().CleanupPolicy.Compacts() || !m.o.Policy.Compacts(t) {
+	if !t.Config().CleanupPolicy.Compacts() || !m.o.Policy.Compacts() {
 		return
 	}
 	now := m.o.Guard.Read().Confirmed

@@ -65,8 +65,7 @@ type Options struct {
 // Policy is the part of the stored deletion policy that can suspend retention and compaction.
 type Policy interface {
 	Retains() bool
-	Expires(t *catalog.Topic, background bool) bool
-	Compacts(t *catalog.Topic) bool
+	Compacts() bool
 }
 
 // Queues is what maintenance needs from the queues that read a partition.
@@ -149,7 +148,7 @@ func (m *Manager) Report(job Job, finished bool) {
 }
 
 // Alerts describes the jobs that are overdue.
-func (m *Manager) Alerts() []string { return m.backlog.alerts() }
+func (m *Manager) Alerts() []string { return append(m.backlog.alerts(), m.unlimitedAlerts()...) }
 
 func (m *Manager) scrub(ctx context.Context, atOnce bool) {
 	m.o.Labels.Set(goroutine.Scrub)

@@ -48,7 +48,7 @@ func (m *Manager) RetainLocal(ctx context.Context, id engine.TopicID, numbers []
 		return engine.Retained{}, err
 	}
 	var first error
-	res, err := m.retainTopic(ctx, t, partitions, false, func(_ *catalog.Partition, err error) {
+	res, err := m.retainTopic(ctx, t, partitions, func(_ *catalog.Partition, err error) {
 		if first == nil {
 			first = err
 		}
@@ -77,7 +77,7 @@ func (m *Manager) retainAll(ctx context.Context) {
 		if !m.o.Policy.Retains() {
 			break
 		}
-		res, err := m.retainTopic(ctx, t, m.led(t.Partitions()), true, func(p *catalog.Partition, err error) {
+		res, err := m.retainTopic(ctx, t, m.led(t.Partitions()), func(p *catalog.Partition, err error) {
 			if !errors.Is(err, engine.ErrTopicDeleted) && !errors.Is(err, engine.ErrClosed) {
 				m.o.Logger.Warn("retention failed", "topic", t.Name, "partition", p.Number, "err", err)
 			}
@@ -152,7 +152,7 @@ func (r *retentionRule) due(p *catalog.Partition) bool {
 
 // retainTopic applies retention to partitions of a topic. It calls failed for each one that cannot be
 // inspected or trimmed.
-func (m *Manager) retainTopic(ctx context.Context, t *catalog.Topic, partitions []*catalog.Partition, background bool, failed func(*catalog.Partition, error)) (res engine.Retained, err error) {
+func (m *Manager) retainTopic(ctx context.Context, t *catalog.Topic, partitions []*catalog.Partition, failed func(*catalog.Partition, error)) (res engine.Retained, err error) {
 	now := m.o.Guard.Read()
 	rule := newRetentionRule(t.Config(), now)
 	if !rule.byTime && !rule.bySize {
@@ -175,9 +175,7 @@ func (m *Manager) retainTopic(ctx context.Context, t *catalog.Topic, partitions 
 				return res, context.Cause(ctx)
 			}
 			// The config may have changed while other partitions were trimmed.
-			expires := m.o.Policy.Expires(t, background)
 			rule = newRetentionRule(t.Config(), now)
-			rule.byTime = rule.byTime && expires
 			if !retentionOf(p).seen || !rule.due(p) {
 				continue
 			}

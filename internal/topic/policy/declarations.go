@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/raftmeta"
@@ -33,11 +34,15 @@ func alterable(cfg topicconfig.Config) map[string]string {
 	return set
 }
 
-// Apply makes the fields that cfg sets the topic's own. It writes nothing if they already are.
+// Apply makes the fields that cfg sets the topic's own, and a table's RowTTL even if it is zero. It writes nothing if they
+// already are.
 func Apply(ctx context.Context, a *catalog.Admin, t *catalog.Topic, cfg topicconfig.Config) error {
 	alter := func(c *topicconfig.Config) error {
 		if err := cfg.Validate(); err != nil {
 			return err
+		}
+		if cfg.Table {
+			c.RowTTL = cfg.RowTTL
 		}
 		for name, value := range alterable(cfg) {
 			if err := c.SetProperty(name, value); err != nil {
@@ -50,6 +55,32 @@ func Apply(ctx context.Context, a *catalog.Admin, t *catalog.Topic, cfg topiccon
 		return nil
 	}
 	return a.Alter(ctx, t, alter, false)
+}
+
+// deleting lists the properties that decide which records and rows a topic loses.
+var deleting = []string{"cleanup.policy", retention, "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms", topicconfig.RowTTLProperty}
+
+// Check returns a ConfigError if a field that cfg sets says that the topic deletes other data than it does.
+func Check(ctx context.Context, a *catalog.Admin, t *catalog.Topic, cfg topicconfig.Config) error {
+	declared := cfg.Given()
+	check := func(own *topicconfig.Config) error {
+		actual := a.Catalog.Effective(*own).Properties()
+		for _, name := range deleting {
+			if want, set := declared[name]; set && want != actual[name] {
+				return &engine.ConfigError{Property: topicconfig.FieldName(name), Value: goValue(name, want),
+					Rule: fmt.Sprintf("differs from the existing topic's %s; declare that value, or set AlterExisting to change the topic", goValue(name, actual[name]))}
+			}
+		}
+		return nil
+	}
+	if check(t.Given()) == nil {
+		return nil
+	}
+	// Another process may have just altered the topic, so only its latest config can fail the check.
+	if err := a.Expect(ctx); err != nil {
+		return err
+	}
+	return a.Alter(ctx, t, check, true)
 }
 
 // Declare compares a topic with the one that cfg would create, and logs a new difference.

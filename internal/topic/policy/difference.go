@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -64,6 +65,20 @@ func describe(t *catalog.Topic, unmet []difference, factor int) string {
 		parts = append(parts, fmt.Sprintf("%s is %s instead of %s (%s)", x.name, actual[x.name], x.want, x.remedy(t)))
 	}
 	return strings.Join(parts, "; ")
+}
+
+// goValue formats the value of a property as a program would write the field.
+func goValue(name, value string) string {
+	n, err := strconv.ParseInt(value, 10, 64)
+	switch isDuration := strings.HasSuffix(name, ".ms"); {
+	case err == nil && isDuration && n >= 0:
+		return (time.Duration(n) * time.Millisecond).String()
+	case err == nil && isDuration:
+		return "Forever"
+	case n < 0:
+		return "Unlimited"
+	}
+	return value
 }
 
 // remedy says how to apply the declared value, and how to keep the topic's.

@@ -9,16 +9,13 @@
 //	offsets.retention, ...           a Go duration; negative is forever
 //	retention.checks, ...            "off"
 //	node/<id>                        the declaration of a node's last start, as a URL query
-//	grace                            the running time until data of an earlier release adopts the defaults
-//	grace.counted                    when grace was last reduced, in Unix milliseconds
-//	grace.written                    when the earlier release last wrote, likewise
-//	kept                             why the built-in retention does not apply to that data, even after grace
 //
-// A missing setting has its built-in default. Unknown keys are kept. In a declaration, an empty value
+// A missing setting has its built-in default, but the two retentions are always stored. Unknown keys are kept.
+// In a declaration, an empty value
 // selects the built-in default. A process that leaves a stored setting unset keeps its value, and raises an alert.
 //
 // [Declarations] does the related job for single topics: it reports where a topic differs from the one that
-// the config passed to OpenTopic would create.
+// the config passed to OpenTopic would create. [Check] rejects a difference in what the topic deletes.
 //
 // If a change of the record cannot be stored, as on a full disk, it still applies to the process. The Keeper raises an
 // alert and retries.

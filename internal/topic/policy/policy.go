@@ -9,7 +9,6 @@ import (
 
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
-	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // Policy holds the settings that govern deletion. Its fields mirror those of leat.Config, and a zero field is unset.
@@ -24,10 +23,10 @@ type Policy struct {
 // OffsetsRetentionMinutes returns Kafka's offsets.retention.minutes, rounded up. Kafka has no value for
 // an unlimited retention other than its maximum.
 func (p *Policy) OffsetsRetentionMinutes() int64 {
-	if p.OffsetsRetention < 0 {
+	if p.OffsetsRetention <= 0 {
 		return math.MaxInt32
 	}
-	return int64((cmp.Or(p.OffsetsRetention, properties.DefaultOffsetsRetention)-1)/time.Minute) + 1
+	return int64((p.OffsetsRetention-1)/time.Minute) + 1
 }
 
 // setting is one stored field of Policy.
@@ -44,6 +43,7 @@ type setting struct {
 }
 
 const (
+	retention        = "retention.ms"
 	offsetsRetention = "offsets.retention"
 	retentionChecks  = "retention.checks"
 	compactionChecks = "compaction.checks"
@@ -52,7 +52,7 @@ const (
 
 var settings = []setting{
 	topicSetting("cleanup.policy", nil),
-	topicSetting("retention.ms", func(c topicconfig.Config) float64 { return limit(c.Retention) }),
+	topicSetting(retention, func(c topicconfig.Config) float64 { return limit(c.Retention) }),
 	topicSetting("retention.bytes", func(c topicconfig.Config) float64 { return limit(c.RetentionBytes) }),
 	topicSetting("local.retention.ms", func(c topicconfig.Config) float64 { return limit(c.LocalRetention) }),
 	topicSetting("local.retention.bytes", func(c topicconfig.Config) float64 { return limit(c.LocalRetentionBytes) }),
@@ -65,12 +65,8 @@ var settings = []setting{
 	// Retention counts from the timestamp, and ignores one that is too far ahead.
 	topicSetting("message.timestamp.type", nil),
 	topicSetting("message.timestamp.after.max.ms", nil),
-	durationSetting(offsetsRetention, func(p *Policy) *time.Duration { return &p.OffsetsRetention }, func(p *Policy) float64 {
-		if p.OffsetsRetention == 0 {
-			return math.MaxFloat64 // the default keeps the offsets of the Go API for as long as their records
-		}
-		return limit(p.OffsetsRetention)
-	}).shownAs("Groups.OffsetsRetention, --offsets-retention", ""),
+	durationSetting(offsetsRetention, func(p *Policy) *time.Duration { return &p.OffsetsRetention }, func(p *Policy) float64 { return limit(p.OffsetsRetention) }).
+		shownAs("Groups.OffsetsRetention, --offsets-retention", topicconfig.Forever.String()),
 	durationSetting("producer.id.expiration", func(p *Policy) *time.Duration { return &p.ProducerIDExpiration }, nil).
 		shownAs("ProducerIDExpiration, --producer-id-expiration", defaultProducerIDExpiration.String()),
 	checksSetting(retentionChecks, func(p *Policy) *time.Duration { return &p.RetentionInterval }),
@@ -141,6 +137,15 @@ func checksSetting(name string, interval func(*Policy) *time.Duration) setting {
 	}
 }
 
+// unset returns what is stored if nobody has chosen a value. Releases up to 0.6.0 read a missing retention as 7 days, so an
+// older node or a rollback would delete what this release keeps.
+func (s *setting) unset() string {
+	if s.name == retention || s.name == offsetsRetention {
+		return s.builtin
+	}
+	return ""
+}
+
 // rank applies keeps to a stored value. A value that this version cannot parse ranks highest.
 func (s *setting) rank(value string) float64 {
 	var p Policy
@@ -153,7 +158,11 @@ func (s *setting) rank(value string) float64 {
 // with returns p with its stored settings taken from r. If r has an invalid value, the result deletes nothing.
 func (p Policy) with(r record) (_ Policy, err error) {
 	for _, s := range settings {
-		if invalid := s.put(&p, r[s.name]); invalid != nil {
+		value := r[s.name]
+		if _, set := s.get(&p); !set && value == s.unset() {
+			value = "" // so that Kafka's tools show it as the default
+		}
+		if invalid := s.put(&p, value); invalid != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", s.name, invalid))
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
-	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // record is the stored form of a Policy; the package's documentation has its keys. It is nil if nothing is stored.
@@ -21,10 +20,6 @@ type record map[string]string
 
 const (
 	versionKey = "version"
-	graceKey   = "grace"
-	countedKey = "grace.counted"
-	writtenKey = "grace.written"
-	keptKey    = "kept"
 	nodePrefix = "node/"
 )
 
@@ -38,21 +33,6 @@ func (r record) set(key, value string) {
 	if value == "" {
 		delete(r, key)
 	}
-}
-
-// undecided reports whether the data may be of an earlier release, and has no default retention yet.
-func (r record) undecided() bool { return r == nil || r[graceKey] != "" }
-
-// millis returns a stored time, or the latest possible one.
-func (r record) millis(key string) int64 {
-	if ms, err := strconv.ParseInt(r[key], 10, 64); err == nil {
-		return ms
-	}
-	return math.MaxInt64
-}
-
-func (r record) endGrace() {
-	maps.DeleteFunc(r, func(key, _ string) bool { return strings.HasPrefix(key, graceKey) })
 }
 
 // keepNodes removes the declarations of all nodes but those with the given keys.
@@ -88,20 +68,10 @@ func newDeclaration(node base.NodeID, p Policy, reset bool) declaration {
 		if value, set := s.get(&p); set {
 			d.values.Set(s.name, value)
 		} else if reset {
-			d.values.Set(s.name, "")
+			d.values.Set(s.name, s.unset())
 		}
 	}
 	return d
-}
-
-// setsRetention reports whether the process says what becomes of old records.
-func (d declaration) setsRetention() bool {
-	return slices.ContainsFunc([]string{"cleanup.policy", "retention.ms", "retention.bytes"}, d.values.Has)
-}
-
-// setsAge reports whether the process says at which age records are deleted, or that they are only compacted.
-func (d declaration) setsAge() bool {
-	return d.values.Has("retention.ms") || d.values.Get("cleanup.policy") == "compact"
 }
 
 // in reports whether r has a node's declaration.
@@ -127,21 +97,19 @@ func (d declaration) merge(r record) record {
 			next.set(s.name, slices.MaxFunc(values, func(a, b string) int { return cmp.Compare(s.rank(a), s.rank(b)) }))
 		}
 	}
-	if d.setsRetention() {
-		next.endGrace()
-	}
-	if d.setsAge() {
-		delete(next, keptKey)
+	for _, s := range settings {
+		next.set(s.name, cmp.Or(next[s.name], s.unset()))
 	}
 	return next
 }
 
-// setOffsetsMinutes stores an offsets.retention.minutes that is above the default.
+// setOffsetsMinutes stores an offsets.retention.minutes that is above Kafka's default. A lower one would delete offsets that
+// earlier releases kept after a restore.
 func (r record) setOffsetsMinutes(minutes int64) {
 	switch {
 	case minutes < 0 || minutes > math.MaxInt64/int64(time.Minute):
 		r[offsetsRetention] = topicconfig.Forever.String()
-	case time.Duration(minutes)*time.Minute > properties.DefaultOffsetsRetention:
+	case time.Duration(minutes)*time.Minute > topicconfig.KafkaRetention:
 		r[offsetsRetention] = (time.Duration(minutes) * time.Minute).String()
 	}
 }
@@ -149,7 +117,8 @@ func (r record) setOffsetsMinutes(minutes int64) {
 // Restored returns the record of a Log that is restored from a backup, whose store has the record stored, if any.
 // It updates source where the store is newer, as after a restore from a bucket's snapshot and log.
 func Restored(stored map[string]string, source *engine.Defaults) map[string]string {
-	builtin := topicconfig.Config{}.Properties()
+	// A source that has this retention without a sign of a choice has it as its built-in default.
+	builtin := topicconfig.Config{Retention: topicconfig.KafkaRetention}.Properties()
 	switch {
 	case stored == nil && source.Policy != nil: // a cluster's backup
 		return source.Policy
@@ -158,7 +127,7 @@ func Restored(stored map[string]string, source *engine.Defaults) map[string]stri
 		for _, s := range settings {
 			var p Policy
 			if value := source.Topics[s.name]; s.put(&p, value) == nil { // Catalog.Restored reports the others
-				if value, set := s.get(&p); set && value != builtin[s.name] {
+				if value, set := s.get(&p); set && (value != builtin[s.name] || s.name == retention && source.RetentionChosen) {
 					r[s.name] = value
 				}
 			}

@@ -34,7 +34,6 @@ func TestMergeOfDisagreeingNodes(t *testing.T) {
 		{"retention.ms", "-1", "1000", "-1"},
 		{"retention.ms", "1000", "-1", "-1"},
 		{"retention.ms", "900", "1000", "1000"},
-		{"retention.ms", "1000", "", ""},
 		{"retention.bytes", "", "1000", ""},
 		{"local.retention.ms", "", "1000", ""},
 		{"delete.retention.ms", "1", "0", "1"},
@@ -63,6 +62,23 @@ func TestRestored(t *testing.T) {
 	log := map[string]string{"cleanup.policy": "compact"}
 	require.Equal(t, log, Restored(log, snapshot))
 	require.Equal(t, log, snapshot.Topics)
+}
+
+func TestRestoredWeekNeedsAChoice(t *testing.T) {
+	const week = "604800000"
+	for _, row := range []struct {
+		name   string
+		source engine.Defaults
+		want   string
+	}{
+		{"built into Kafka or an early release", engine.Defaults{}, ""},
+		{"set in Kafka's config", engine.Defaults{RetentionChosen: true}, week},
+		{"built into 0.6.0", engine.Defaults{Policy: newRecord()}, ""},
+		{"chosen in 0.6.0", engine.Defaults{Policy: record{retention: week}}, week},
+	} {
+		row.source.Topics = map[string]string{retention: week}
+		require.Equal(t, row.want, Restored(nil, &row.source)[retention], row.name)
+	}
 }
 
 func FuzzRecord(f *testing.F) {

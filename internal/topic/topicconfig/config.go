@@ -61,6 +61,9 @@ type Config struct {
 	Texts  Texts `json:"-"`
 }
 
+// KafkaRetention is the default retention of records and of offsets in Kafka, and in the releases up to 0.6.0.
+const KafkaRetention = 7 * 24 * time.Hour
+
 const messageTimestampAfterMaxDefault = time.Hour
 
 // Default returns the built-in defaults.
@@ -68,7 +71,7 @@ func Default() Config {
 	return Config{
 		Partitions:                1,
 		CleanupPolicy:             Delete,
-		Retention:                 7 * 24 * time.Hour,
+		Retention:                 Forever,
 		RetentionBytes:            Unlimited,
 		MaxMessageBytes:           1_048_588,
 		MinCompactionLag:          AtOnce,

@@ -66,6 +66,7 @@ func TestConfigEveryFieldIsAProperty(t *testing.T) {
 		t.Errorf("%d properties for %d fields", len(fields), n-4)
 	}
 	full, want := fullConfig(), Config{}.Properties()
+	full.Retention = time.Hour // Forever is the default
 	for name, value := range full.Properties() {
 		if value == want[name] {
 			t.Errorf("%s is %s with and without its field set: two properties share a field", name, value)
@@ -103,7 +104,7 @@ func TestConfigProperties(t *testing.T) {
 	}{
 		{"defaults", Config{}, map[string]string{
 			"cleanup.policy":                  "delete",
-			"retention.ms":                    "604800000",
+			"retention.ms":                    "-1",
 			"retention.bytes":                 "-1",
 			"max.message.bytes":               "1048588",
 			"min.compaction.lag.ms":           "0",

@@ -11,7 +11,6 @@ import (
 const (
 	OffsetsRetention         = "offsets.retention.minutes"
 	RestoredOffsetsRetention = "leat.restored.offsets.retention.minutes"
-	DefaultOffsetsRetention  = 7 * 24 * time.Hour
 )
 
 // Throttle rates for the traffic between nodes that rebuilds replicas.

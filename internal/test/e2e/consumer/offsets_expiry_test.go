@@ -33,7 +33,7 @@ func runOffsetsTest(t *testing.T, nodes int, retention time.Duration, fn func(x 
 	synctest.Test(t, func(t *testing.T) {
 		x := &offsetsTest{T: t, clock: fakeclock.Running(t)}
 		options := []leattest.Option{leattest.WithoutLeakCheck(), leattest.WithClock(x.clock), leattest.WithConfig(func(c *leat.Config) {
-			c.Logger, c.Groups = nil, leat.GroupsConfig{OffsetsPartitions: 1, OffsetsRetention: retention}
+			c.Logger, c.Groups = slog.New(slog.DiscardHandler), leat.GroupsConfig{OffsetsPartitions: 1, OffsetsRetention: retention}
 		})}
 		var addr string
 		var dial func(context.Context, string, string) (net.Conn, error)
@@ -96,18 +96,18 @@ func (x *offsetsTest) requireAfterMonth(kinds ...string) {
 	}
 }
 
-func TestOffsetsExpireBySource(t *testing.T) {
+func TestOffsetsDoNotExpireByDefault(t *testing.T) {
 	t.Parallel()
 	for name, nodes := range map[string]int{"standalone": 0, "cluster": 3} {
 		t.Run(name, func(t *testing.T) {
 			runOffsetsTest(t, nodes, 0, func(x *offsetsTest) {
-				x.requireAfterMonth("plain", "update")
+				x.requireAfterMonth("client", "plain", "update")
 				in, err := x.nodes()[0].Topic(x.Context(), "in")
 				require.NoError(x, err)
 				p, err := in.Partition(0)
 				require.NoError(x, err)
 				require.NoError(x, p.DeleteRecords(x.Context(), 2))
-				x.requireAfterMonth("update")
+				x.requireAfterMonth("client", "plain", "update")
 			})
 		})
 	}
@@ -115,7 +115,9 @@ func TestOffsetsExpireBySource(t *testing.T) {
 
 func TestOffsetsRetentionThatIsSet(t *testing.T) {
 	t.Parallel()
-	runOffsetsTest(t, 0, fixture.Day, func(x *offsetsTest) { x.requireAfterMonth("update") })
+	for _, nodes := range []int{0, 3} {
+		runOffsetsTest(t, nodes, fixture.Day, func(x *offsetsTest) { x.requireAfterMonth("update") })
+	}
 	runOffsetsTest(t, 0, leat.Forever, func(x *offsetsTest) { x.requireAfterMonth("client", "plain", "update") })
 }
 

@@ -130,7 +130,7 @@ func TestAdminClient(t *testing.T) {
 		found[c.Key] = &c
 	}
 	require.Equal(t, "2000", found["max.message.bytes"].MaybeValue())
-	require.Equal(t, "604800000", found["retention.ms"].MaybeValue())
+	require.Equal(t, "-1", found["retention.ms"].MaybeValue())
 	require.Equal(t, "DYNAMIC_TOPIC_CONFIG", found["max.message.bytes"].Source.String())
 	require.Equal(t, "DEFAULT_CONFIG", found["retention.ms"].Source.String())
 	brokers, err := adm.DescribeBrokerConfigs(ctx, 1)

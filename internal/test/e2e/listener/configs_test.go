@@ -302,7 +302,7 @@ func TestConfigsTopicDefaults(t *testing.T) {
 	require.Equal(t, kmsg.ConfigSourceStaticBrokerConfig, got.Source)
 	require.Len(t, got.ConfigSynonyms, 2)
 	require.Equal(t, "log.retention.ms", got.ConfigSynonyms[0].Name)
-	require.Equal(t, "604800000", *got.ConfigSynonyms[1].Value)
+	require.Equal(t, "-1", *got.ConfigSynonyms[1].Value)
 	node := c.described(nodeKind, "1")["log.retention.ms"]
 	require.Equal(t, "3600000", *node.Value)
 	require.True(t, node.ReadOnly)

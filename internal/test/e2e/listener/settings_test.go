@@ -35,7 +35,7 @@ var describedSettings = map[string][2]string{
 	"group.min.session.timeout.ms":              {"6000", "2000"},
 	"group.max.session.timeout.ms":              {"1800000", "600000"},
 	"offsets.topic.num.partitions":              {"50", "2"},
-	"offsets.retention.minutes":                 {"10080", "120"},
+	"offsets.retention.minutes":                 {"2147483647", "120"},
 	"node.id":                                   {"1", "1"},
 	"cluster.id":                                {anyValue, "blue"},
 	"broker.rack":                               {"", "r1"},

@@ -1,7 +1,6 @@
 package remote
 
 import (
-	"context"
 	"strings"
 	"testing"
 	"time"
@@ -49,11 +48,10 @@ func TestPolicyOutlivesItsProcess(t *testing.T) {
 		set   func(*leat.Config)
 		alert string
 	}{
-		"retention": {set: forever},
 		"compaction lag": {set: func(c *leat.Config) {
 			c.TopicDefaults = leat.TopicConfig{CleanupPolicy: leat.Compact, MinCompactionLag: 99 * fixture.Day}
-		}},
-		"no retention":  {func(c *leat.Config) { c.RetentionCheckInterval = -1 }, "retention is off"},
+		}, alert: "min.compaction.lag.ms"},
+		"no retention":  {func(c *leat.Config) { c.TopicDefaults.Retention, c.RetentionCheckInterval = time.Hour, -1 }, "retention is off"},
 		"no compaction": {func(c *leat.Config) { c.TopicDefaults.CleanupPolicy, c.CompactionInterval = leat.Compact, -1 }, "compaction is off"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -69,9 +67,11 @@ func TestPolicyOutlivesItsProcess(t *testing.T) {
 				require.Contains(t, alerts(m.Log), row.alert)
 
 				m.restart(func(c *leat.Config) { c.ResetDeletionPolicy = true }).restart(unset)
+				require.Empty(t, m.Alerts())
+				require.Equal(t, leat.TopicConfig{}.Properties(), fixture.Topic(t, m.Log, "s").Config().Properties())
+				require.NoError(t, m.AlterTopic(t.Context(), "s", func(c *leat.TopicConfig) { c.Retention = time.Hour }))
 				time.Sleep(2 * time.Hour)
 				require.Empty(t, fixture.CommittedValues(t, m.Log, "s"))
-				require.Empty(t, m.Alerts())
 			})
 		})
 	}
@@ -113,45 +113,48 @@ func (m *machine) dropPolicy() *machine {
 	return m
 }
 
-func TestPolicyOfAnEarlierRelease(t *testing.T) {
+// Releases up to 0.6.0 read a missing retention as 7 days, so a rollback needs the stored values.
+func TestPolicyStoresForeverWithoutAChoice(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
-		earlier := func() *machine {
-			m := newMachine(t, b, "a").restart(forever)
-			fixture.CreateTopic(t, m.Log, "s", leat.TopicConfig{RetentionBytes: 1 << 30})
-			fill(t, m.Log, "s", 2, 10)
-			m.dropPolicy().stop()
-			return m
+		m := newMachine(t, b, "a").restart(unset)
+		produceOld(t, m.Log)
+		for name, start := range map[string]func(){
+			"another start":              func() { m.restart(unset) },
+			"data of an earlier release": func() { m.dropPolicy().restart(unset) },
+			"reset": func() {
+				m.restart(func(c *leat.Config) { c.TopicDefaults.Retention, c.Groups.OffsetsRetention = 99*fixture.Day, time.Hour })
+				m.restart(func(c *leat.Config) { c.ResetDeletionPolicy = true })
+			},
+		} {
+			start()
+			stored, _, err := m.store.Get("config/131/policy")
+			require.NoError(t, err)
+			require.Contains(t, string(stored), `"retention.ms":"-1"`, name)
+			require.Contains(t, string(stored), `"offsets.retention":"-1ns"`, name)
+			time.Sleep(2 * time.Hour)
+			require.Len(t, fixture.CommittedValues(t, m.Log, "s"), 2, name)
+			require.Empty(t, m.Alerts(), name)
 		}
-		owned, defaults := earlier(), earlier()
-		time.Sleep(30 * fixture.Day)
-		owned.restart(unset)
-		defaults.restart(unset)
-		time.Sleep(20 * time.Hour)
-		require.Contains(t, alerts(owned.Log), "stored no deletion policy")
-		require.NotContains(t, alerts(owned.restart(forever).restart(unset).Log), "stored no deletion policy")
-
-		defaults.stop()
-		time.Sleep(5 * time.Hour) // counts as one
-		require.Len(t, fixture.CommittedValues(t, owned.Log, "s"), 2)
-		defaults.start()
-		time.Sleep(2 * time.Hour)
-		require.Len(t, fixture.CommittedValues(t, defaults.Log, "s"), 2)
-		time.Sleep(2 * time.Hour)
-		require.Empty(t, fixture.CommittedValues(t, defaults.Log, "s"))
-		require.Empty(t, defaults.restart(unset).Alerts())
 	})
 }
 
-func TestScriptDoesNotCompactDataOfAnEarlierRelease(t *testing.T) {
+func TestFullDiskNamesTopicsWithoutRetention(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
-		m := newMachine(t, b, "a").restart(func(c *leat.Config) { c.TopicDefaults.MinCompactionLag = 99 * fixture.Day })
-		fixture.CreateTopic(t, m.Log, "s", leat.TopicConfig{CleanupPolicy: leat.Compact})
+		m := newMachine(t, b, "a")
+		m.disk.SetCapacity(24 << 20)
+		fixture.CreateTopic(t, m.restart(unset).Log, "limited", leat.TopicConfig{Retention: fixture.Day})
+		fill(t, m.Log, "limited", 20, 1000)
+		fill(t, m.Log, "large", 10, 1000)
 		produceOld(t, m.Log)
-		m.dropPolicy().restart(unset)
-		time.Sleep(50 * time.Minute)
-		require.Len(t, fixture.CommittedValues(t, m.Log, "s"), 2)
-		time.Sleep(time.Hour)
-		require.Len(t, fixture.CommittedValues(t, m.Log, "s"), 1)
+		m.stop()
+		m.disk.SetCapacity(m.disk.Used())
+		m.restart(unset)
+		require.ErrorIs(t, m.store.AdmitRecords(1<<10), leat.ErrDiskFull)
+		require.Regexp(t, `without a retention on the full disk are "large" \([^)]+\), "s" \([^)]+\);`, alerts(m.Log))
+
+		require.NoError(t, m.AlterTopic(t.Context(), "s", func(c *leat.TopicConfig) { c.Retention = time.Hour }))
+		time.Sleep(10 * time.Minute)
+		require.Empty(t, fixture.CommittedValues(t, m.Log, "s"))
 	})
 }
 
@@ -176,66 +179,6 @@ func TestOffsetsExpireWithoutARequest(t *testing.T) {
 			})
 		})
 	}
-}
-
-// runDaily runs the Log for a second on each of some days.
-func (m *machine) runDaily(days int) {
-	for range days {
-		m.stop()
-		time.Sleep(fixture.Day)
-		fill(m.t, m.start().Log, "other", 1, 10)
-		time.Sleep(time.Second)
-	}
-}
-
-func TestPolicyGraceEndsInShortRuns(t *testing.T) {
-	bubble(t, func(t *testing.T, b *leattest.Bucket) {
-		m := newMachine(t, b, "a").restart(unset)
-		fill(t, m.Log, "s", 2, 10)
-		m.dropPolicy().runDaily(20)
-		require.Len(t, fixture.CommittedValues(t, m.Log, "s"), 2)
-		m.runDaily(5)
-		require.Empty(t, fixture.CommittedValues(t, m.Log, "s"))
-		require.Empty(t, m.Alerts())
-	})
-}
-
-func TestPolicyKeepsWhatAnEarlierReleaseKept(t *testing.T) {
-	t.Parallel()
-	for name, script := range map[string]func(*machine){
-		"no settings": func(m *machine) { m.restart(unset).runDaily(25) },
-		"only a size": func(m *machine) { m.restart(func(c *leat.Config) { c.TopicDefaults.RetentionBytes = 1 << 30 }) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, b *leattest.Bucket) {
-				m := newMachine(t, b, "a").restart(forever)
-				produceOld(t, m.Log)
-				script(m.dropPolicy())
-				require.NoError(t, fixture.OnlyError(fixture.Topic(t, m.restart(unset).Log, "s").ApplyRetention(t.Context())))
-				require.Len(t, fixture.CommittedValues(t, m.Log, "s"), 2)
-				require.Contains(t, alerts(m.Log), `topic "s" had older records`)
-
-				m.restart(func(c *leat.Config) { c.ResetDeletionPolicy = true }).restart(unset)
-				time.Sleep(10 * time.Minute)
-				require.Empty(t, fixture.CommittedValues(t, m.Log, "s"))
-				require.Empty(t, m.Alerts())
-			})
-		})
-	}
-}
-
-func TestPolicyIgnoresWhatAQueueKept(t *testing.T) {
-	bubble(t, func(t *testing.T, b *leattest.Bucket) {
-		m := newMachine(t, b, "a").restart(unset)
-		fixture.CreateTopic(t, m.Log, "s", leat.TopicConfig{})
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		_ = m.Work(ctx, "q", []string{"s"}, func(context.Context, *leat.Job) error { return nil }) // only creates the queue
-		produceOld(t, m.Log)
-		time.Sleep(10 * time.Minute)
-		require.Len(t, fixture.CommittedValues(t, m.Log, "s"), 2)
-		require.Contains(t, alerts(m.dropPolicy().restart(unset).Log), "applies after 24h")
-	})
 }
 
 // The policy passes through a bucket, a checkpoint, the conversion to a cluster, and that cluster's backup.

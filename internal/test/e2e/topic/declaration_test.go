@@ -21,22 +21,23 @@ func TestOpenTopicWithAnotherConfig(t *testing.T) {
 		require.NoError(t, err)
 		return topic.Untyped().Config()
 	}
+	const builtin, larger = 1_048_588, 2 << 20
 	for name, resolve := range map[string]func(string){
 		"applied": func(name string) {
-			got := open(name, leat.TopicConfig{Retention: leat.Forever, RetentionBytes: 99, AlterExisting: true})
-			require.Equal(t, leat.TopicConfig{Retention: leat.Forever, RetentionBytes: 99}.Properties(), got.Properties())
+			got := open(name, leat.TopicConfig{MaxMessageBytes: larger, RetentionBytes: 99, AlterExisting: true})
+			require.Equal(t, leat.TopicConfig{MaxMessageBytes: larger, RetentionBytes: 99}.Properties(), got.Properties())
 		},
 		"altered": func(name string) {
-			require.NoError(t, l.AlterTopic(t.Context(), name, func(c *leat.TopicConfig) { c.Retention = leat.Forever }))
+			require.NoError(t, l.AlterTopic(t.Context(), name, func(c *leat.TopicConfig) { c.MaxMessageBytes = larger }))
 		},
 		"deleted":    func(name string) { require.NoError(t, l.DeleteTopic(t.Context(), name)) },
-		"redeclared": func(name string) { open(name, leat.TopicConfig{Retention: 7 * fixture.Day, RetentionBytes: 99}) },
+		"redeclared": func(name string) { open(name, leat.TopicConfig{MaxMessageBytes: builtin, RetentionBytes: 99}) },
 	} {
 		open(name, leat.TopicConfig{RetentionBytes: 99})
-		for _, declared := range []time.Duration{leat.Forever, leat.Forever, 0} {
-			require.Equal(t, 7*fixture.Day, open(name, leat.TopicConfig{Retention: declared, RetentionBytes: 99}).Retention)
+		for _, declared := range []int{larger, larger, 0} {
+			require.Equal(t, builtin, open(name, leat.TopicConfig{MaxMessageBytes: declared, RetentionBytes: 99}).MaxMessageBytes)
 			require.Len(t, l.Alerts(), 1)
-			require.Contains(t, l.Alerts()[0], "retention.ms is 604800000 instead of -1")
+			require.Contains(t, l.Alerts()[0], "max.message.bytes is 1048588 instead of 2097152")
 		}
 		require.Equal(t, 1, logged.Count("topic="+name+" differences="))
 		resolve(name)
@@ -44,7 +45,7 @@ func TestOpenTopicWithAnotherConfig(t *testing.T) {
 	}
 	for i := range 30 {
 		open(strconv.Itoa(i), leat.TopicConfig{})
-		open(strconv.Itoa(i), leat.TopicConfig{Retention: time.Hour})
+		open(strconv.Itoa(i), leat.TopicConfig{MaxMessageBytes: larger})
 	}
 	require.Len(t, l.Alerts(), 11)
 }
@@ -60,11 +61,15 @@ func TestOpenTableWithAnotherTTL(t *testing.T) {
 	require.Equal(t, leat.Delete, plain.Config().CleanupPolicy)
 
 	require.NoError(t, open("t", 0, false))
-	require.ErrorAs(t, open("t", time.Hour, false), new(*leat.ConfigError))
+	require.ErrorContains(t, open("t", time.Hour, false), "differs from the existing topic's 0s")
 	require.ErrorAs(t, open("t", -time.Hour, true), new(*leat.ConfigError))
 	require.NoError(t, open("t", time.Hour, true))
 	require.Empty(t, l.Alerts())
-	require.NoError(t, open("t", fixture.Day, false))
+	require.ErrorContains(t, open("t", fixture.Day, false), "differs from the existing topic's 1h0m0s")
+	require.NoError(t, open("t", 0, false))
 	require.Len(t, l.Alerts(), 1)
 	require.Equal(t, time.Hour, fixture.Topic(t, l, "t").Config().RowTTL)
+	require.NoError(t, open("t", 0, true))
+	require.Empty(t, l.Alerts())
+	require.Zero(t, fixture.Topic(t, l, "t").Config().RowTTL)
 }

@@ -108,7 +108,8 @@ func TestShortRunsFinishBackgroundWork(t *testing.T) {
 				require.NoError(t, err)
 				return strings.Contains(string(state), `"ended":true`)
 			}},
-		"offset expiry": {topic: leat.TopicConfig{}, clustered: true, // by default, the offsets of the Go API also need the partition's bounds
+		"offset expiry": {topic: leat.TopicConfig{}, clustered: true,
+			configure: func(c *leat.Config, _ *leattest.Bucket) { c.Groups.OffsetsRetention = 7 * fixture.Day },
 			begin: func(t *testing.T, l *leat.Log) {
 				require.NoError(t, l.SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}}))
 			},
