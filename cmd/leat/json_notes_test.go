@@ -3,6 +3,8 @@ package main
 // jsonNotes explains the fields of jsonOutputs whose names do not say enough. A key is a struct's name and a JSON field.
 var jsonNotes = map[string]string{
 	"explained.rule":                      "The ACL that decides; null if no ACL matches",
+	"listedTopic.bytes":                   "The size of one replica of each partition; -1 if unknown",
+	"listedTopic.retention":               "Such as forever, compact or 168h0m0s; empty if unknown",
 	"listedRule.resource":                 "Such as topic:orders-* or cluster",
 	"listedRule.allow":                    "False for an ACL that denies",
 	"Copied.resumed":                      "The number of objects that an earlier attempt has already copied",

@@ -101,9 +101,10 @@ func TestTopics(t *testing.T) {
 		require.Contains(t, fail(exitFailed, "topic", "create", "a"), "TOPIC_ALREADY_EXISTS")
 		require.Equal(t, "a exists\n", run("topic", "create", "a", "--if-not-exists"))
 		require.JSONEq(t, `[{"name":"b","partitions":1,"replication_factor":1,"created":true}]`, run("topic", "create", "b", "-p", "1", "-r", "1", "--json"))
-		require.JSONEq(t, `[{"name":"a","partitions":2,"replication_factor":1,"internal":false},
-			{"name":"b","partitions":1,"replication_factor":1,"internal":false}]`, run("topic", "list", "--json"))
-		require.Equal(t, "TOPIC  PARTITIONS  REPLICAS\na      2           1\nb      1           1\n", run("topic", "list"))
+		listed := parse[[]listedTopic](t, run("topic", "list", "--json"))
+		require.Len(t, listed, 2)
+		require.Equal(t, listedTopic{Name: "a", Partitions: 2, ReplicationFactor: 1, Retention: "24h0m0s"}, listed[0])
+		require.Regexp(t, `^TOPIC +PARTITIONS +REPLICAS +SIZE +RETENTION\na +2 +1 +0 ?B +24h0m0s\nb +1 +1 +0 ?B +(forever|168h0m0s)\n$`, run("topic", "list"))
 
 		d := parse[[]describedTopic](t, run("topic", "describe", "a", "--json"))
 		require.Len(t, d, 1)
