@@ -329,6 +329,7 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 		// A restart rebuilds the producer state from the last snapshot and the index entries after it. Without a new
 		// snapshot, this replica would forget producers that the others remember.
 		p.snapshotProducers(a.b),
+		p.storeTombstonesTo(a.b, &app.PartitionState),
 		setStateAndCopy(a.b, p.id, &app.PartitionState),
 	)
 }

@@ -56,7 +56,7 @@ func (c *rowCleaner) tombstone(r *recordbatch.Record) {
 // a tombstone disappears from reads.
 func (p *Partition) TombstonesFrom() base.Offset { return base.Offset(p.tombstonesTo.Load()) }
 
-// storeTombstonesTo stores a table's TombstonesFrom with the state that a compaction has left:
+// storeTombstonesTo stores TombstonesFrom with the state that a compaction or a trim has left:
 //
 //	uvarint  CompactedTo, RecordsRemoved and BytesRemoved of the state
 //	uvarint  TombstonesFrom
@@ -64,7 +64,7 @@ func (p *Partition) TombstonesFrom() base.Offset { return base.Offset(p.tombston
 // Earlier versions compact without updating this key, and a Raft snapshot brings the sender's batches. So
 // the offset is valid only while the state matches.
 func (p *Partition) storeTombstonesTo(b *pebble.Batch, st *layout.PartitionState) error {
-	if p.rows.Load() == nil {
+	if st.CompactedTo <= st.LogStart {
 		return nil
 	}
 	return b.Set(keys.Tombstones(p.id), binary.AppendUvarint(compactionStamp(st), uint64(p.TombstonesFrom())), nil)
@@ -79,7 +79,7 @@ func compactionStamp(st *layout.PartitionState) []byte {
 func (p *Partition) loadTombstonesTo(db pebble.Reader) error {
 	st := &p.app.PartitionState
 	to := st.CompactedTo
-	if to > st.LogStart && p.rows.Load() != nil {
+	if to > st.LogStart {
 		v, _, err := p.store.getFrom(db, keys.Tombstones(p.id))
 		if err != nil {
 			return err

@@ -65,6 +65,7 @@ func (p *Partition) Trim(to base.Offset) (TrimStats, error) {
 			// snapshot, it would forget the sequences and open transactions in the deleted entries.
 			p.snapshotActiveProducers(b),
 			p.trimRows(b, to),
+			p.storeTombstonesTo(b, st),
 		)
 	}, nil)
 	if err != nil {

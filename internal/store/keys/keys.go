@@ -60,7 +60,7 @@ func Partition(kind byte, p base.PartitionID) []byte {
 	return k
 }
 
-// Tombstones returns the key of the offset from which compaction has removed no tombstone of a table.
+// Tombstones returns the key of the offset from which compaction has removed no tombstone.
 // Every version deletes it with the partition's producer snapshot.
 func Tombstones(p base.PartitionID) []byte { return append(Partition(KindProducers, p), 1) }
 
