@@ -32,6 +32,9 @@
 // Acks are committed every 5 s. A crash redelivers messages with uncommitted acks. To commit more
 // often, put [leat.WithAutoCommit] in [SubscriberConfig].Options.
 //
+// If messages were deleted before a subscriber got them, it logs an error and stops at that point of the partition. To
+// skip them, add [leat.WithResetPolicy].
+//
 // # Tracing
 //
 // To trace messages, call your propagator's Inject with propagation.MapCarrier(msg.Metadata) before

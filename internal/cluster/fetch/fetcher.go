@@ -68,6 +68,7 @@ type fetchState struct {
 	err     error
 	// tombstonesFrom is that of the replica that sent the chunk, or the maximum offset if unknown.
 	tombstonesFrom base.Offset
+	logStart       base.Offset // in the last response
 
 	leaderOnly bool // a node lacked the offset or did not respond
 	alone      bool // starved in a shared fetch, so fetch separately
@@ -379,7 +380,7 @@ func (x *Fetcher) runFetch(ctx context.Context, f *flight) {
 	req := peer.FetchRequest{MaxWait: remoteWait, MinBytes: 1, MaxBytes: remoteFetchBytes, ReadCommitted: f.committed, Partitions: f.parts} // no rack, or leaders would redirect the fetch
 	got, err := x.core.Peers.Fetch(ctx, f.node, req)
 	if err == nil {
-		f.tombstonesFrom = x.askTombstones(f, got)
+		f.tombstonesFrom, err = x.askTombstones(f, got)
 	}
 	var checks errgroup.Group
 	checks.SetLimit(remoteChecksMax)
@@ -428,6 +429,10 @@ func (x *Fetcher) handleResponse(f *flight, got []peer.Fetched, err error) (outO
 		}
 		if one.Err == nil || errors.Is(one.Err, kerr.OffsetOutOfRange) {
 			r.part.Learn(one.LogStart, one.HighWatermark)
+		}
+		if one.LogStart > s.logStart { // a trim wakes the readers of a local replica too
+			s.logStart = one.LogStart
+			r.wakeConsumer()
 		}
 		end := one.HighWatermark
 		if f.committed {

@@ -21,23 +21,23 @@ type tombstonesReply struct {
 	From map[base.PartitionID]base.Offset `json:"from"`
 }
 
-// askTombstones returns the offsets for the tables in whose batches compaction has left a gap. A watcher
-// needs them to know that it has missed no deletion.
-func (x *Fetcher) askTombstones(f *flight, got []peer.Fetched) map[base.PartitionID]base.Offset {
+// askTombstones returns the offsets for the partitions in whose batches compaction has left a gap. Watchers
+// and groups need them to know that they have missed no deletion.
+func (x *Fetcher) askTombstones(f *flight, got []peer.Fetched) (map[base.PartitionID]base.Offset, error) {
 	var req tombstonesRequest
 	for p, i := range f.index {
-		if f.committed && p.Topic.Rules().Table && engine.HasGap(&store.Fetch{Batches: got[i].Batches}, f.parts[i].Offset) {
+		if p.Topic.Rules().Compacts && engine.HasGap(&store.Fetch{Batches: got[i].Batches}, f.parts[i].Offset) {
 			req.Partitions = append(req.Partitions, p.ID())
 		}
 	}
 	if len(req.Partitions) == 0 {
-		return nil
+		return nil, nil
 	}
 	reply, err := rpc.Ask[tombstonesReply](x.core.Ctx, x.core.Transport, x.core.RaftAddr(f.node), rpc.KindTombstones, req)
-	if err != nil { // as from an earlier version: the offsets are unknown, so a watcher fails with ErrWatchBehind
-		return nil
+	if rpc.IsPermanentRejection(err) { // an earlier version: the offsets are unknown, so a watcher fails with ErrWatchBehind
+		return nil, nil
 	}
-	return reply.From
+	return reply.From, err
 }
 
 func (x *Fetcher) serveTombstones(_ context.Context, req tombstonesRequest) (tombstonesReply, error) {

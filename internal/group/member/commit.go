@@ -29,7 +29,7 @@ func (m *Member) Mark(rs []engine.Record) {
 	for i := range rs {
 		r := &rs[i]
 		if o := m.readsLocked(r); o != nil && r.Offset >= o.next && r.Offset < o.cursor.Position() {
-			o.next, o.epoch = r.Offset+1, r.LeaderEpoch
+			o.next, o.epoch, o.pinned = r.Offset+1, r.LeaderEpoch, false
 		}
 	}
 }
@@ -62,7 +62,7 @@ func (m *Member) MarkOf(r *engine.Record) (*Partition, Mark, error) {
 		return nil, Mark{}, &produce.InvalidRecordError{Topic: r.Topic,
 			Rule: fmt.Sprintf("offset %d of partition %d has not been delivered: the member's position is %d", r.Offset, r.Partition, at)}
 	}
-	return o, Mark{r.Offset + 1, r.LeaderEpoch}, nil
+	return o, Mark{o.cursor.Past(r.Offset + 1), r.LeaderEpoch}, nil
 }
 
 // CommitWith atomically commits marks and batches. If the rows they depend on have changed, it
@@ -85,8 +85,8 @@ func (m *Member) CommitWith(ctx context.Context, batches []*engine.Append, seen 
 		if at.Next < o.committed {
 			at = Mark{o.committed, o.epoch}
 		}
-		list = append(list, coordinator.OffsetCommit{Topic: o.tp.Topic, ID: o.topicID, Partition: o.tp.Partition,
-			Offset: at.Next, LeaderEpoch: at.Epoch})
+		list = append(list, o.offsetCommit(at))
+		o.pinned = true
 	}
 	m.mu.Unlock()
 	ctx, done := m.whileOpen(ctx)
@@ -103,7 +103,7 @@ func (m *Member) CommitWith(ctx context.Context, batches []*engine.Append, seen 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for o, at := range marks {
-		o.committed = max(o.committed, at.Next)
+		o.committed, o.pinned = max(o.committed, at.Next), false
 		if at.Next > o.next {
 			o.next, o.epoch = at.Next, at.Epoch
 		}
@@ -162,7 +162,7 @@ func (m *Member) CommitOffsets(ctx context.Context, offsets map[base.TopicPartit
 		if r.Err != nil {
 			errs = append(errs, coordhost.MapError(r.Err))
 		} else if o := m.owned[base.TopicPartition{Topic: r.Topic, Partition: r.Partition}]; o != nil {
-			o.next, o.committed = list[i].Offset, list[i].Offset
+			o.next, o.committed, o.pinned = list[i].Offset, list[i].Offset, true
 		}
 	}
 	return errors.Join(errs...)
@@ -208,9 +208,13 @@ func (m *Member) dirty(tps []base.TopicPartition) []coordinator.OffsetCommit {
 	defer m.mu.Unlock()
 	var list []coordinator.OffsetCommit
 	add := func(o *Partition) {
-		if o != nil && o.next > o.committed {
-			list = append(list, coordinator.OffsetCommit{Topic: o.tp.Topic, ID: o.topicID, Partition: o.tp.Partition,
-				Offset: o.next, LeaderEpoch: o.epoch})
+		if o == nil || o.pinned {
+			return
+		}
+		// An offset that stayed at a transaction marker would be out of range once retention has deleted the marker.
+		o.next = o.cursor.Past(o.next)
+		if o.next > o.committed {
+			list = append(list, o.offsetCommit(Mark{o.next, o.epoch}))
 		}
 	}
 	if tps == nil {

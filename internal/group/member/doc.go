@@ -14,5 +14,9 @@
 // Each member runs one goroutine, which sends heartbeats, commits automatically and checks the poll interval. Close
 // waits for it. Callbacks run on the goroutine that polls or closes the member.
 //
+// A member fails rather than skip a deleted record or a removed tombstone. A group that starts on a compacted partition
+// needs none of the tombstones that compaction has already seen. Until the group has passed them, the metadata of its
+// commits says where they end (start.go).
+//
 // A partition that is created after a member joined is read from its first record, even with StartAt(Latest).
 package member

@@ -117,6 +117,9 @@ type Partition struct {
 	next, committed base.Offset
 	epoch           base.LeaderEpoch // of the last marked record
 	revoking        bool             // OnRevoked has been called
+	// pinned keeps the committed offset as it is until the next mark. Its metadata is the program's, or a commit
+	// with a transaction has failed, and may yet have stored a higher offset.
+	pinned bool
 }
 
 // Name returns the partition's topic and number.
@@ -168,7 +171,7 @@ func Join(ctx context.Context, env Env, group string, topics []string, opts Opti
 // newMember returns a member that has not joined and has no goroutine.
 func newMember(env Env, coord engine.Groups, group string, topics []string, opts Options) *Member {
 	reading := env.Env
-	reading.Logger = env.Logger.With("group", group)
+	reading.Logger, opts.Consumer.Group = env.Logger.With("group", group), group
 	m := &Member{
 		env: env, coord: coord, opts: opts.withDefaults(), group: group, topics: slices.Clone(topics),
 		consumer: consume.New(reading, opts.Consumer),

@@ -47,7 +47,7 @@ type Callback func(ctx context.Context, tps []base.TopicPartition)
 type Options struct {
 	Consumer consume.Options
 	// Start applies to partitions without a committed offset, and its result is committed with the next marks.
-	// If it is nil, they are read from their log start offset, which is not committed.
+	// If it is nil, they are read from their log start offset, which is committed only if the topic has a retention.
 	Start consume.Start
 
 	OnAssigned, OnRevoked, OnLost Callback // may be nil
@@ -65,9 +65,7 @@ type Options struct {
 
 // DefaultOptions returns the settings of a member without options.
 func DefaultOptions() Options {
-	o := Options{Consumer: consume.DefaultOptions(), MaxPollInterval: 5 * time.Minute, AutoCommit: 5 * time.Second}
-	o.Consumer.Reset = consume.ResetEarliest
-	return o
+	return Options{Consumer: consume.DefaultOptions(), MaxPollInterval: 5 * time.Minute, AutoCommit: 5 * time.Second}
 }
 
 // timeoutMax is the longest timeout that Kafka's protocol can express.

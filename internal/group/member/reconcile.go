@@ -14,7 +14,6 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/topic/catalog"
-	"github.com/leatlog/leat/internal/topic/consume"
 )
 
 // reconcile does the work pending between records: it reports errors, revokes partitions and takes
@@ -202,12 +201,8 @@ func (m *Member) take(ctx context.Context) error {
 			continue
 		}
 		o := missing[tp]
-		at, ok := committed[tp]
-		var start consume.Start
-		if !ok {
-			start = m.startOf(o)
-		}
-		if err = m.takeOne(bounded, o, at.Offset, start); err != nil {
+		at, resumes := committed[tp]
+		if err = m.takeOne(bounded, o, at, resumes); err != nil {
 			if catalog.IsGone(err) && !m.knows(tp, o.topicID) {
 				err = nil // the coordinator will revoke it
 				continue
@@ -231,43 +226,6 @@ func (m *Member) take(ctx context.Context) error {
 	err = done(err)
 	m.env.Counters.Assigned.Add(int64(len(taken)))
 	return errors.Join(err, m.call(ctx, "OnAssigned", m.opts.OnAssigned, taken))
-}
-
-// startOf returns the Start of a partition without a committed offset.
-func (m *Member) startOf(o *Partition) consume.Start {
-	was := m.found[o.tp.Topic]
-	newer := was.id != o.topicID || int(o.tp.Partition) >= was.partitions // than the member, as are all its records
-	if newer || m.opts.Start == nil {
-		return consume.Earliest
-	}
-	return m.opts.Start
-}
-
-// takeOne starts reading a partition at the given offset or, if start is not nil, at the offset
-// that start returns.
-func (m *Member) takeOne(ctx context.Context, o *Partition, at base.Offset, start consume.Start) error {
-	part, err := m.env.Catalog.Find(o.tp)
-	if err != nil {
-		return err
-	}
-	if coordinator.TopicID(part.Topic.ID) != o.topicID {
-		return engine.WithTopic(o.tp.Topic, engine.ErrTopicDeleted)
-	}
-	o.next, o.committed = at, at
-	if start != nil {
-		at, err = start(ctx, part, !m.opts.Consumer.Uncommitted)
-		if err != nil {
-			return err
-		}
-		o.next, o.committed = 0, 0
-		if m.opts.Start != nil {
-			// Commit the start offset: a later call of start could return a higher one and skip the
-			// records in between.
-			o.next, o.committed, o.epoch = at, -1, -1
-		}
-	}
-	o.cursor, err = m.consumer.Assign(part, at)
-	return err
 }
 
 // depart revokes all partitions and leaves the group. The caller holds m.pollLock.

@@ -239,7 +239,7 @@ func (y *years) check(r leat.Record) {
 // follow consumes a topic as a group member for the whole run.
 func (y *years) follow(l *leat.Log, topic string) {
 	next := make(map[int32]leat.Offset)
-	g, err := l.JoinGroup(y.ctx, "of "+topic, []string{topic}, leat.WithMaxPollInterval(yearsSpeed*time.Minute),
+	g, err := l.JoinGroup(y.ctx, "of "+topic, []string{topic}, leat.WithMaxPollInterval(yearsSpeed*time.Minute), leat.WithResetPolicy(leat.ResetEarliest),
 		leat.OnLost(func(context.Context, []leat.TopicPartition) { clear(next) })) // consumption restarts from the committed offsets
 	if err != nil {
 		y.failed("join", err)

@@ -182,7 +182,7 @@ func (p *program) attempt(ctx context.Context, j *leat.Job) error {
 
 // audit reads as a group member, and reports a record that the group gets again after its commit.
 func (p *program) audit(ctx context.Context, l *leat.Log) error {
-	g, err := l.JoinGroup(ctx, "audit", []string{events, deposits, dead})
+	g, err := l.JoinGroup(ctx, "audit", []string{events, deposits, dead}, leat.WithResetPolicy(leat.ResetEarliest)) // a downtime may outlast a retention
 	if err != nil {
 		return err
 	}

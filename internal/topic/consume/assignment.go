@@ -190,6 +190,7 @@ func (c *Consumer) assignLocked(part *catalog.Partition, at base.Offset) (_ *Cur
 	}
 	p := &Cursor{part: part, r: r, tp: tp}
 	p.position.Store(int64(at))
+	p.NeedsTombstonesFrom.Store(Unchecked)
 	c.assigned[tp] = p
 	c.rotation = append(c.rotation, p)
 	c.watchLocked(tp.Topic)
@@ -372,6 +373,7 @@ func (c *Consumer) Seek(tp base.TopicPartition, o base.Offset) error {
 		return negativeOffset(tp, ps[0].r, o)
 	}
 	ps[0].position.Store(int64(o))
+	ps[0].AtLogStart.Store(false)
 	ps[0].failure = nil
 	c.wakeUp()
 	return nil

@@ -2,6 +2,7 @@ package consume
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -140,9 +141,11 @@ func (c *Consumer) takeFromLocked(p *Cursor, dst []engine.Record, limit int) ([]
 			return dst[:n], run{}, err
 		}
 		if len(dst) > n {
+			p.noteEmpty(dst[len(dst)-1].Offset+1, c.buffered.next)
 			return dst, run{p: p, at: at, next: c.buffered.next}, nil
 		}
 		// The buffer held only control batches or skipped records.
+		p.noteEmpty(at, c.buffered.next)
 		p.position.CompareAndSwap(int64(at), int64(c.buffered.next))
 		if c.buffered.exhausted() {
 			c.buffered.reset()
@@ -169,14 +172,20 @@ func (c *Consumer) readLocked(p *Cursor, at base.Offset) (moved bool, err error)
 	pc.fetch.Committed = !c.opts.Uncommitted
 	err = p.r.Read(&pc.fetch, at, c.opts.FetchBytes)
 	c.read += pc.fetch.Bytes
+	if err != nil && len(pc.fetch.Batches) == 0 {
+		return c.failedLocked(p, at, err)
+	}
+	if p.missesTombstone(&pc.fetch, at) {
+		return false, fmt.Errorf("%w: topic %q partition %d: compaction may have removed a tombstone after offset %d before group %q read it; "+
+			"rebuild the group's state from the earliest offset, or skip the deletion with WithResetPolicy(ResetEarliest)",
+			engine.ErrOffsetOutOfRange, p.tp.Topic, p.tp.Partition, at, c.opts.Group)
+	}
 	if len(pc.fetch.Batches) > 0 {
+		p.AtLogStart.Store(false)
 		c.env.Metrics.Fetched(pc.fetch.Bytes)
 		// Deliver these batches first; the next read hits any error again.
 		pc.p, pc.from, pc.next = p, at, at
 		return false, nil
-	}
-	if err != nil {
-		return c.failedLocked(p, at, err)
 	}
 	// With no batches, compaction has removed everything below the fetch's high watermark, so
 	// continue there. A reader that merely has no data yet must report the requested offset as the
@@ -191,10 +200,17 @@ func (c *Consumer) readLocked(p *Cursor, at base.Offset) (moved bool, err error)
 
 // failedLocked applies the reset policy to a read error, or translates the error.
 func (c *Consumer) failedLocked(p *Cursor, at base.Offset, err error) (moved bool, _ error) {
-	var oor *store.OffsetOutOfRangeError
+	oor, outOfRange := errors.AsType[*store.OffsetOutOfRangeError](err)
+	if outOfRange && at > oor.HighWatermark {
+		p.behind.Store(new(oor.HighWatermark))
+	}
 	var bad *store.CorruptBatchError
 	switch {
-	case errors.As(err, &oor) && c.opts.Reset != ResetNone:
+	case outOfRange && at < oor.LogStart && p.AtLogStart.Load():
+		p.noteEmpty(at, oor.LogStart)
+		p.position.CompareAndSwap(int64(at), int64(oor.LogStart))
+		return true, nil
+	case outOfRange && c.opts.Reset != ResetNone:
 		to := oor.LogStart
 		if c.opts.Reset == ResetLatest {
 			to = oor.HighWatermark
@@ -202,15 +218,13 @@ func (c *Consumer) failedLocked(p *Cursor, at base.Offset, err error) (moved boo
 				to = min(to, first)
 			}
 		}
-		if at > oor.HighWatermark {
-			end := oor.HighWatermark
-			p.behind.Store(&end)
-		}
 		p.position.CompareAndSwap(int64(at), int64(to))
 		c.env.Metrics.SkippedOffsets.Add(int64(max(0, to-at)))
 		c.env.Logger.Warn("consumer position reset", "topic", p.tp.Topic, "partition", p.tp.Partition,
 			"offset", at, "to", to, "log_start", oor.LogStart, "high_watermark", oor.HighWatermark)
 		return true, nil
+	case outOfRange && c.opts.Group != "":
+		return false, fmt.Errorf("%w; to continue, reset the offsets of group %q, or pass WithResetPolicy(ResetEarliest)", p.part.MapError(err), c.opts.Group)
 	case errors.As(err, &bad):
 		next, nextErr := p.r.NextBatch(bad.Offset)
 		if nextErr != nil {

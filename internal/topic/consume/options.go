@@ -59,6 +59,7 @@ const (
 
 // Options are the settings of one consumer. The root package's ConsumerOption functions document them.
 type Options struct {
+	Group          string // of a member, for its errors
 	Reset          ResetPolicy
 	Reuse          bool // each Poll overwrites the result of the previous one
 	Uncommitted    bool

@@ -130,7 +130,7 @@ func TestRecordsThatGroupLosesAreVisible(t *testing.T) {
 	fixture.ProduceEach(t, l, "in", 0, "a", "b", "c", "d")
 	require.NoError(t, l.SetGroupOffsets(t.Context(), "billing", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "in"}: {Offset: 1}}))
 	require.NoError(t, p.DeleteRecords(t.Context(), 3))
-	g, err := l.JoinGroup(t.Context(), "billing", []string{"in"})
+	g, err := l.JoinGroup(t.Context(), "billing", []string{"in"}, leat.WithResetPolicy(leat.ResetEarliest))
 	require.NoError(t, err)
 	_, err = g.Poll(t.Context(), 1)
 	require.NoError(t, err)
