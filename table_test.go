@@ -234,7 +234,7 @@ func TestTxMisuse(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
 	var kept *Tx
-	require.NoError(t, l.Update(t.Context(), func(tx *Tx) error {
+	require.ErrorIs(t, l.Update(t.Context(), func(tx *Tx) error {
 		kept = tx
 		require.ErrorIs(t, l.Close(), ErrInCallback)
 		require.NoError(t, l.Update(t.Context(), func(*Tx) error { return tx.Produce(Record{Topic: "t"}) }), "another one inside")
@@ -244,7 +244,7 @@ func TestTxMisuse(t *testing.T) {
 		}))
 		require.ErrorIs(t, tx.Mark(nil), ErrInvalidConfig)
 		return nil
-	}))
+	}), ErrConcurrentTx)
 	require.ErrorIs(t, kept.Produce(Record{Topic: "t"}), ErrTxDone)
 	require.ErrorIs(t, kept.Mark(nil), ErrTxDone)
 	require.ErrorIs(t, new(Tx).Produce(Record{Topic: "t"}), ErrTxDone)

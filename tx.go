@@ -14,8 +14,8 @@ import (
 // Tx is a transaction, passed to the function of [Log.Update], [Log.Process] or [Log.View]. After
 // that function returns, its methods return [ErrTxDone].
 //
-// If a method fails because the context has ended or the Log is closing, nothing is stored, even if the
-// function ignores the error.
+// If a write is rejected, or any method fails because the context has ended or the Log is closing, the
+// transaction fails and stores nothing, even if the function ignores the error.
 //
 // A Tx is not safe for concurrent use; concurrent calls return [ErrConcurrentTx].
 type Tx struct{ inner update.Tx }
@@ -28,6 +28,9 @@ func allocateTx() (*update.Tx, any) {
 
 // publicTx returns the Tx that contains tx.
 func publicTx(tx *update.Tx) *Tx { return tx.Handle().(*Tx) }
+
+// wrote returns the result of a write. Every write passes it, so that an error fails the transaction.
+func (tx *Tx) wrote(err error) error { return tx.inner.FailWrite(public(err)) }
 
 // Context returns a context for the calls that the transaction function makes, such as a request to
 // another service. It has the values and deadline of the context passed to [Log.Update] or
@@ -50,16 +53,13 @@ func (tx *Tx) Context() context.Context {
 	return tx.inner.Context()
 }
 
-// Produce adds records to the transaction, in order. On error it adds none of them. The caller may
-// reuse the records' memory once Produce returns. The records are not visible until the transaction
-// commits.
+// Produce adds records to the transaction, in order. The caller may reuse the records' memory once
+// Produce returns. The records are not visible until the transaction commits.
 //
 // Partitioning, timestamps, topic auto-creation and errors are those of a [Producer] with default
 // options. Produce may also return a [*TxTooLargeError] or the error of the transaction's context.
-// Return the error from the transaction function: if that function returns nil, the rest of the
-// transaction commits.
 func (tx *Tx) Produce(rs ...Record) error {
-	return public(tx.inner.Produce(len(rs), func(i int) *engine.Record { return (*engine.Record)(&rs[i]) }))
+	return tx.wrote(tx.inner.Produce(len(rs), func(i int) *engine.Record { return (*engine.Record)(&rs[i]) }))
 }
 
 // Mark adds the offsets of records polled from g to the transaction, so that each record is
@@ -71,13 +71,12 @@ func (tx *Tx) Produce(rs ...Record) error {
 // the uncommitted records.
 //
 // Mark returns [ErrNotAssigned] or a [*MemberLostError] for a partition that the member no longer
-// owns. On error it marks none of the records. A transaction holds the offsets of only one member;
-// Process marks its records itself.
+// owns. A transaction holds the offsets of only one member; Process marks its records itself.
 func (tx *Tx) Mark(g *ConsumerGroup, rs ...Record) error {
 	if g == nil {
-		return public(tx.inner.Mark(nil, nil, nil))
+		return tx.wrote(tx.inner.Mark(nil, nil, nil))
 	}
-	return public(tx.inner.Mark(g.do, g.log.updates, internalRecords(rs)))
+	return tx.wrote(tx.inner.Mark(g.do, g.log.updates, internalRecords(rs)))
 }
 
 // Get returns the value for key, or false if there is no such row. It reads from a snapshot taken
@@ -129,7 +128,7 @@ func (tx *Tx) Scan(t *Table, keys KeyRange) iter.Seq2[Record, error] {
 // Put sets the value for key. A nil value is stored as an empty value. Put produces a record to the
 // table's topic and returns the same errors as [Tx.Produce].
 func (tx *Tx) Put(t *Table, key, value []byte) error {
-	return public(tx.inner.Put(t.inner(), key, value))
+	return tx.wrote(tx.inner.Put(t.inner(), key, value))
 }
 
 // PutWithTTL is like [Tx.Put], but the row expires ttl after the call, or never if ttl is [Forever].
@@ -138,7 +137,7 @@ func (tx *Tx) Put(t *Table, key, value []byte) error {
 // It returns a [*ConfigError] if ttl is less than a millisecond, or if the table has no
 // [TopicConfig].RowTTL. Set RowTTL to Forever if only some rows should expire.
 func (tx *Tx) PutWithTTL(t *Table, key, value []byte, ttl time.Duration) error {
-	return public(tx.inner.PutWithTTL(t.inner(), key, value, ttl))
+	return tx.wrote(tx.inner.PutWithTTL(t.inner(), key, value, ttl))
 }
 
 // Delete deletes the row for key, if any. It produces a tombstone and returns the same errors as
@@ -147,7 +146,7 @@ func (tx *Tx) PutWithTTL(t *Table, key, value []byte, ttl time.Duration) error {
 // Delete also removes copies of the row that an earlier version stored in other partitions, so it
 // reads those partitions until they are known to have no misplaced rows.
 func (tx *Tx) Delete(t *Table, key []byte) error {
-	return public(tx.inner.Delete(t.inner(), key))
+	return tx.wrote(tx.inner.Delete(t.inner(), key))
 }
 
 // ExpectRow returns a [*ConflictError] unless the row for key has the given offset. [NoOffset] expects

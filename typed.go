@@ -187,11 +187,11 @@ func (l *Log) sharedProducer(ctx context.Context) (*Producer, error) {
 // ProduceTx adds a record to a transaction; see [Tx.Produce].
 func (t *TypedTopic[K, V]) ProduceTx(tx *Tx, key K, value V) error {
 	if !tx.inner.BelongsTo(t.topic.log.updates) {
-		return &ConfigError{Property: "t", Value: t.topic.entry.Name, Rule: "must belong to the same Log as the transaction"}
+		return tx.wrote(&ConfigError{Property: "t", Value: t.topic.entry.Name, Rule: "must belong to the same Log as the transaction"})
 	}
 	r, err := t.Encode(key, value)
 	if err != nil {
-		return err
+		return tx.wrote(err)
 	}
 	return tx.Produce(r)
 }
@@ -381,7 +381,7 @@ func (t *TypedTable[K, V]) Put(ctx context.Context, key K, value V) error {
 func (t *TypedTable[K, V]) PutTx(tx *Tx, key K, value V) error {
 	r, err := t.topic.Encode(key, value)
 	if err != nil {
-		return err
+		return tx.wrote(err)
 	}
 	return tx.Put(t.table, nonNil(r.Key), r.Value)
 }
@@ -390,7 +390,7 @@ func (t *TypedTable[K, V]) PutTx(tx *Tx, key K, value V) error {
 func (t *TypedTable[K, V]) PutWithTTLTx(tx *Tx, key K, value V, ttl time.Duration) error {
 	r, err := t.topic.Encode(key, value)
 	if err != nil {
-		return err
+		return tx.wrote(err)
 	}
 	return tx.PutWithTTL(t.table, nonNil(r.Key), r.Value, ttl)
 }
@@ -404,7 +404,7 @@ func (t *TypedTable[K, V]) Delete(ctx context.Context, key K) error {
 func (t *TypedTable[K, V]) DeleteTx(tx *Tx, key K) error {
 	k, err := t.encodeKey(key)
 	if err != nil {
-		return err
+		return tx.wrote(err)
 	}
 	return tx.Delete(t.table, k)
 }

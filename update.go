@@ -16,8 +16,8 @@ import (
 // and fn runs again. So fn must be safe to run more than once. Calls that bypass tx are not part of
 // the transaction. If ctx ends after such conflicts, Update returns a [*ContentionError].
 //
-// If fn returns an error or panics, Update stores nothing and returns the error. fn should return
-// the errors of tx: if it ignores a rejected write, the other writes commit. After an error that
+// If fn returns an error or panics, Update stores nothing and returns the error. A rejected write
+// fails the transaction too, even if fn ignores its error. After an error that
 // matches [ErrOutcomeUnknown], the transaction may have committed. After any other error it has not.
 //
 // In a cluster, fn may see stale or inconsistent rows in a run whose result is then discarded. The commit

@@ -135,7 +135,7 @@ func Reject(err error) error { return worker.Reject(err) }
 // [*ConfigError] if a job is not from a worker of this Log. Process commits such a transaction at once,
 // instead of batching it with later ones.
 func (tx *Tx) Ack(jobs ...*Job) error {
-	return public(tx.inner.Ack(len(jobs), func(i int) update.Job { return jobs[i].inner() }))
+	return tx.wrote(tx.inner.Ack(len(jobs), func(i int) update.Job { return jobs[i].inner() }))
 }
 
 // WorkOption configures [Log.Work] or a [Worker].

@@ -38,6 +38,7 @@ type Tx struct {
 	failure        error // the first error that fail has recorded
 	scope          txScope
 	resumed        atomic.Pointer[chan struct{}] // see Suspend
+	rejected       atomic.Pointer[error]         // see FailWrite
 
 	expiry txExpiry
 
@@ -127,6 +128,9 @@ func (tx *Tx) Run(name string, fn func() error) (err error) {
 		tx.use.Lock() // another goroutine may be in a method
 		tx.open = false
 		err = cmp.Or(tx.endScope(err), tx.interrupted) // the function may have ignored the error and done only part of its work
+		if rejected := tx.rejected.Load(); rejected != nil {
+			err = cmp.Or(err, *rejected)
+		}
 		if tx.expiry.conflict != nil && tx.interrupted == nil {
 			err = tx.expiry.conflict
 		}
@@ -143,6 +147,15 @@ func (tx *Tx) fail(err error) error {
 	tx.failed, tx.failure = true, cmp.Or(tx.failure, err)
 	if err = calls.ClosedError(tx.ctx, err); tx.ctx.Err() != nil || errors.Is(err, engine.ErrClosed) {
 		tx.interrupted = err
+	}
+	return err
+}
+
+// FailWrite returns the result of a write. After an error, Run fails even if the function returns nil. It is safe for
+// concurrent use.
+func (tx *Tx) FailWrite(err error) error {
+	if err != nil {
+		tx.rejected.CompareAndSwap(nil, new(err))
 	}
 	return err
 }

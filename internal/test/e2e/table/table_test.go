@@ -442,7 +442,7 @@ func TestTableRejectsInvalidUse(t *testing.T) {
 	require.ErrorIs(t, err, leat.ErrInvalidRecord)
 	other := mustTable(t, fixture.Open(t, leat.Config{}), "t", 1)
 	var kept *leat.Tx
-	require.NoError(t, l.Update(ctx, func(tx *leat.Tx) error {
+	require.ErrorIs(t, l.Update(ctx, func(tx *leat.Tx) error {
 		kept = tx
 		require.ErrorIs(t, tx.Put(table, nil, nil), leat.ErrInvalidRecord)
 		require.ErrorIs(t, tx.Delete(table, nil), leat.ErrInvalidRecord)
@@ -453,7 +453,7 @@ func TestTableRejectsInvalidUse(t *testing.T) {
 			rejected(err, "Log.Table")
 		}
 		return nil
-	}))
+	}), leat.ErrInvalidRecord)
 	_, _, err = kept.Get(table, []byte("a"))
 	require.ErrorIs(t, err, leat.ErrTxDone)
 	for _, err := range kept.Scan(table, leat.KeyRange{}) {

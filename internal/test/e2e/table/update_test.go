@@ -81,7 +81,7 @@ func TestUpdate(t *testing.T) {
 	require.Equal(t, []string{"1", "2", "3"}, stored(t, l, "a"))
 }
 
-// Rejected records are left out of the transaction, and the rest can still commit.
+// The first rejected record fails the transaction.
 func TestUpdateRejectsInvalidRecords(t *testing.T) {
 	l := fixture.Open(t, leat.Config{})
 	fixture.CreateTopic(t, l, "t", leat.TopicConfig{MaxMessageBytes: 1000})
@@ -90,7 +90,7 @@ func TestUpdateRejectsInvalidRecords(t *testing.T) {
 	fixture.CreateTopic(t, l, "gone", leat.TopicConfig{})
 	var large *leat.TxTooLargeError
 	value := func(n int) []byte { return []byte(strings.Repeat("v", n)) }
-	require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error {
+	require.ErrorIs(t, l.Update(t.Context(), func(tx *leat.Tx) error {
 		require.ErrorIs(t, tx.Produce(leat.Record{Topic: "t", Value: value(1)}, leat.Record{Topic: "none"}), leat.ErrUnknownTopic)
 		require.ErrorIs(t, tx.Produce(leat.Record{Topic: "t", Value: value(1000)}), leat.ErrRecordTooLarge)
 		require.ErrorIs(t, tx.Produce(leat.Record{Topic: "keyed"}), leat.ErrInvalidRecord)
@@ -104,9 +104,9 @@ func TestUpdateRejectsInvalidRecords(t *testing.T) {
 		require.ErrorAs(t, tx.Produce(leat.Record{Topic: "wide", Key: []byte("8"), Value: value(500 << 10)}), &large)
 		require.Equal(t, leat.TxTooLargeError{Bytes: large.Bytes, Limit: 4 << 20}, *large)
 		return tx.Produce(leat.Record{Topic: "t", Value: value(300)})
-	}))
-	require.Equal(t, []string{string(value(300)), string(value(500))}, stored(t, l, "t"))
-	require.Len(t, stored(t, l, "wide"), 8)
+	}), leat.ErrUnknownTopic)
+	require.Empty(t, stored(t, l, "t"))
+	require.Empty(t, stored(t, l, "wide"))
 
 	err := l.Update(t.Context(), func(tx *leat.Tx) error {
 		return tx.Produce(leat.Record{Topic: "t", Value: value(465)}, leat.Record{Topic: "t", Value: value(465)})
@@ -120,7 +120,7 @@ func TestUpdateRejectsInvalidRecords(t *testing.T) {
 	})
 	require.ErrorIs(t, err, leat.ErrTopicDeleted)
 	require.ErrorContains(t, err, `"gone"`)
-	require.Len(t, stored(t, l, "t"), 2)
+	require.Empty(t, stored(t, l, "t"))
 }
 
 // The records that Produce has accepted always commit, and Produce accepts all that fit.
@@ -132,8 +132,8 @@ func TestUpdateCommitsAcceptedRecords(t *testing.T) {
 	rnd, now := rand.New(rand.NewPCG(1, 2)), time.Now()
 	var before leat.PartitionInfo
 	for _, valueMax := range []int{1, 3, 70, 300, limit - 50, limit} {
-		accepted := int64(0)
-		require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error {
+		var accepted []leat.Record
+		require.Error(t, l.Update(t.Context(), func(tx *leat.Tx) error {
 			for size := valueMax; size >= 0; {
 				r := leat.Record{Topic: "t", Value: make([]byte, size), Timestamp: now.Add(-time.Duration(rnd.IntN(200)) * time.Millisecond)}
 				if size > 10 {
@@ -143,14 +143,15 @@ func TestUpdateCommitsAcceptedRecords(t *testing.T) {
 					size--
 				} else {
 					require.NoError(t, err)
-					accepted++
+					accepted = append(accepted, r)
 				}
 			}
 			return nil
 		}))
+		require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error { return tx.Produce(accepted...) }))
 		after, err := p.Info(t.Context())
 		require.NoError(t, err)
-		require.Equal(t, accepted, after.Records-before.Records)
+		require.EqualValues(t, len(accepted), after.Records-before.Records)
 		require.Greater(t, after.Bytes-before.Bytes, int64(limit-9), "an empty record takes at most 9 bytes")
 		before = after
 	}
