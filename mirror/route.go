@@ -34,6 +34,7 @@ type route struct {
 	paired   bool
 	outgrown time.Time // since when the target has more partitions, or zero
 	addErr   error     // why the target lacks partitions
+	refused  bool      // the compacted target has refused more partitions, as leat does once it has records
 }
 
 // partitionOf returns the target partition for a record of a source partition.
@@ -60,8 +61,8 @@ func (c *copier) pair(r *route) {
 	}
 	switch {
 	case sources == targets:
-		r.paired, r.hasSpread = true, false
-	case r.paired && (r.target.isTable() || targets > sources && time.Since(r.outgrown) >= pairingTime): // a table cannot grow
+		r.paired, r.hasSpread, r.refused = true, false, false
+	case r.paired && (r.target.isTable() || r.refused || targets > sources && time.Since(r.outgrown) >= pairingTime): // a table cannot grow
 		if !r.hasSpread {
 			c.cfg.Logger.Warn("mirror: partition counts differ; routing by key, which ends the translation of groups",
 				"topic", r.source.name, "partitions", sources, "target_partitions", targets)
@@ -95,7 +96,8 @@ func (c *copier) addPartitions(ctx context.Context, r *route) error {
 	case err == nil:
 		c.cfg.Logger.Info("mirror: added partitions to target topic", "topic", name, "partitions", count)
 		err = kerr.LeaderNotAvailable
-	case errors.Is(err, kerr.InvalidPartitions): // another mirror was first, or the metadata was stale
+	case errors.Is(err, kerr.InvalidPartitions): // the next survey shows if another mirror was first, or the metadata was stale
+		r.refused = r.target.isCompacted()
 		err = fmt.Errorf("%w: %w", kerr.LeaderNotAvailable, err)
 	default:
 		err = fmt.Errorf("adding partitions failed: %w; raise its count to %d, or reset group %q by 0 to route by key", err, count, c.member.group)

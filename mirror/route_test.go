@@ -171,6 +171,21 @@ func TestTranslateAfterAddedPartitions(t *testing.T) {
 	})
 }
 
+func TestCompactedTargetOfGrownSourceGetsKeys(t *testing.T) {
+	inBothModes(t, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{Partitions: 2})
+		w.target.create("out", leat.TopicConfig{Partitions: 2, CleanupPolicy: leat.Compact})
+		w.source.addKeyed(2, "a")
+		m := w.start()
+		m.flush()
+		w.source.grow("in", 3)
+		w.source.addKeyed(3, "b")
+		m.flush()
+		assert.Len(t, w.target.read("out"), len(w.source.read("in")))
+		assert.Contains(t, w.logs.String(), "routing by key")
+	})
+}
+
 func TestNewPartitionWaitsForItsTarget(t *testing.T) {
 	for _, remedy := range []string{"add", "reset"} {
 		t.Run(remedy, func(t *testing.T) {

@@ -242,14 +242,38 @@ func (a *Admin) AddPartitions(ctx context.Context, name string, total int, valid
 	if err := RejectInternal(name, "cannot get more partitions: its keys are located by partition count"); err != nil {
 		return err
 	}
-	if validateOnly {
-		return t.checkGrowth(len(t.Partitions()), total)
-	}
 	if err := a.Calls.Begin(ctx); err != nil {
 		return err
 	}
 	defer a.Calls.End()
+	if a.Sync == nil { // the server of a dialed Log checks it
+		if err := t.checkKeysCanMove(ctx, total); err != nil {
+			return err
+		}
+	}
+	if validateOnly {
+		return t.checkGrowth(len(t.Partitions()), total)
+	}
 	return t.MapError(a.Topics.AddPartitions(ctx, t.ID, func(now int) (int, error) { return total, t.checkGrowth(now, total) }))
+}
+
+// checkKeysCanMove returns a ConfigError if the topic is compacted and has records. A key's tombstone would go to
+// another partition than its value, which would then never be deleted.
+func (t *Topic) checkKeysCanMove(ctx context.Context, total int) error {
+	if !t.Config().CleanupPolicy.Compacts() || t.Config().Table { // checkGrowth rejects even an empty table
+		return nil
+	}
+	for _, p := range t.Partitions() {
+		low, end, err := p.LeaderBounds(ctx)
+		if err != nil {
+			return err
+		}
+		if low < end {
+			return engine.WithTopic(t.Name, &engine.ConfigError{Property: "partitions", Value: fmt.Sprint(total), Rule: fmt.Sprintf("must stay %d: the topic "+
+				"is compacted and has records, whose keys would move; copy it to a new topic with more partitions", len(t.Partitions()))})
+		}
+	}
+	return nil
 }
 
 // checkGrowth returns a ConfigError if the topic cannot grow from n to total partitions.

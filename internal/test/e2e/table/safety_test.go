@@ -313,7 +313,9 @@ func TestTopicWithMisplacedKeyCannotBecomeTable(t *testing.T) {
 				key = append(key, 'a')
 			}
 			write(topic, 0, key, key)
+			require.NoError(t, l.AlterTopic(ctx, topic, func(c *leat.TopicConfig) { c.CleanupPolicy = leat.Delete }))
 			require.NoError(t, l.AddPartitions(ctx, topic, 2))
+			require.NoError(t, l.AlterTopic(ctx, topic, func(c *leat.TopicConfig) { c.CleanupPolicy = leat.Compact }))
 			return func() { write(topic, 0, key, nil) }
 		},
 		"open-transaction": func(topic string) func() {
