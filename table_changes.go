@@ -85,8 +85,8 @@ func corruptRecords(topic string, read *watch.ReadError) error {
 }
 
 // ErrWatchBehind ends a loop over [Table.Changes] that may have missed a delete, because
-// compaction or Partition.DeleteRecords removed the tombstone before the loop reached it. Discard the
-// state built from the loop, and start again with the initial rows.
+// compaction removed the tombstone before the loop reached it, or because [Partition.DeleteRecords] has removed
+// records since the initial rows. Discard the state built from the loop, and start again with the initial rows.
 //
 // Compaction keeps a tombstone for TopicConfig.DeleteRetention. A replica that was transferred since a
 // compaction cannot tell which records that compaction removed, and causes ErrWatchBehind if any unread

@@ -84,11 +84,11 @@ func (f *changeFeed) run(ctx context.Context, from Position) (err error) {
 			return err
 		}
 	}
-	offsets := make([]base.Offset, len(f.cursors))
+	offsets, logStarts := make([]base.Offset, len(f.cursors)), make([]base.Offset, len(f.cursors))
 	for i, c := range f.cursors {
-		offsets[i] = c.next
+		offsets[i], logStarts[i] = c.next, c.logStart
 	}
-	if err := f.watcher.Start(f.keys, offsets, ends); err != nil {
+	if err := f.watcher.Start(f.keys, offsets, logStarts, ends); err != nil {
 		return f.t.watchError(err)
 	}
 	return f.follow(ctx)
@@ -109,7 +109,10 @@ func (f *changeFeed) open(ctx context.Context, from Position) (ends []base.Offse
 	if from.IsZero() {
 		f.cursors = make([]cursor, len(parts))
 		for i, p := range parts {
-			f.cursors[i].next, err = p.End(ctx, true)
+			f.cursors[i].logStart, _, err = p.LeaderBounds(ctx)
+			if err == nil {
+				f.cursors[i].next, err = p.End(ctx, true)
+			}
 			if err != nil {
 				return nil, err
 			}
@@ -261,7 +264,7 @@ func (t *Table) checkPosition(ctx context.Context, parts []*catalog.Partition, k
 			return nil, err
 		case max(c.next, c.seen) > end:
 			return nil, t.positionError("partition %d ends at offset %d, before the position's %d; it may have been restored from an older backup", i, end, max(c.next, c.seen))
-		case c.next < start:
+		case min(c.next, c.logStart) < start:
 			return nil, ErrBehind
 		case c.seen > start:
 			unverified[p] = c.seen - 1

@@ -42,6 +42,8 @@ type cursor struct {
 	// next while the initial rows are ahead of the changes.
 	seen base.Offset
 	sum  uint32 // recordChecksum of the record at seen-1
+	// logStart is the log start offset before the initial rows were read. A higher one may have removed some of them.
+	logStart base.Offset
 }
 
 // see notes that r was read.
@@ -99,15 +101,17 @@ func (p Position) IsZero() bool { return len(p.base) == 0 }
 // The text form of a Position is the unpadded URL-safe base64 of:
 //
 //	version   1 byte    1
-//	flags     1 byte    bit 0: the initial rows are incomplete
+//	flags     1 byte    bit 0: the initial rows are incomplete; bit 1: a log start offset is not 0
 //	topic ID  16 bytes
 //	range     8 bytes   fingerprint of the key range
-//	uvarint   number of partitions, and for each: uvarint next, uvarint seen, uvarint sum
+//	uvarint   number of partitions, and for each: uvarint next, uvarint seen, uvarint sum,
+//	          and uvarint log start offset                                 (flag bit 1)
 //	last key  the remaining bytes                                          (flag bit 0)
 //	CRC-32    4 bytes   IEEE, of all preceding bytes
 const (
 	positionVersion   = 1
 	positionScanning  = 1 << 0
+	positionTrimmed   = 1 << 1
 	positionHeadBytes = 1 + 1 + 16 + 8
 )
 
@@ -121,12 +125,19 @@ func (p Position) MarshalText() ([]byte, error) {
 	if p.scanning {
 		b[1] = positionScanning
 	}
+	trimmed := slices.ContainsFunc(p.base, func(c cursor) bool { return c.logStart > 0 })
+	if trimmed {
+		b[1] |= positionTrimmed
+	}
 	b = binary.BigEndian.AppendUint64(append(b, p.topic[:]...), p.keys)
 	b = binary.AppendUvarint(b, uint64(len(p.base)))
 	for _, c := range p.cursors() {
 		b = binary.AppendUvarint(b, uint64(c.next))
 		b = binary.AppendUvarint(b, uint64(c.seen))
 		b = binary.AppendUvarint(b, uint64(c.sum))
+		if trimmed {
+			b = binary.AppendUvarint(b, uint64(c.logStart))
+		}
 	}
 	b = append(b, p.lastKey...)
 	b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
@@ -145,10 +156,10 @@ func (p *Position) UnmarshalText(text []byte) error {
 	if err != nil || end < positionHeadBytes || binary.BigEndian.Uint32(b[end:]) != crc32.ChecksumIEEE(b[:end]) {
 		return errMalformedPosition
 	}
-	if b[0] != positionVersion || b[1]&^positionScanning != 0 {
+	if b[0] != positionVersion || b[1]&^(positionScanning|positionTrimmed) != 0 {
 		return fmt.Errorf("%w: format version %d with flags %#x is not supported by this version", ErrInvalidPosition, b[0], b[1])
 	}
-	out := Position{topic: engine.TopicID(b[2:]), keys: binary.BigEndian.Uint64(b[18:]), scanning: b[1] == positionScanning}
+	out := Position{topic: engine.TopicID(b[2:]), keys: binary.BigEndian.Uint64(b[18:]), scanning: b[1]&positionScanning != 0}
 	rest, bad := bytes.NewBuffer(b[positionHeadBytes:end]), false
 	number := func(limit uint64) uint64 {
 		n, err := binary.ReadUvarint(rest)
@@ -160,6 +171,9 @@ func (p *Position) UnmarshalText(text []byte) error {
 	out.base = make([]cursor, number(uint64(rest.Len())))
 	for i := range out.base {
 		out.base[i] = cursor{next: base.Offset(number(math.MaxInt64)), seen: base.Offset(number(math.MaxInt64)), sum: uint32(number(math.MaxUint32))}
+		if b[1]&positionTrimmed != 0 {
+			out.base[i].logStart = base.Offset(number(math.MaxInt64))
+		}
 	}
 	out.lastKey = rest.String()
 	if bad || out.IsZero() || !out.scanning && out.lastKey != "" {

@@ -32,6 +32,7 @@ type feed struct {
 
 type feedPartition struct {
 	Cursor
+	logStart base.Offset
 	awaiting map[*Watcher]struct{} // to wake when the cursor moves
 }
 
@@ -45,7 +46,7 @@ func newFeed(t *watchedTable, atLeast []base.Offset) (*feed, error) {
 			return nil, &ReadError{Partition: int32(n), Err: err}
 		}
 		f.readers = append(f.readers, r)
-		f.parts[n].Next = max(atLeast[n], r.HighWatermark())
+		f.parts[n].Next, f.parts[n].logStart = max(atLeast[n], r.HighWatermark()), r.LogStart()
 		if first, open := r.Unstable(); open {
 			f.parts[n].Next = max(first, r.LogStart())
 		}
@@ -101,6 +102,9 @@ func (f *feed) readAll(ctx context.Context) (more bool) {
 	for n := range f.parts {
 		p := &f.parts[n]
 		r.reader, r.partition, r.Cursor = f.readers[n], int32(n), p.Cursor
+		if start := r.reader.LogStart(); start > p.logStart {
+			f.noteTrim(n, start)
+		}
 		if !r.ready() {
 			continue
 		}
@@ -121,6 +125,18 @@ func (f *feed) readAll(ctx context.Context) (more bool) {
 		h.mu.Unlock()
 	}
 	return more
+}
+
+// noteTrim ends the watchers whose callers may have rows below a partition's new log start offset.
+func (f *feed) noteTrim(partition int, logStart base.Offset) {
+	f.table.hub.mu.Lock()
+	defer f.table.hub.mu.Unlock()
+	f.parts[partition].logStart = logStart
+	for w := range f.watchers {
+		if w.parts[partition].logStart < logStart {
+			w.failLocked(ErrBehind)
+		}
+	}
 }
 
 // dispatch queues a record for the live watchers of its key.

@@ -85,6 +85,7 @@ type memReader struct {
 func (r *memReader) AtEnd(at base.Offset) bool   { return at >= r.HighWatermark() }
 func (r *memReader) HighWatermark() base.Offset  { return r.p.HighWatermark() }
 func (*memReader) Unstable() (base.Offset, bool) { return 0, false }
+func (*memReader) LogStart() base.Offset         { return 0 }
 func (*memReader) TombstonesFrom() base.Offset   { return 0 }
 
 func (r *memReader) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
@@ -139,7 +140,7 @@ func (x *fixture) start(keys store.KeyRange, ends []base.Offset, from ...base.Of
 	w, err := x.Watch(x.table)
 	require.NoError(x.t, err)
 	x.t.Cleanup(w.Close)
-	require.NoError(x.t, w.Start(keys, from, ends))
+	require.NoError(x.t, w.Start(keys, from, make([]base.Offset, len(from)), ends))
 	return w
 }
 

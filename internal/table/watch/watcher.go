@@ -60,11 +60,14 @@ type watcherPartition struct {
 	// been returned.
 	queued int32
 	taken  base.Offset
+	// logStart is the log start offset that the watcher's caller has accounted for.
+	logStart base.Offset
 }
 
-// Start begins to deliver the records of a key range from the given offsets, one for each partition. ends
-// holds the offsets for Reached, or is nil. Start retains keys and ends.
-func (w *Watcher) Start(keys store.KeyRange, from, ends []base.Offset) error {
+// Start begins to deliver the records of a key range from the given offsets, one for each partition. The
+// watcher fails with ErrBehind once a log start offset is above that in logStarts. ends holds the offsets for Reached, or
+// is nil. Start retains keys and ends.
+func (w *Watcher) Start(keys store.KeyRange, from, logStarts, ends []base.Offset) error {
 	t, h := w.table, w.table.hub
 	if len(from) != len(t.Partitions) {
 		return fmt.Errorf("leat: topic %q has gained partitions", t.Name)
@@ -100,6 +103,10 @@ func (w *Watcher) Start(keys store.KeyRange, from, ends []base.Offset) error {
 	w.feed.addLocked(w)
 	for n, at := range from {
 		w.seekLocked(int32(n), at)
+		w.parts[n].logStart = logStarts[n]
+		if logStarts[n] < w.feed.parts[n].logStart {
+			return ErrBehind
+		}
 	}
 	return nil
 }
