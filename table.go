@@ -129,7 +129,8 @@ func (k KeyRange) internal() store.KeyRange {
 }
 
 // ExpiresAt returns a header that makes a record's row expire at t, rounded down to a millisecond,
-// instead of after [TopicConfig].RowTTL. Tables without RowTTL and other topics ignore the header.
+// instead of after [TopicConfig].RowTTL. A table without RowTTL rejects the record with a [*ConfigError].
+// Other topics ignore the header.
 //
 // Kafka producers can set it too: the key is leat-expires-at, and the value is Unix milliseconds as a
 // decimal integer. With any other value, RowTTL applies and the partition's leader logs a warning. If a record

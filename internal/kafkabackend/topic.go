@@ -99,6 +99,7 @@ func (t topic) Rules() kafka.Rules {
 		Limits: recordbatch.Limits{
 			MaxBatchBytes: c.MaxMessageBytes,
 			RequireKeys:   c.CleanupPolicy.Compacts(),
+			RejectExpiry:  c.Table && c.RowTTL == 0,
 			LogAppendTime: c.TimestampType == topicconfig.LogAppendTime,
 		},
 		Recompress: c.Compression != topicconfig.ProducerCompression,

@@ -22,6 +22,8 @@ type Limits struct {
 	// RequireKeys rejects records without a key, as a compacted topic does
 	// (cleanup.policy=compact).
 	RequireKeys bool
+	// RejectExpiry rejects records with an ExpiresHeader, which a table without a TTL would ignore.
+	RejectExpiry bool
 	// Placement rejects keys that belong in another partition of a table.
 	Placement Placement
 	// Rows reports whether the partition has a row for a misplaced key, stored by an earlier version.
@@ -41,6 +43,9 @@ type Limits struct {
 	// always listed.
 	RefusedMax int
 }
+
+// ExpiresHeader is the key of the header that sets a row's deadline.
+const ExpiresHeader = "leat-expires-at"
 
 // Validate checks a batch from a producer. b must be exactly one intact batch (see Verify) that
 // satisfies l and Kafka's rules for producers. Validate decompresses the batch and checks every
@@ -157,6 +162,7 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 		}
 		noKey := l.RequireKeys && r.Key == nil
 		badTime := !l.LogAppendTime && r.Timestamp != noTimestamp && (r.Timestamp < lo || r.Timestamp > hi)
+		badExpiry := l.RejectExpiry && r.hasHeader(ExpiresHeader)
 		misplaced := !l.Placement.Holds(r.Key)
 		if misplaced && r.Value == nil && l.Rows != nil && rejected == nil {
 			exists, err := l.Rows.HasRow(r.Key)
@@ -166,11 +172,14 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 			misplaced = !exists
 		}
 		switch {
-		case !noKey && !badTime && !misplaced:
+		case !noKey && !badTime && !badExpiry && !misplaced:
 		case rejected != nil && len(rejected.Records) >= l.RefusedMax:
 			rejected.Total++
 		case noKey:
 			err := &InvalidRecordError{Record: i, Rule: "Compacted topic cannot accept message without key."}
+			rejected = rejected.add(i, err, err.Rule)
+		case badExpiry:
+			err := &InvalidRecordError{Record: i, Rule: "header " + ExpiresHeader + " needs a table with a TTL: set leat.row.ttl.ms, to -1 if only such rows should expire"}
 			rejected = rejected.add(i, err, err.Rule)
 		case misplaced:
 			err := &InvalidRecordError{Record: i, Rule: l.Placement.Violation(r.Key)}
@@ -188,4 +197,13 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 		return 0, rejected
 	}
 	return maxTS, nil
+}
+
+func (r *Record) hasHeader(key string) bool {
+	for k := range r.AllHeaders() {
+		if string(k) == key {
+			return true
+		}
+	}
+	return false
 }

@@ -12,7 +12,7 @@ import (
 
 // Header sets a row's deadline, in decimal Unix milliseconds. Of repeated headers, the last counts.
 // A malformed value is ignored.
-const Header = "leat-expires-at"
+const Header = recordbatch.ExpiresHeader
 
 // Never is the deadline of a row that does not expire.
 const Never int64 = math.MaxInt64

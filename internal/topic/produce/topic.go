@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
 
 // Topic is the view of a topic that all producers share. The Log keeps it up to date.
@@ -27,6 +29,7 @@ type State struct {
 	MaxMessageBytes int
 	NeedsKeys       bool
 	Table           bool // the topic is a table, whose rows transactions can read
+	RejectExpiry    bool // the topic is a table without a TTL
 	// Recompress makes batches use Codec instead of the producer's codec.
 	Recompress bool
 	Codec      recordbatch.Codec
@@ -206,6 +209,10 @@ func (s *State) Admit(r *engine.Record, size int, now time.Time) (ms int64, err 
 	}
 	if r.Key == nil && s.NeedsKeys {
 		return 0, &InvalidRecordError{Topic: r.Topic, Rule: "records of a compacted topic need a key"}
+	}
+	if s.RejectExpiry && slices.ContainsFunc(r.Headers, func(h recordbatch.RecordHeader) bool { return h.Key == recordbatch.ExpiresHeader }) {
+		return 0, engine.WithTopic(r.Topic, &engine.ConfigError{Property: topicconfig.RowTTLProperty, Value: "0",
+			Rule: "must be set for rows to expire: set TopicConfig.RowTTL to a duration, or to Forever (-1) for no default TTL"})
 	}
 	if r.Timestamp.IsZero() {
 		return now.UnixMilli(), nil

@@ -162,9 +162,6 @@ func (tx *Tx) PutWithTTL(t *table.Table, key, value []byte, ttl time.Duration) e
 		return err
 	}
 	switch {
-	case t.TTL() == 0:
-		return engine.WithTopic(t.Topic.Name, &engine.ConfigError{Property: topicconfig.RowTTLProperty, Value: "0",
-			Rule: "must be set for rows to expire: set TopicConfig.RowTTL to a duration, or to Forever (-1) for no default TTL"})
 	case ttl == topicconfig.Forever:
 		return tx.Put(t, key, value, table.ExpiresAt(expiry.Never))
 	case ttl < time.Millisecond:

@@ -349,7 +349,7 @@ func TestRowTTLAltered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var logged fixture.LogBuffer
 		l, ctx := fixture.Open(t, leat.Config{Logger: slog.New(slog.NewTextHandler(&logged, nil))}), t.Context()
-		table := mustTableWithTTL(t, l, leat.TopicConfig{Retention: time.Second})
+		table := mustTableWithTTL(t, l, leat.TopicConfig{Retention: time.Second, RowTTL: leat.Forever})
 		warnings := 1
 		if fixture.Dialed() { // the server shares the logger
 			warnings++
@@ -357,7 +357,7 @@ func TestRowTTLAltered(t *testing.T) {
 		require.Equal(t, warnings, logged.Count("set TopicConfig.RowTTL"))
 		require.NoError(t, l.Update(ctx, func(tx *leat.Tx) error {
 			return tx.Produce(
-				leat.Record{Topic: "t", Key: []byte("own"), Value: []byte{}, Headers: []leat.Header{leat.ExpiresAt(time.Now())}},
+				leat.Record{Topic: "t", Key: []byte("own"), Value: []byte{}, Headers: []leat.Header{leat.ExpiresAt(time.Now().Add(time.Second))}},
 				leat.Record{Topic: "t", Key: []byte("malformed"), Value: []byte{}, Headers: []leat.Header{{Key: "leat-expires-at", Value: []byte("1s")}}})
 		}))
 		for _, c := range []struct {
@@ -394,12 +394,12 @@ func TestExpiryRejectsInvalidUse(t *testing.T) {
 	_, err := leat.Open(ctx, leat.Config{InMemory: true, TopicDefaults: leat.TopicConfig{RowTTL: time.Hour}})
 	rejected(err, "TopicDefaults.RowTTL")
 	plain, table := mustTable(t, l, "plain", 1), mustTableWithTTL(t, l, leat.TopicConfig{RowTTL: leat.Forever})
-	require.NoError(t, l.Update(ctx, func(tx *leat.Tx) error {
+	rejected(l.Update(ctx, func(tx *leat.Tx) error {
 		rejected(tx.PutWithTTL(plain, []byte("k"), nil, time.Hour), rowTTLProperty)
 		rejected(tx.PutWithTTL(table, []byte("k"), nil, 0), "ttl")
 		rejected(tx.PutWithTTL(nil, []byte("k"), nil, time.Hour), "t")
 		return nil
-	}))
+	}), rowTTLProperty)
 }
 
 // A Kafka client sets the TTL and the header. A row that its open transaction locks does not hold up the others.
@@ -408,16 +408,19 @@ func TestExpiryOverKafka(t *testing.T) {
 	table := mustTable(t, l, "t", 1)
 	addr := leattest.ServeKafka(t, fixture.Server(l))
 	client := kafkatest.Client(t, addr)
-	for _, key := range []string{"a", "b"} {
-		r := &kgo.Record{Topic: "t", Key: []byte(key), Value: []byte("1"), Headers: []kgo.RecordHeader{{Key: "leat-expires-at", Value: []byte("1000")}}}
-		require.NoError(t, client.ProduceSync(ctx, r).FirstErr())
-	}
-	open := beginKafkaTransaction(t, addr, "t")
 	set := func(value string) error {
 		res, err := kadm.NewClient(client).AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: rowTTLProperty, Value: &value}}, "t")
 		require.NoError(t, err)
 		return res[0].Err
 	}
+	// A table has such rows without a TTL only if they are older than its config.
+	require.NoError(t, l.AlterTopic(ctx, "t", func(c *leat.TopicConfig) { c.Table = false }))
+	for _, key := range []string{"a", "b"} {
+		r := &kgo.Record{Topic: "t", Key: []byte(key), Value: []byte("1"), Headers: []kgo.RecordHeader{{Key: "leat-expires-at", Value: []byte("1000")}}}
+		require.NoError(t, client.ProduceSync(ctx, r).FirstErr())
+	}
+	require.NoError(t, l.AlterTopic(ctx, "t", func(c *leat.TopicConfig) { c.Table = true }))
+	open := beginKafkaTransaction(t, addr, "t")
 	require.ErrorIs(t, set("-2"), kerr.InvalidConfig)
 	require.NoError(t, set("-1"))
 	require.NoError(t, fixture.OnlyError(l.Topics(ctx))) // a dialed Log catches up
