@@ -2,6 +2,7 @@ package leat
 
 import (
 	"bytes"
+	"encoding"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -40,6 +41,9 @@ func NewCodec[T any](encode func(T) ([]byte, error), decode func([]byte) (T, err
 }
 
 // JSONCodec returns a codec that uses [encoding/json]. It preserves neither order nor prefixes.
+//
+// The codec is invalid if T is or contains a struct that has no exported fields and does not encode itself,
+// because its value would be stored as {}.
 func JSONCodec[T any]() Codec[T] {
 	c := NewCodec(
 		func(v T) ([]byte, error) { return json.Marshal(v) },
@@ -48,7 +52,58 @@ func JSONCodec[T any]() Codec[T] {
 			return v, err
 		})
 	c.shape = keyshape.JSON
+	if hidden := (jsonUse{Type: reflect.TypeFor[T]()}).hiddenStruct(make(map[jsonUse]bool)); hidden != nil {
+		c.err = &ConfigError{Property: "JSONCodec", Value: reflect.TypeFor[T]().String(), Rule: fmt.Sprintf("would store %v as {}, because it has no "+
+			"exported fields: export them, implement json.Marshaler, or use a pointer if only that implements it", hidden)}
+	}
 	return c
+}
+
+// jsonUse is a type at one place in a value. encoding/json calls the methods of its pointer only if it is addressable.
+type jsonUse struct {
+	reflect.Type
+	addressable bool
+}
+
+// hiddenStruct returns a struct within t whose data encoding/json would drop entirely, or nil.
+func (t jsonUse) hiddenStruct(seen map[jsonUse]bool) reflect.Type {
+	methods := t.Type
+	if t.addressable {
+		methods = reflect.PointerTo(t.Type)
+	}
+	if seen[t] || methods.Implements(reflect.TypeFor[json.Marshaler]()) || methods.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
+		return nil
+	}
+	seen[t] = true
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		addressable := t.Kind() != reflect.Map && (t.Kind() != reflect.Array || t.addressable)
+		return jsonUse{t.Elem(), addressable}.hiddenStruct(seen)
+	case reflect.Struct:
+		stored := t.Size() == 0
+		for _, f := range reflect.VisibleFields(t.Type) {
+			inner := f.Type
+			if inner.Kind() == reflect.Pointer {
+				inner = inner.Elem()
+			}
+			inlined := f.Anonymous && inner.Kind() == reflect.Struct
+			tag := f.Tag.Get("json")
+			if inlined && tag == "" || !inlined && !f.IsExported() {
+				continue
+			}
+			stored = true
+			if tag == "-" || len(f.Index) > 1 { // whether a promoted field is encoded depends on the fields above it
+				continue
+			}
+			if hidden := (jsonUse{f.Type, t.addressable}).hiddenStruct(seen); hidden != nil {
+				return hidden
+			}
+		}
+		if !stored {
+			return t.Type
+		}
+	}
+	return nil
 }
 
 // StringCodec returns a codec that stores the bytes of a string, like Kafka's StringSerializer. The
