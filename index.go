@@ -64,7 +64,7 @@ func NewIndex[K, V, I any](t *TypedTable[K, V], name string, values Codec[I], fn
 		return nil
 	}
 	topic := t.table.topic
-	inner := topic.log.indexes.Declare(t.table.rows, name, rowDecoder[K, V]{t.topic}, derive, invalid)
+	inner := topic.log.indexes.Declare(t.table.rows, name, values.shape+"/"+t.topic.keys.shape, rowDecoder[K, V]{t.topic}, derive, invalid)
 	return &Index[K, V, I]{inner, topic.entry.Name, name, values}
 }
 
@@ -106,7 +106,7 @@ type IndexRange[K, V, I any] struct {
 type IndexRow[K, V any] struct {
 	TypedRecord[K, V]
 	// Cursor is the row's position in the index, for [IndexRange.After]. It is safe in a URL, and valid in every process
-	// that declares the same index. It contains the value and the key, and does not hide them.
+	// that declares the index with the same name and codecs. It contains the value and the key, and does not hide them.
 	Cursor string
 }
 
@@ -152,7 +152,8 @@ func (r IndexRange[K, V, I]) Reverse() IndexRange[K, V, I] {
 }
 
 // After continues after the row with the given [IndexRow.Cursor], which need not exist any longer. "" starts at the
-// beginning. The cursor may come from an untrusted client: it can only narrow the range, and a malformed one causes a [*ConfigError].
+// beginning. The cursor may come from an untrusted client: it can only narrow the range, and one that is malformed or from
+// another index causes a [*ConfigError].
 func (r IndexRange[K, V, I]) After(cursor string) IndexRange[K, V, I] {
 	r.inner = r.inner.After(cursor)
 	return r
@@ -167,7 +168,7 @@ func (r IndexRange[K, V, I]) Page(ctx context.Context, n int) ([]IndexRow[K, V],
 	matches, err := r.inner.Page(ctx, n)
 	rows := make([]IndexRow[K, V], len(matches))
 	for i, m := range matches {
-		rows[i] = indexRow[K, V](m)
+		rows[i] = r.index.row(m)
 	}
 	return rows, r.index.public(err)
 }
@@ -182,18 +183,18 @@ func (r IndexRange[K, V, I]) Page(ctx context.Context, n int) ([]IndexRow[K, V],
 func (r IndexRange[K, V, I]) ScanTx(tx *Tx) iter.Seq2[IndexRow[K, V], error] {
 	return func(yield func(IndexRow[K, V], error) bool) {
 		for m, err := range r.inner.Scan(&tx.inner) {
-			if !yield(indexRow[K, V](m), r.index.public(err)) {
+			if !yield(r.index.row(m), r.index.public(err)) {
 				return
 			}
 		}
 	}
 }
 
-func indexRow[K, V any](m index.Match) IndexRow[K, V] {
+func (x *Index[K, V, I]) row(m index.Match) IndexRow[K, V] {
 	if m.Row == nil {
 		return IndexRow[K, V]{}
 	}
-	return IndexRow[K, V]{*m.Row.(*TypedRecord[K, V]), m.Cursor()}
+	return IndexRow[K, V]{*m.Row.(*TypedRecord[K, V]), x.inner.Cursor(m)}
 }
 
 // newIndexes returns the set that holds the Log's indexes.

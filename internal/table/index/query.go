@@ -20,9 +20,6 @@ type Match struct {
 	entry string
 }
 
-// Cursor returns the argument of Range.After that continues after the match.
-func (m Match) Cursor() string { return cursorOf(m.entry) }
-
 // snapshot is the state of a table that a query reads.
 type snapshot interface {
 	Row(key []byte) (r engine.Record, ok bool, err error)

@@ -2,6 +2,7 @@ package index
 
 import (
 	"encoding/base64"
+	"fmt"
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine"
@@ -90,23 +91,29 @@ func (r Range) Reverse() Range {
 	return r
 }
 
-// After removes the entries up to and including that of a Match.Cursor, or none if the cursor is "". Whatever the cursor is,
+// After removes the entries up to and including that of an Index.Cursor, or none if the cursor is "". Whatever the cursor is,
 // the range can only shrink.
 func (r Range) After(cursor string) Range {
-	entry, err := base64.RawURLEncoding.DecodeString(cursor)
-	if err != nil || cursor != "" && !strings.Contains(string(entry), valueEnd) {
+	decoded, err := base64.RawURLEncoding.DecodeString(cursor)
+	entry, own := strings.CutPrefix(string(decoded), r.index.id)
+	valid := err == nil && own && strings.Contains(entry, valueEnd)
+	if cursor != "" && !valid {
 		const shownMax = 64
-		return r.fail(&engine.ConfigError{Property: "cursor", Value: cursor[:min(len(cursor), shownMax)], Rule: "must be empty, or the Cursor of a row"})
+		return r.fail(&engine.ConfigError{Property: "cursor", Value: cursor[:min(len(cursor), shownMax)],
+			Rule: fmt.Sprintf("must be empty, or the Cursor of a row of index %q as it is now declared: start again from the first page", r.index.name)})
 	}
 	r.after = ""
 	if cursor != "" {
-		r.after = r.index.start(nil) + string(entry)
+		r.after = r.index.start(nil) + entry
 	}
 	return r
 }
 
-// cursorOf leaves out the number of the index, which depends on the order in which a program declares its indexes.
-func cursorOf(entry string) string { return base64.RawURLEncoding.EncodeToString([]byte(entry[1:])) }
+// Cursor returns the argument of Range.After that continues after a match. It has the index's id in place of its number,
+// which depends on the order in which a program declares its indexes.
+func (x *Index) Cursor(m Match) string {
+	return base64.RawURLEncoding.EncodeToString([]byte(x.id + m.entry[1:]))
+}
 
 func (r Range) fail(err error) Range {
 	if r.err == nil {

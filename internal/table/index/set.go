@@ -2,6 +2,7 @@ package index
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -55,20 +56,22 @@ type Func func(row any, add func(value []byte)) error
 // Index is one index of a table. It is safe for concurrent use.
 type Index struct {
 	name     string
-	number   byte // its position in follower.indexes
+	id       string // a hash of its table's name, its own name and its shape
+	number   byte   // its position in follower.indexes
 	decoder  Decoder
 	values   Func
 	follower *follower
 	err      error // why the declaration is invalid
 }
 
-// Declare adds an index to a table, and reads nothing. If the declaration is invalid, or invalid is not nil, every use of the
-// index returns that error.
-func (s *Set) Declare(t *table.Table, name string, d Decoder, values Func, invalid error) *Index {
+// Declare adds an index to a table, and reads nothing. shape describes the encoding of its values and keys. If the
+// declaration is invalid, or invalid is not nil, every use of the index returns that error.
+func (s *Set) Declare(t *table.Table, name, shape string, d Decoder, values Func, invalid error) *Index {
 	f := s.followerOf(t)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	x := &Index{name: name, decoder: d, values: values, follower: f, err: invalid}
+	id := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", t.Topic.Name, name, shape))
+	x := &Index{name: name, id: string(id[:6]), decoder: d, values: values, follower: f, err: invalid}
 	switch {
 	case invalid != nil:
 	case name == "" || slices.ContainsFunc(f.indexes, func(other *Index) bool { return other.name == name }):
