@@ -36,7 +36,7 @@ func (a *app) tableDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "delete TABLE KEY",
 		Short:             "Delete the row of a key",
-		Long:              "Delete writes a tombstone for a key. It also succeeds if the table has no such row.\n\n" + keyHelp,
+		Long:              "Delete writes a tombstone for a key. If the table has no such row, the exit status is 3.\n\n" + keyHelp,
 		Example:           "  leat table delete accounts alice",
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: a.completeTopic,
@@ -62,13 +62,23 @@ func (a *app) tableWrite(ctx context.Context, topic, keyText string, value []byt
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	// Ask with every encoding: the request also fails for a topic that is not a table.
-	shape, err := admin.NewTable(client, topic, a.client.timeout).KeyShape(ctx)
+	table := admin.NewTable(client, topic, a.client.timeout)
+	shape, err := table.KeyShape(ctx)
 	if err != nil {
 		return explainTableError(topic, err)
 	}
 	key, err := flags.encoding.Keys(shape).Key(keyText)
 	if err != nil {
 		return usagef("key %q %w", keyText, err)
+	}
+	if value == nil {
+		row, err := table.Get(ctx, key)
+		if err == nil && row == nil {
+			err = fmt.Errorf("%w with the key %q", errNoRow, keyText)
+		}
+		if err != nil {
+			return explainTableError(topic, err)
+		}
 	}
 	r := &kgo.Record{Topic: topic, Key: key, Value: value}
 	done := make(chan error, 1)

@@ -64,5 +64,6 @@ func TestTablePutWithoutShape(t *testing.T) {
 	}
 	require.Contains(t, in("", "table", "delete", "accounts", "", "--key-encoding", "base64", "--json"), `"offset"`)
 	fail(exitNoRow, "table", "get", "accounts", "")
+	require.Contains(t, fail(exitNoRow, "table", "delete", "accounts", "nobody"), `no row with the key "nobody"`)
 	require.Contains(t, fail(exitFailed, "table", "delete", "orders", "61", "--key-encoding", "hex"), "the topic is not a table")
 }
