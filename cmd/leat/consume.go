@@ -39,7 +39,7 @@ func (a *app) consumeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC...",
 		Short: "Print the records of topics",
-		Long: "Consume prints records from the earliest offset and follows new records until it is interrupted.\n" +
+		Long: "Consume prints committed records from the earliest offset and follows new records until it is interrupted.\n" +
 			"With --group it joins a consumer group, resumes from the committed offsets, and commits the\n" +
 			"records that it has printed.\n\n" +
 			"--format accepts these placeholders: " + formatHelp,
@@ -59,7 +59,7 @@ func (a *app) consumeCommand() *cobra.Command {
 	f.Int64VarP(&c.count, "count", "n", 0, "exit after this many `records`")
 	f.BoolVarP(&c.exitAtEnd, "exit-at-end", "e", false, "exit at the end offsets that the partitions had at startup")
 	f.BoolVarP(&c.follow, "follow", "f", false, "wait for new records; the default without --exit-at-end")
-	f.BoolVar(&c.committed, "read-committed", false, "skip records of open or aborted transactions")
+	f.BoolVar(&c.committed, "read-committed", true, "skip records of open or aborted transactions; --read-committed=false prints them too")
 	f.StringVar(&c.output, "output", "raw", "raw (each value and a newline) or json (same as --json)")
 	f.StringVar(&c.format, "format", "", "print each record with this `template`")
 	c.decode.addFlags(f)
@@ -170,6 +170,11 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 	if err != nil {
 		return nil, err
 	}
+	if c.group != "" {
+		if err := checkNoGap(within, client, c.group, c.topics); err != nil {
+			return nil, err
+		}
+	}
 	opts = append(append(opts, p.budget.options()...),
 		kgo.KeepControlRecords(), // they advance the read position
 		kgo.FetchMaxWait(500*time.Millisecond),
@@ -213,6 +218,22 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 		opts = append(opts, kgo.ConsumeTopics(c.topics...)) // includes partitions that are added later
 	}
 	return a.connect(ctx, opts...)
+}
+
+// checkNoGap returns an error if records were deleted before a group read them.
+func checkNoGap(ctx context.Context, client *kgo.Client, group string, topics []string) error {
+	commits, err := committed(ctx, client, group)
+	if err != nil || len(commits) == 0 {
+		return err
+	}
+	starts, err := kadm.NewClient(client).ListStartOffsets(ctx, topics...)
+	for _, o := range commits.Sorted() {
+		if start, ok := starts.Lookup(o.Topic, o.Partition); ok && 0 <= o.At && o.At < start.Offset {
+			gap := fmt.Errorf("topic %q partition %d: offsets [%d, %d) were deleted before group %q read them", o.Topic, o.Partition, o.At, start.Offset, group)
+			return hintf(gap, `to skip them, run "leat group reset"`)
+		}
+	}
+	return err
 }
 
 // choosePartitions returns the chosen partitions of each topic, or all if chosen is empty. A

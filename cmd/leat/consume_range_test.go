@@ -38,7 +38,7 @@ func TestConsumeExitsAfterRemovedRecords(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 2, info.HighWatermark)
 	require.EqualValues(t, 1, info.Records)
-	for _, args := range [][]string{nil, {"--read-committed"}, {"--group", "g"}} {
+	for _, args := range [][]string{nil, {"--read-committed=false"}, {"--group", "g"}} {
 		require.Equal(t, "1\n", mustLeat(t, "", append([]string{"consume", "t", "--exit-at-end", "--brokers", brokers}, args...)...), args)
 	}
 }
@@ -137,7 +137,7 @@ func TestConsumeTailInGroupIgnoresRecordsDuringTheJoin(t *testing.T) {
 	require.Equal(t, "b\nc\n", mustLeat(t, "", "consume", "t", "--group", "g", "--offset", "-2", "--exit-at-end", "--brokers", brokers))
 }
 
-func TestConsumeResumesAtTheLogStartAfterItsCommit(t *testing.T) {
+func TestConsumeFailsAtRecordsThatItsGroupHasMissed(t *testing.T) {
 	t.Parallel()
 	log := newLog(t)
 	brokers := leattest.ServeKafka(t, log)
@@ -148,6 +148,10 @@ func TestConsumeResumesAtTheLogStartAfterItsCommit(t *testing.T) {
 	part, err := topic.Partition(0)
 	require.NoError(t, err)
 	require.NoError(t, part.DeleteRecords(t.Context(), 1))
+	_, fail := leatOn(t, brokers)
+	require.Contains(t, fail(exitFailed, "consume", "t", "--group", "g", "--exit-at-end"), `offsets [0, 1) were deleted before group "g" read them`)
+	_, err = log.ResetGroupOffsets(t.Context(), "g", leat.Earliest, "t")
+	require.NoError(t, err)
 	require.Equal(t, "b\nc\n", mustLeat(t, "", "consume", "t", "--group", "g", "--offset", "-1", "--exit-at-end", "--brokers", brokers))
 }
 

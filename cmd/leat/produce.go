@@ -76,7 +76,7 @@ func (a *app) produceCommand() *cobra.Command {
 			"--timeout (2 minutes if that flag is not set).",
 		Example: "  echo hello | leat produce orders\n" +
 			"  echo ada:lamp | leat produce orders --key-separator : --header source=web\n" +
-			"  leat consume orders --json --read-committed --exit-at-end | leat produce copy --input json",
+			"  leat consume orders --json --exit-at-end | leat produce copy --input json",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeTopic,
 	}

@@ -19,7 +19,7 @@ func transactional(t testing.TB, brokers, id string) *kgo.Client {
 	return c
 }
 
-// TestReadCommitted checks that --read-committed skips aborted and open transactions.
+// TestReadCommitted checks that consume skips aborted and open transactions by default.
 func TestReadCommitted(t *testing.T) {
 	t.Parallel()
 	check := func(t *testing.T, brokers string) {
@@ -38,18 +38,18 @@ func TestReadCommitted(t *testing.T) {
 		require.NoError(t, c.BeginTransaction())
 		store(c, "aborted")
 		require.NoError(t, c.EndTransaction(testContext(t), kgo.TryAbort))
-		require.Equal(t, "plain\ncommitted\n", consume("--read-committed", "--exit-at-end"))
-		require.Equal(t, "plain\ncommitted\naborted\n", consume("--exit-at-end"))
+		require.Equal(t, "plain\ncommitted\n", consume("--exit-at-end"))
+		require.Equal(t, "plain\ncommitted\naborted\n", consume("--read-committed=false", "--exit-at-end"))
 
 		// Records after an open transaction are withheld until it ends.
 		open := transactional(t, brokers, "open")
 		require.NoError(t, open.BeginTransaction())
 		store(open, "open")
 		mustLeat(t, "behind\n", "produce", "t", "--brokers", brokers)
-		require.Equal(t, "plain\ncommitted\n", consume("--read-committed", "--exit-at-end"))
-		require.Equal(t, "plain\ncommitted\naborted\nopen\nbehind\n", consume("--exit-at-end"))
+		require.Equal(t, "plain\ncommitted\n", consume("--exit-at-end"))
+		require.Equal(t, "plain\ncommitted\naborted\nopen\nbehind\n", consume("--read-committed=false", "--exit-at-end"))
 		require.NoError(t, open.EndTransaction(testContext(t), kgo.TryAbort))
-		require.Equal(t, "plain\ncommitted\nbehind\n", consume("--read-committed", "--exit-at-end"))
+		require.Equal(t, "plain\ncommitted\nbehind\n", consume("--exit-at-end"))
 		require.Equal(t, "plain\ncommitted\nbehind\n", consume("--read-committed", "--count", "3", "--group", "g"))
 	}
 	onOtherKafkas(t, check)

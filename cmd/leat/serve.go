@@ -97,7 +97,7 @@ func rejectKafkaDirectory(dir string) error {
 	}
 	err := fmt.Errorf("%s is a Kafka broker's log directory (it contains %s), which leat cannot read", dir, filepath.Base(marker))
 	return hintf(&base.SettingError{Err: err},
-		"use another --dir; to migrate a topic from the running broker, pipe \"leat consume --json --read-committed\" into "+
+		"use another --dir; to migrate a topic from the running broker, pipe \"leat consume --json\" into "+
 			"\"leat produce --input json\"")
 }
 
