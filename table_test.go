@@ -252,7 +252,7 @@ func TestTxMisuse(t *testing.T) {
 		require.IsType(t, new(ConfigError), tx.Ack(new(Job)))
 		return tx.Produce(Record{Topic: "t"})
 	}), "an ignored error of Ack fails the Update")
-	require.Len(t, stored(t, l, "t"), 2)
+	require.Empty(t, stored(t, l, "t"))
 }
 
 // hotRow is a Log with the table "t", whose row "n" is a counter.
