@@ -75,7 +75,7 @@ func (s *site) rows() (values []string) {
 
 func TestTableGetsKeysOfAnotherPartitioner(t *testing.T) {
 	inBothModes(t, func(t *testing.T, w *world) {
-		w.source.create("in", leat.TopicConfig{Partitions: 3, CleanupPolicy: leat.Compact})
+		w.source.create("in", leat.TopicConfig{Partitions: 3})
 		w.target.create("out", tableOf(3))
 		w.source.addKeyed(3, "a")
 		m := w.start()
