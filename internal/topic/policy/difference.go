@@ -93,7 +93,7 @@ func (x difference) remedy(t *catalog.Topic) string {
 	case raftmeta.ConfigDedicatedShards:
 	case partitions:
 		field = "Partitions"
-		if n, _ := strconv.Atoi(x.want); n > c.Partitions && !c.Table { // compare has formatted it
+		if n, _ := strconv.Atoi(x.want); n > c.Partitions && !c.CleanupPolicy.Compacts() { // compare has formatted it
 			apply = "call Log.AddPartitions"
 		} else if !x.set { // the program has not asked for this count, so deleting the topic is no advice to give
 			return "TopicConfig.Partitions is zero, which stands for TopicDefaults.Partitions; declare the topic's value"
