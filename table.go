@@ -67,14 +67,10 @@ func (t *Table) AllowStale() *Table { return &Table{t.topic, t.rows, table.Stale
 // Get returns the row for key, or false if there is none. The row is durable, and the caller owns
 // its bytes.
 //
-// On a standalone Log, Get is linearizable. In a cluster it sees every write that the partition's leader
-// had applied before the call, which it confirms with that leader. It returns a [*LeaderError] if no
-// leader responds before ctx is done, or within 5 s if ctx can never be canceled.
-//
-// Get never waits for a transaction, so in a cluster it misses a committed one until the marker reaches
-// the row's partition. That can be after a Kafka client's commit has returned, or after a reader has seen
-// the transaction in another partition. [Log.Update] waits for its markers, unless they take seconds or
-// its coordinator fails. For a linearizable read on any node, use [Log.View].
+// Get sees every write that was acknowledged and every transaction that was committed before the call.
+// It does not wait for an open transaction. In a cluster it confirms its result with the partition's
+// leader, and with the transaction coordinators if a transaction is writing the row. It returns a
+// [*LeaderError] if they do not respond before ctx is done, or within about 5 s if ctx can never be canceled.
 func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err error) {
 	row, ok, err := t.rows.Get(ctx, key, t.consistency)
 	return Record(row), ok, public(err)

@@ -17,7 +17,8 @@ type Committer interface {
 	// CheckCommit returns ErrNoTransactions if every Commit would.
 	CheckCommit(ctx context.Context) error
 	// Rows returns a view of the tables, which the caller must close. With current, it includes
-	// every write acknowledged before the call. Otherwise it may lag, and the caller must have
+	// every write acknowledged before the call and, if its first read is Newest, every transaction
+	// that was committed in that table. Without current it may lag, and the caller must have
 	// Commit validate its reads.
 	Rows(ctx context.Context, current bool) (Rows, error)
 	// StaleRows is Rows with the guarantees of leat.Table.AllowStale.

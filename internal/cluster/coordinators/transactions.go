@@ -31,11 +31,12 @@ type Transactions struct {
 	loader  transactionLoader
 }
 
-// NewTransactions returns the node's Transactions.
+// NewTransactions returns the node's Transactions, and registers the call that it serves.
 func NewTransactions(c *core.Core, health *health.Monitor) *Transactions {
 	tc := &Transactions{core: c, health: health, logs: loadedLogs{core: c}}
 	tc.markers = markerWriter{core: c, transactions: tc, queue: markerQueue{core: c, tasks: &tc.tasks}}
 	tc.loader = transactionLoader{core: c, logs: &tc.logs, failed: make(chan struct{}, 1)}
+	c.Handle(rpc.KindCommitting, rpc.ToMembersOnceServing, rpc.JSONHandler(tc.serveCommitting))
 	return tc
 }
 

@@ -41,6 +41,7 @@ const (
 	KindReplace    uint8 = 61 // replaceRequest: give the sender a new metadata replica
 
 	KindTransactions uint8 = 62 // transactionsRequest, to a partition leader
+	KindCommitting   uint8 = 63 // partitions of __transaction_state, to their leader: the producers whose commits may lack markers
 )
 
 // The codes of a CallError.

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/coordinators"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
@@ -23,13 +24,14 @@ import (
 
 // Tables reads rows and validates reads, in local replicas or at the leaders.
 type Tables struct {
-	core  *core.Core
-	tasks core.Tasks
+	core         *core.Core
+	transactions *coordinators.Transactions
+	tasks        core.Tasks
 }
 
 // NewTables returns the node's Tables, and registers the calls that it serves.
-func NewTables(c *core.Core) *Tables {
-	tb := &Tables{core: c}
+func NewTables(c *core.Core, transactions *coordinators.Transactions) *Tables {
+	tb := &Tables{core: c, transactions: transactions}
 	c.Handle(rpc.KindRows, rpc.ToMembersOnceServing, rpc.JSONHandler(tb.serveRows))
 	c.Handle(rpc.KindActivity, rpc.ToMembersOnceServing, rpc.JSONHandler(tb.serveActivity))
 	c.Handle(rpc.KindValidate, rpc.ToMembersOnceServing, rpc.JSONHandler(tb.serveValidate))
@@ -43,6 +45,7 @@ type rows struct {
 	ctx     context.Context
 	current bool
 	stale   bool // for StaleRows
+	decided bool // Newest waits for decided commits; a readTx finds them when it validates
 	// views holds a view for each shard that was read; nil if the leader is read instead.
 	views map[base.ShardID]*store.RowView
 	// newest caches Newest for partitions read from another node.
@@ -53,7 +56,9 @@ var _ engine.Rows = (*rows)(nil)
 
 // Rows implements engine.Committer.
 func (cm *Committer) Rows(ctx context.Context, current bool) (engine.Rows, error) {
-	return cm.tables.newRows(ctx, current), nil
+	r := cm.tables.newRows(ctx, current)
+	r.decided = current
+	return r, nil
 }
 
 // StaleRows implements engine.Committer.
@@ -70,9 +75,14 @@ func (tb *Tables) newRows(ctx context.Context, current bool) *rows {
 // viewFor returns the local replica and its view, or nil if the leader must be read. The choice
 // holds for the whole shard until Close, so that no read is older than an earlier Newest.
 func (r *rows) viewFor(p *core.Partition) (*store.RowView, *store.Partition) {
+	return r.viewIf(p, r.readsLocally)
+}
+
+// viewIf is viewFor with the function that makes the choice.
+func (r *rows) viewIf(p *core.Partition, local func(*core.Partition) bool) (*store.RowView, *store.Partition) {
 	v, chosen := r.views[p.Shard]
 	if !chosen {
-		if r.readsLocally(p) {
+		if local(p) {
 			v = r.tables.core.Store.RowView()
 		}
 		r.views[p.Shard] = v
@@ -95,6 +105,20 @@ func (r *rows) readsLocally(p *core.Partition) bool {
 	return !p.Bypassed() && p.Complete() != nil
 }
 
+// scansLocally is readsLocally for all partitions of p's table that will share p's view.
+func (r *rows) scansLocally(p *core.Partition) bool {
+	if !r.decided {
+		return r.readsLocally(p)
+	}
+	parts := []*core.Partition{p}
+	for _, other := range p.Topic.Partitions() {
+		if other.Shard == p.Shard && other != p {
+			parts = append(parts, other)
+		}
+	}
+	return r.tables.current(r.ctx, store.KeyRange{}, parts...) != nil
+}
+
 // Row implements engine.Rows.
 func (r *rows) Row(in engine.Partition, key []byte) (store.Row, bool, error) {
 	p := core.PartitionOf(in)
@@ -104,7 +128,7 @@ func (r *rows) Row(in engine.Partition, key []byte) (store.Row, bool, error) {
 			return row, ok, err
 		}
 	}
-	return r.tables.rowOfLeader(r.ctx, p, key)
+	return r.tables.rowOfLeader(r.ctx, p, key, false)
 }
 
 // Newest implements engine.Rows.
@@ -113,13 +137,13 @@ func (r *rows) Newest(in engine.Partition) (base.Offset, error) {
 	if at, known := r.newest[p]; known {
 		return at, nil
 	}
-	if v, stored := r.viewFor(p); v != nil {
+	if v, stored := r.viewIf(p, r.scansLocally); v != nil {
 		at, err := v.Newest(stored)
 		if err == nil || !core.IsReplicaUnavailable(err) {
 			return at, err
 		}
 	}
-	page, err := r.tables.pageOfLeader(r.ctx, p, rowsRequest{Most: 1})
+	page, err := r.tables.pageOfLeader(r.ctx, p, rowsRequest{Most: 1, Decided: r.decided})
 	if err != nil {
 		return 0, err
 	}
@@ -196,23 +220,23 @@ func (r *rows) Close() (err error) {
 
 // Row is engine.Partition.Row for p.
 func (tb *Tables) Row(ctx context.Context, p *core.Partition, key []byte) (store.Row, bool, error) {
-	return tb.row(ctx, p, p.Current(ctx), key)
+	return tb.row(ctx, p, tb.current(ctx, store.KeyRange{From: key, To: keyAfter(key)}, p), key, true)
 }
 
 // StaleRow is engine.Partition.StaleRow for p.
 func (tb *Tables) StaleRow(ctx context.Context, p *core.Partition, key []byte) (store.Row, bool, error) {
-	return tb.row(ctx, p, p.Recent(ctx, &tb.tasks), key)
+	return tb.row(ctx, p, p.Recent(ctx, &tb.tasks), key, false)
 }
 
 // row reads a row from the local replica, or from the leader if stored is nil or is being replaced.
-func (tb *Tables) row(ctx context.Context, p *core.Partition, stored *store.Partition, key []byte) (store.Row, bool, error) {
+func (tb *Tables) row(ctx context.Context, p *core.Partition, stored *store.Partition, key []byte, decided bool) (store.Row, bool, error) {
 	if stored != nil {
 		row, ok, err := stored.Row(key)
 		if err == nil || !core.IsReplicaUnavailable(err) {
 			return row, ok, err
 		}
 	}
-	return tb.rowOfLeader(ctx, p, key)
+	return tb.rowOfLeader(ctx, p, key, decided)
 }
 
 // The limits of a page of rows. A page ends with the row that reaches either.
@@ -229,6 +253,8 @@ type rowsRequest struct {
 	To        []byte         `json:"to"` // null means unbounded
 	Reverse   bool           `json:"reverse,omitempty"`
 	Most      int            `json:"most"`
+	// Decided makes the leader wait for the decided commits in the range. Earlier versions ignore it.
+	Decided bool `json:"decided,omitempty"`
 }
 
 // rowsReply is one page of rows. Next is the From of the next request, or its To in reverse order.
@@ -271,8 +297,8 @@ func (r *wireRow) row() store.Row {
 	return row
 }
 
-func (tb *Tables) rowOfLeader(ctx context.Context, p *core.Partition, key []byte) (store.Row, bool, error) {
-	page, err := tb.pageOfLeader(ctx, p, rowsRequest{From: key, To: append(append([]byte{}, key...), 0), Most: 1})
+func (tb *Tables) rowOfLeader(ctx context.Context, p *core.Partition, key []byte, decided bool) (store.Row, bool, error) {
+	page, err := tb.pageOfLeader(ctx, p, rowsRequest{From: key, To: keyAfter(key), Most: 1, Decided: decided})
 	if err != nil || len(page.Rows) == 0 {
 		return store.Row{Offset: -1}, false, err
 	}
@@ -282,7 +308,7 @@ func (tb *Tables) rowOfLeader(ctx context.Context, p *core.Partition, key []byte
 func (tb *Tables) pageOfLeader(ctx context.Context, p *core.Partition, req rowsRequest) (page rowsReply, err error) {
 	req.Topic, req.Partition = p.Topic.ID, p.Number
 	err = p.AskLeader(ctx, func() error {
-		page, err = tb.page(p, req)
+		page, err = tb.page(ctx, p, req)
 		return err
 	}, func(ctx context.Context, node base.NodeID) error {
 		page, err = rpc.Ask[rowsReply](ctx, tb.core.Transport, tb.core.RaftAddr(node), rpc.KindRows, req)
@@ -294,8 +320,19 @@ func (tb *Tables) pageOfLeader(ctx context.Context, p *core.Partition, req rowsR
 	return page, err
 }
 
-// page reads one page of rows from the local replica.
-func (tb *Tables) page(p *core.Partition, req rowsRequest) (page rowsReply, err error) {
+// page reads one page of rows from the local replica, which leads and has passed a read barrier.
+func (tb *Tables) page(ctx context.Context, p *core.Partition, req rowsRequest) (page rowsReply, err error) {
+	if req.Decided {
+		found, err := tb.awaitDecided(ctx, store.KeyRange{From: req.From, To: req.To}, p)
+		if err != nil {
+			return page, err
+		}
+		if found {
+			if err := tb.core.Barrier(ctx, p.Shard); err != nil {
+				return page, p.NoResponseError(ctx.Err(), err)
+			}
+		}
+	}
 	stored := p.Here()
 	if stored == nil {
 		return page, tb.core.NotLeader(p.Shard)
@@ -346,8 +383,8 @@ func (tb *Tables) serveRows(ctx context.Context, req rowsRequest) (rowsReply, er
 	if err != nil {
 		return rowsReply{}, err
 	}
-	page, err := tb.page(p, req)
-	if errors.Is(err, kafka.ErrNotLeader) || core.IsReplicaUnavailable(err) && !errors.Is(err, store.ErrNoRows) {
+	page, err := tb.page(ctx, p, req)
+	if engine.IsRetriable(err) || errors.Is(err, engine.ErrClosed) || errors.Is(err, kafka.ErrNotLeader) || core.IsReplicaUnavailable(err) && !errors.Is(err, store.ErrNoRows) {
 		err = &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return page, err

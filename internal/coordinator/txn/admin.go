@@ -65,6 +65,19 @@ func (c *Coordinator) InProgress(ctx context.Context, partition int32) (map[int6
 	})
 }
 
+// Committing returns the producer ids of the committed transactions of a partition of __transaction_state whose markers are
+// still being written. It fails if this node does not coordinate the partition.
+func (c *Coordinator) Committing(ctx context.Context, partition int32) ([]int64, error) {
+	return confirmed(ctx, c, partition, eventloop.Submit[*cycle, []int64], func(cy *cycle) (ids []int64, _ error) {
+		for _, t := range cy.preparing {
+			if t.state.committing() {
+				ids = append(ids, t.producer.ID)
+			}
+		}
+		return ids, nil
+	})
+}
+
 // ListFilter selects the transactional ids that List returns. Empty fields match all ids.
 type ListFilter struct {
 	// States are Kafka's state names.
