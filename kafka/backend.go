@@ -110,15 +110,13 @@ type Backend interface {
 	//
 	// hooks.Enqueued is always called exactly once, when the batches are ordered relative to those
 	// of later calls. The connection then reads its next request, so in-flight requests keep their
-	// order. For acks=0 and acks=1, hooks.Applied may be called before the batches are durable. A
-	// cluster does not do so, because it treats acks=1 as acks=all.
+	// order. The other hooks are nil.
 	//
 	// timeout is the client's timeout.ms and bounds the wait for other nodes. When it expires the
 	// error is context.DeadlineExceeded, but the batches may still be stored.
 	Append(ctx context.Context, appends []*Append, timeout time.Duration, hooks store.AppendHooks) error
 	// ReadBarrier blocks until each of the replicas, which this node leads, reflects all writes
-	// acknowledged before the call, so that subsequent reads are linearizable. A standalone Log
-	// waits only for the fsync of batches that Append has acknowledged early.
+	// acknowledged before the call, so that subsequent reads are linearizable.
 	//
 	// It returns nil, or one possibly nil error per replica: a *NotLeaderError if this node has
 	// lost leadership.

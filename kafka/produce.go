@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"net"
 	"runtime"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,7 +40,6 @@ type produced struct {
 	of        TopicPartition
 	partition *kmsg.ProduceResponseTopicPartition
 	append    *Append     // nil if the batch was rejected before the append
-	flush     bool        // Rules.Flush
 	grown     int64       // bytes acquired from Server.recompressed
 	first     sequenceKey // not 0 if conn.firsts tracks the batch
 }
@@ -102,31 +99,18 @@ func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 	if err := c.send(r, a); err != nil {
 		return err
 	}
-	var once sync.Once
-	finish := func(err error) {
-		once.Do(func() {
-			failed = err
-			a.pending.Store(false)
-		})
-	}
 	enqueued := make(chan struct{})
 	hooks := store.AppendHooks{Enqueued: func() { close(enqueued) }}
-	if req.Acks == 0 || req.Acks == 1 && !slices.ContainsFunc(all, func(p produced) bool { return p.flush }) {
-		hooks.Applied = func() { // must not block on the client
-			finish(nil)
-			c.wg.Go(c.flush)
-		}
-	}
 	memory.Hold()
 	timeout := max(time.Duration(req.TimeoutMillis)*time.Millisecond, 0)
 	handed = true
 	c.pipeline.appendBegins(f.held)
 	c.wg.Go(func() {
 		growStack()
-		err := c.server.backend.Append(c.ctx, appends, timeout, hooks)
+		failed = c.server.backend.Append(c.ctx, appends, timeout, hooks)
 		memory.Release()
 		end()
-		finish(err)
+		a.pending.Store(false)
 		c.flush()
 	})
 	<-enqueued
@@ -324,7 +308,6 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 		return &recordbatch.CodecError{Codec: h.Codec()}
 	}
 	rules := t.Rules()
-	one.flush = rules.Flush
 	rules.Limits.RefusedMax = errorsLeft
 	rules.Limits.Placement.Partition = p.Partition
 	if rows, ok := at.Replica.(rowReader); ok && rules.Limits.Placement.Partitions > 1 {

@@ -34,7 +34,7 @@ type Rules struct {
 	// If Recompress is set, batches are stored with Codec.
 	Recompress bool
 	Codec      recordbatch.Codec
-	// Flush is true if acks=1 requests are also acknowledged only once durable (flush.messages=1).
+	// Deprecated: Flush has no effect. Every batch is durable before it is acknowledged.
 	Flush bool
 	// AppendTime is the timestamp for all records, in Unix milliseconds, if Limits.LogAppendTime is
 	// set.

@@ -38,7 +38,7 @@ type acks int
 
 const (
 	acksAll    acks = iota
-	acksLeader      // before the fsync, also in leat
+	acksLeader      // Kafka responds before the fsync, and leat after it
 )
 
 // suffix ends the name of a benchmark.

@@ -105,7 +105,6 @@ func (t topic) Rules() kafka.Rules {
 		Recompress: c.Compression != topicconfig.ProducerCompression,
 		Codec:      c.Compression.Codec(),
 		AppendTime: now.UnixMilli(),
-		Flush:      t.entry.FlushesEachRecord(),
 		AheadMax:   c.TimestampAhead().Milliseconds(),
 	}
 	if c.Table {

@@ -28,7 +28,6 @@ type Engine struct {
 	*configs
 	epoch   base.LeaderEpoch // leader epoch of all partitions
 	updates updates
-	early   earlyAcks
 	closing atomic.Bool
 	id      atomic.Pointer[string] // the cluster id, once it is durable
 
@@ -294,11 +293,11 @@ func (e *Engine) AppendHere(_ context.Context, appends []*kafka.Append, _ time.D
 		a.Partition, a.Records = a.Replica.(engine.Replica).Partition, true
 		list[i] = &a.Append
 	}
-	if hooks.Applied != nil {
-		return e.early.append(e.Store, list, hooks)
-	}
 	return e.Store.Append(list, hooks)
 }
+
+// ReadBarrier has nothing to wait for: a batch is readable before a Kafka client gets its acknowledgement.
+func (e *Engine) ReadBarrier(context.Context, []kafka.Replica) []error { return nil }
 
 func (e *Engine) CheckPlacement(factor int16, assignment [][]int32) error {
 	if factor > 1 {

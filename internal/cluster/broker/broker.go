@@ -185,12 +185,6 @@ func (br *Broker) AppendHere(ctx context.Context, batches []*kafka.Append, timeo
 	for _, s := range all {
 		s.a.Err = br.core.KafkaError(s.a.Partition.Shard(), appends.Await(ctx, s.pending, &s.a.Append))
 	}
-	if hooks.Applied != nil {
-		hooks.Applied()
-	}
-	if hooks.Published != nil {
-		hooks.Published()
-	}
 	return nil
 }
 

@@ -28,13 +28,12 @@ type topicState struct {
 	given, config topicconfig.Config
 	created       time.Time
 	partitions    []*Partition
-	flushes       bool
 }
 
 // set applies new metadata to t.
 func (c *Catalog) set(t *Topic, r *engine.Topic) {
 	own := c.ConfigOf(t.Name, r.Settings)
-	s := &topicState{given: own, created: r.Created, flushes: own.FlushesEachRecord()}
+	s := &topicState{given: own, created: r.Created}
 	if IsInternal(t.Name) { // no consumer tails it, and it should stay small
 		own = own.Inherit(topicconfig.Config{SegmentBytes: 1})
 	}
@@ -75,9 +74,6 @@ func (t *Topic) Config() *topicconfig.Config { return &t.state.Load().config }
 
 // Given returns the explicit settings. The caller must not modify them.
 func (t *Topic) Given() *topicconfig.Config { return &t.state.Load().given }
-
-// FlushesEachRecord reports whether flush.messages is 1.
-func (t *Topic) FlushesEachRecord() bool { return t.state.Load().flushes }
 
 // Created returns the time of the topic's creation.
 func (t *Topic) Created() time.Time { return t.state.Load().created }

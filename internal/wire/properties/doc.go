@@ -22,8 +22,7 @@
 //   - However small max.compaction.lag.ms is, scheduled erasures are at least 10 minutes apart.
 //   - The topic configs message.timestamp.difference.max.ms and unclean.leader.election.enable are not
 //     supported. leat accepts only Kafka's defaults, 9223372036854775807 and false.
-//   - In Go, SetProperty rejects flush.messages, and the topic configs that have no effect, with
-//     ErrUnusedProperty.
+//   - In Go, SetProperty rejects the topic configs that have no effect with ErrUnusedProperty.
 //   - The Go consumer has no option for client.rack. In a cluster, a consumer prefers a replica on its
 //     own node, then one in the same Cluster.Rack.
 //   - A Go member that passes WithSessionTimeout ignores the group's consumer.session.timeout.ms.

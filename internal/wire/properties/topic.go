@@ -32,10 +32,9 @@ var Topics = []Property{
 	ignored("file.delete.delay.ms", Long, "60000", "log.segment.delete.delay.ms",
 		"How long the file of a deleted segment stays on disk.").atLeast(0),
 	stored("flush.messages", Long, unlimited, "log.flush.interval.messages",
-		"The number of records between fsyncs. With acks=all every acknowledgement waits for an fsync "+
-			"regardless of this value; with acks=1 it does if this value is 1.").atLeast(1),
-	ignored("flush.ms", Long, unlimited, "",
-		"The maximum time before a record is fsynced.").atLeast(0),
+		"The maximum number of records between fsyncs. Any value is satisfied: leat fsyncs before every acknowledgement.").atLeast(1),
+	stored("flush.ms", Long, unlimited, "",
+		"The maximum time before a record is fsynced. Any value is satisfied: leat fsyncs before every acknowledgement.").atLeast(0),
 	throttled("follower.replication.throttled.replicas",
 		"The replicas, as partition:node or * for all, that follower.replication.throttled.rate is meant "+
 			"for. The rate applies to all replica transfers that a node receives."),
