@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -139,11 +140,27 @@ func (r *CommitRequest) order() commitOrder {
 	return commitOrder{r.Member, r.Sequence}
 }
 
-// hasLaterCommit reports whether the offset of k is from a commit that the member sent after req. g may be nil.
-func (g *group) hasLaterCommit(k base.TopicPartition, req *CommitRequest) bool {
-	if g == nil || g.offsets[k] == nil {
-		return false
+// follows reports whether the same member has sent o after other.
+func (o commitOrder) follows(other commitOrder) bool {
+	return o.member == other.member && o.sequence > other.sequence
+}
+
+// isOvertaken reports whether the offset of k is from a commit that the member sent after req. While the outcome of such
+// a commit is open, req must be retried: its record would be the newer one, and would replace that commit's. g may be nil.
+func (t *tx) isOvertaken(g *group, k base.TopicPartition, req *CommitRequest) (bool, error) {
+	arrived := req.order()
+	if g == nil || arrived.sequence == 0 {
+		return false, nil
 	}
-	stored, arrived := g.offsets[k].order, req.order()
-	return stored.member == arrived.member && stored.sequence > arrived.sequence
+	if v := g.offsets[k]; v != nil && v.order.follows(arrived) {
+		return true, nil
+	}
+	open := slices.ContainsFunc(t.held, func(h *heldBatch) bool { return h.order.follows(arrived) })
+	for _, v := range g.pending[k] {
+		open = open || v.order.follows(arrived)
+	}
+	if open {
+		return false, fmt.Errorf("group %q: %w: a later commit of member %q is in progress", g.id, ErrNotAvailable, req.Member)
+	}
+	return false, nil
 }

@@ -228,7 +228,11 @@ func (t *tx) offsetRecords(req *CommitRequest, by *committer) ([]PartitionResult
 			continue
 		}
 		k := base.TopicPartition{Topic: o.Topic, Partition: o.Partition}
-		if g.hasLaterCommit(k, req) {
+		overtaken, err := t.isOvertaken(g, k, req)
+		if err != nil {
+			return nil, nil, err
+		}
+		if overtaken {
 			continue // the result is the same as if the two had arrived in order
 		}
 		source := g.sourceAfter(req, k)

@@ -170,6 +170,7 @@ func (t *tx) mayCommitPending(g *group, req *CommitRequest) error {
 type heldBatch struct {
 	PendingBatch
 	records []record
+	order   commitOrder
 }
 
 // hold is like emit for records that the log may reject. They are applied only after they have been
@@ -178,6 +179,7 @@ func (t *tx) hold(b PendingBatch, records []*offsetRecord) {
 	h := &heldBatch{PendingBatch: b}
 	t.held = append(t.held, h)
 	for _, r := range records {
+		h.order = r.value.order
 		kv := r.kv()
 		t.bytes += kv.Bytes()
 		h.Records = append(h.Records, kv)

@@ -146,3 +146,24 @@ func TestCommitWithPayload(t *testing.T) {
 	w.c.Unload(0)
 	require.Equal(t, []base.Offset{7, 9}, committed(), "after a replay")
 }
+
+// The late commit's record would be the newer one, so the transaction's offset would never take effect.
+func TestLateCommitWaitsForTheTransactionThatOvertookIt(t *testing.T) {
+	for commits, want := range map[bool]base.Offset{true: 9, false: 5} {
+		w := newWorld(t, nil)
+		w.topics.set("t", 1)
+		commit := func(sequence uint64, offset base.Offset, p *Producer) error {
+			_, err := w.c.CommitOffsets(t.Context(), CommitRequest{Group: "g", Member: "m", Epoch: -1, Sequence: sequence, Producer: p,
+				Offsets: []OffsetCommit{{Topic: "t", Offset: offset}}})
+			return err
+		}
+		require.NoError(t, commit(2, 9, w.log.producer(1)))
+		require.ErrorIs(t, commit(1, 5, nil), ErrNotAvailable)
+		w.c.EndTransaction(0, 1, commits, w.log.mark(1, 0, commits))
+		require.NoError(t, commit(1, 5, nil))
+		got, err := w.c.FetchOffsets(t.Context(), FetchRequest{Group: "g", RequireStable: true})
+		require.NoError(t, err)
+		require.Equal(t, want, got[0].Offset)
+		w.close(t)
+	}
+}

@@ -57,7 +57,7 @@ func (g *Groups) commitPendingHere(ctx context.Context, coord *coordinator.Coord
 // commitPendingAt is commitAt within a transaction. TxnOffsetCommit carries no topic ids, so
 // deleted topics are filtered out here.
 func (g *Groups) commitPendingAt(ctx context.Context, node base.NodeID, t peer.Transaction, req coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
-	k := peer.CommitRequest{Group: req.Group, Epoch: req.Epoch, MemberID: req.Member, InstanceID: req.InstanceID}
+	k := peer.CommitRequest{Group: req.Group, Epoch: req.Epoch, MemberID: req.Member, InstanceID: req.InstanceID, Sequence: req.Sequence}
 	if req.Member == "" {
 		k.Epoch = -1
 	}

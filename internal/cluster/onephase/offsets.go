@@ -40,7 +40,7 @@ func (p *proposal) commitWithOffsets(ctx context.Context) reply {
 	coord, err := p.core.Host.Coordinator(ctx, true)
 	if err == nil {
 		_, err = coord.CommitOffsets(ctx, coordinator.CommitRequest{Group: string(o.Group), Member: string(o.Member), InstanceID: string(o.InstanceID),
-			Epoch: o.Epoch, Offsets: o.List, Payload: payload})
+			Epoch: o.Epoch, Offsets: o.List, Sequence: o.Sequence, Payload: payload})
 	}
 	payload.mu.Lock()
 	defer payload.mu.Unlock()

@@ -225,7 +225,7 @@ func (u *Update) request(shard base.ShardID) *request {
 		req.Acks = append(req.Acks, wireAcks{p.Topic.ID, p.Number, []byte(a.Group), a.Member, a.List})
 	}
 	if o := u.Offsets; o != nil {
-		req.Offsets = &wireOffsets{[]byte(o.Group), []byte(o.Member), []byte(o.InstanceID), o.Epoch, o.Offsets}
+		req.Offsets = &wireOffsets{[]byte(o.Group), []byte(o.Member), []byte(o.InstanceID), o.Epoch, o.Offsets, o.Sequence}
 	}
 	return req
 }

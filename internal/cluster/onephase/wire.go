@@ -50,6 +50,7 @@ type wireOffsets struct {
 	InstanceID []byte                     `json:"instance_id,omitempty"`
 	Epoch      int32                      `json:"epoch"`
 	List       []coordinator.OffsetCommit `json:"list"`
+	Sequence   uint64                     `json:"sequence,omitempty"`
 }
 
 func (r *request) encode() (b []byte, err error) {

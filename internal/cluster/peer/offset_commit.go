@@ -37,7 +37,7 @@ func (p *Pool) OffsetCommit(ctx context.Context, id base.NodeID, r CommitRequest
 	}
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation, req.MemberID, req.InstanceID = r.Group, r.Epoch, r.MemberID, wire.Nullable(r.InstanceID)
-	wire.SetCommitSequence(req, r.Sequence)
+	wire.SetCommitSequence(&req.UnknownTags, r.Sequence)
 	for i := range index.topics {
 		t := kmsg.NewOffsetCommitRequestTopic()
 		t.Topic, t.TopicID = index.topics[i].Topic, index.topics[i].TopicID

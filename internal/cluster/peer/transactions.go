@@ -152,6 +152,7 @@ func (p *Pool) TxnOffsetCommit(ctx context.Context, id base.NodeID, t Transactio
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch = t.TransactionalID, t.ProducerID, t.Epoch
 	req.Group, req.Generation, req.MemberID, req.InstanceID = r.Group, r.Epoch, r.MemberID, wire.Nullable(r.InstanceID)
+	wire.SetCommitSequence(&req.UnknownTags, r.Sequence)
 	for i := range index.topics {
 		t := kmsg.NewTxnOffsetCommitRequestTopic()
 		t.Topic = index.topics[i].Topic

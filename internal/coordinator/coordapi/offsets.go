@@ -63,7 +63,7 @@ func (b *Server) commitOffsets(ctx context.Context, c kafka.Client, req *kmsg.Of
 		err := unlessAbandoned(c, func(a base.Arrival) (err error) {
 			results, err = co.CommitOffsets(ctx, coordinator.CommitRequest{Group: req.Group, Member: req.MemberID,
 				Epoch: req.Generation, Generation: req.Version < 9, InstanceID: wire.String(req.InstanceID), Offsets: part,
-				Origin: origin(c, a), Sequence: wire.CommitSequence(req)})
+				Origin: origin(c, a), Sequence: wire.CommitSequence(&req.UnknownTags)})
 			return err
 		})
 		if errors.Is(err, coordinator.ErrLate) {

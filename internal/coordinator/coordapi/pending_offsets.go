@@ -34,7 +34,7 @@ func (b *Server) commitPendingOffsets(ctx context.Context, c kafka.Client, req *
 	var results []coordinator.PartitionResult
 	err := unlessAbandoned(c, func(a base.Arrival) (err error) {
 		results, err = b.commitPending(ctx, req, coordinator.CommitRequest{Group: req.Group, Member: req.MemberID, Epoch: req.Generation,
-			InstanceID: wire.String(req.InstanceID), Offsets: list, Origin: origin(c, a)})
+			InstanceID: wire.String(req.InstanceID), Offsets: list, Origin: origin(c, a), Sequence: wire.CommitSequence(&req.UnknownTags)})
 		return err
 	})
 	if errors.Is(err, coordinator.ErrLate) {

@@ -268,9 +268,10 @@ func (c *call) addAcks(tx *transaction, q *protocol.CommitRequest) error {
 	return nil
 }
 
-// checkCommit authorizes the offsets, and keeps the transaction from overtaking the turn of another one.
+// checkCommit numbers and authorizes the offsets, and keeps the transaction from overtaking the turn of another one.
 func (c *call) checkCommit(tx *transaction, q *protocol.CommitRequest) error {
 	if q.Offsets != nil {
+		q.Offsets.Sequence = c.ID()
 		if _, err := c.committer(q.Offsets.Group, q.Offsets.Offsets); err != nil { // the engine expects a running coordinator
 			return err
 		}
