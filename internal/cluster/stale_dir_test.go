@@ -146,6 +146,27 @@ func TestStaleDirectoryRejectedWithoutQuorum(t *testing.T) {
 	})
 }
 
+// A node's disk was replaced. Its old directory returns while the new one is stopped and has the only replica of a shard.
+func TestOldDirectoryDoesNotDiscardDataOfItsReplacement(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newDiskCluster(t, 3, nil)
+		c.stop(3)
+		old := c.disks[3].Save()
+		c.disks[3].Wipe()
+		require.NoError(t, c.start(3))
+		_, err := c.logs[1].CreateTopic(t.Context(), "single", leat.TopicConfig{Partitions: 3, ReplicationFactor: 1, Spread: true})
+		require.NoError(t, err)
+		c.stop(3)
+		replacement := c.disks[3].Save()
+
+		c.disks[3].Restore(old)
+		require.ErrorContains(t, c.start(3), "data directory is stale")
+		c.disks[3].Restore(replacement)
+		require.NoError(t, c.start(3))
+	})
+}
+
 // Nodes restored from copies of different ages do not deadlock: all but the newest are rejected.
 func TestStaleDirectoriesOnAllNodes(t *testing.T) {
 	t.Parallel()
