@@ -230,9 +230,8 @@ func (l *Log) RemoveNode(ctx context.Context, node uint64) error {
 
 // SetDefaultReplicationFactor changes the cluster's default replication factor, from 1 to 64. The
 // factor applies to new topics that set none, and to all partitions that have the previous default,
-// including those of group offsets and of topics that set it explicitly. Use it after growing or
-// before shrinking a cluster, since the initial default is limited to the number of nodes at
-// bootstrap. It can be called on any node.
+// including those of group offsets and of topics that set it explicitly. The cluster keeps the
+// factor when nodes join. It can be called on any node.
 //
 // It returns once the replica moves have started. Reads and writes continue during the moves, and
 // ClusterInfo shows their progress. After an error, moves already started continue, and repeating

@@ -115,13 +115,14 @@ func (l *Log) serveNodeListener(ctx context.Context, n *cluster.Node, name strin
 	})
 }
 
-// growTo returns the target replication factor for data taken over from a standalone Log. A single
-// seed does not limit it, since more nodes are expected to join.
-func (c *ClusterConfig) growTo(given int) int {
-	if given == 0 && len(c.Seeds) == 1 {
+// growTo returns the replication factor that a cluster grows to if it starts with one replica. A single
+// seed does not limit it, since more nodes may join.
+func (c *Config) growTo() int {
+	chosen := c.Cluster.ReplicationFactor != 0 || c.TopicDefaults.ReplicationFactor == 1
+	if !chosen && len(c.Cluster.Seeds) == 1 {
 		return defaultReplicationFactor
 	}
-	return c.ReplicationFactor
+	return c.Cluster.withDefaults().ReplicationFactor
 }
 
 // clusterConfig converts a validated config to a core.Config.
@@ -132,7 +133,7 @@ func (c *Config) clusterConfig() core.Config {
 		Seeds: n.Seeds, SeedsError: n.validateSeeds(), Join: n.Join, MovedFrom: n.MovedFrom, Rack: n.Rack, TLS: n.TLS, Insecure: n.Insecure,
 		ReplicationFactor: n.ReplicationFactor, ShardsPerFactor: n.ShardsPerFactor, HeartbeatInterval: n.HeartbeatInterval,
 		SessionTimeout: n.SessionTimeout, CloseTimeout: n.CloseTimeout, SnapshotBytesPerSecond: n.SnapshotBytesPerSecond,
-		ReplaceAfter: n.ReplaceAfter, DisableBalancing: n.DisableBalancing, GrowTo: n.growTo(c.Cluster.ReplicationFactor),
+		ReplaceAfter: n.ReplaceAfter, DisableBalancing: n.DisableBalancing, GrowTo: c.growTo(),
 		Network: c.Machine.Network, RaftFS: c.raftFS(c.Machine.FS), RaftLogEntries: c.Machine.RaftLogEntries, Numbers: c.Machine.Numbers,
 		LowestVersion: c.Machine.LowestVersion, Spread: c.TopicDefaults.Spread}
 }

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// Found is a Bootstrap for a cluster that starts from the data of a standalone node. All shards
-// start on that node, which is the only initial member. The replication factor then grows
-// automatically; see [PlanGrowth].
+// Found is a Bootstrap for a cluster that starts on one node, with the data of a standalone Log or
+// with none. All shards start on that node, which is the only initial member. The replication factor
+// then grows automatically; see [PlanGrowth].
 type Found struct {
 	// Bootstrap holds the replication factor that partitions get once there are enough nodes.
 	Bootstrap

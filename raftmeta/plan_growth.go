@@ -1,7 +1,7 @@
 package raftmeta
 
 // PlanGrowth returns the next command that grows shards from a single replica to Settings.GrowTo,
-// as after a bootstrap from a standalone node; see [Found]. It returns nil while there are too few
+// as after a bootstrap on a single node; see [Found]. It returns nil while there are too few
 // nodes, and when everything is done or in progress.
 //
 // Growth finishes only after a second pass over the shards, because a topic may have been created

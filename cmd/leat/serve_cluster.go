@@ -55,7 +55,7 @@ func (c *serveCluster) addFlags(f *pflag.FlagSet) {
 		"existing members")
 	f.BoolVar(&c.join, "join", false, "join an existing cluster")
 	f.StringVar(&c.rack, "rack", "", "`rack` of this node; replicas are spread over racks")
-	f.IntVar(&c.replicationFactor, "replication-factor", 0, "default number of `replicas`, set at the cluster's first start (default 3, or the number of seeds if smaller)")
+	f.IntVar(&c.replicationFactor, "replication-factor", 0, "default number of `replicas`, set at the cluster's first start (default 3, once three nodes run; 2 with two seeds)")
 	f.IntVar(&c.shardsPerFactor, "shards-per-factor", 0, "fixed number of `shards` (Raft groups) shared by all partitions with the same replication factor, set at the cluster's first start (default 4 per node, at least 12)")
 	f.StringVar(&c.tlsCA, "raft-tls-ca", "", "PEM `file` with the CA that signs the nodes' certificates (--tls-cert), for mTLS between nodes")
 	f.DurationVar(&c.heartbeatInterval, "node-heartbeat-interval", 0, "`interval` between node heartbeats (default 2s)")

@@ -33,13 +33,12 @@ func awaitFactor(t testing.TB, ctx context.Context, l *leat.Log, factor int) {
 	}, time.Minute, 20*time.Millisecond, "%+v", &info)
 }
 
-// A single-node cluster gets two more nodes and a higher replication factor. The first node can
-// then die without data loss.
+// A single-node cluster gets two more nodes, and grows to three replicas by itself. The first node
+// can then die without data loss.
 func TestClusterGrowsFromSingleNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		warning := &logWaiter{message: "default replication factor is low for the cluster size", logged: make(chan struct{})}
-		c := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) { cfg.Logger = slog.New(warning) }))
+		c := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck())
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		one := c.Node(1)
@@ -79,18 +78,13 @@ func TestClusterGrowsFromSingleNode(t *testing.T) {
 		require.ErrorIs(t, one.SetDefaultReplicationFactor(ctx, 3), leat.ErrTooFewNodes)
 		c.AddNode()
 		c.AddNode()
-		info, err := c.Node(3).ClusterInfo(ctx)
-		require.NoError(t, err)
-		require.Equal(t, 1, info.ReplicationFactor)
-		select {
-		case <-warning.logged:
-		case <-ctx.Done():
-			t.Fatal("no notification arrived")
-		}
-		require.NoError(t, c.Node(3).SetDefaultReplicationFactor(ctx, 3)) // while shards are moving to that node
 		_, err = c.Node(2).CreateTopic(ctx, "new", leat.TopicConfig{})
 		require.NoError(t, err)
 		awaitFactor(t, ctx, c.Node(2), 3)
+		require.Eventually(t, func() bool {
+			info, err := c.Node(3).ClusterInfo(ctx)
+			return err == nil && info.ReplicationFactor == 3
+		}, time.Minute, 20*time.Millisecond)
 
 		c.Kill(1)
 		produce(c.Node(2), n)
@@ -109,6 +103,44 @@ func TestClusterGrowsFromSingleNode(t *testing.T) {
 		var bad *leat.ConfigError
 		require.ErrorAs(t, c.Node(2).SetDefaultReplicationFactor(ctx, 0), &bad)
 		require.ErrorIs(t, leattest.New(t, leattest.WithoutLeakCheck()).SetDefaultReplicationFactor(ctx, 1), leat.ErrNoCluster)
+	})
+}
+
+func TestChosenFactorStaysWhenNodesJoin(t *testing.T) {
+	t.Parallel()
+	for name, choose := range map[string]func(*leat.Config){
+		"cluster":        func(cfg *leat.Config) { cfg.Cluster = &leat.ClusterConfig{ReplicationFactor: 1} },
+		"topic defaults": func(cfg *leat.Config) { cfg.TopicDefaults.ReplicationFactor = 1 },
+		"call":           func(*leat.Config) {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(choose))
+				_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
+				require.NoError(t, err)
+				if name == "call" {
+					require.NoError(t, c.Node(1).SetDefaultReplicationFactor(t.Context(), 1))
+				}
+				c.AddNode()
+				c.AddNode()
+				time.Sleep(10 * time.Second)
+				info, err := c.Node(3).ClusterInfo(t.Context())
+				require.NoError(t, err)
+				require.Equal(t, 1, info.ReplicationFactor)
+				for _, s := range info.Shards[1:] { // the first has the metadata
+					require.Len(t, s.Replicas, 1)
+				}
+			})
+		})
+	}
+}
+
+func TestClusterOfTwoSeedsWarnsOfItsFactor(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		warning := &logWaiter{message: "default replication factor is low for the cluster size", logged: make(chan struct{})}
+		leattest.NewCluster(t, 2, leattest.WithoutLeakCheck(), leattest.WithConfig(warning.listen)).AddNode()
+		require.Eventually(t, warning.wasLogged, 2*time.Minute, time.Second)
 	})
 }
 

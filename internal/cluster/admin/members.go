@@ -114,8 +114,7 @@ func (ma *Members) awaitVoterReplaced(ctx context.Context, img *raftmeta.Image, 
 
 // SetDefaultReplicationFactor changes the cluster's default replication factor, 1 to 64. The factor
 // applies to new topics that specify none, and to all partitions that have the former default,
-// including group offsets and topics that set it explicitly. Use it after growing or before
-// shrinking a cluster: the default is fixed at bootstrap, at no more than the number of nodes then.
+// including group offsets and topics that set it explicitly.
 //
 // It returns once the replica moves have started; they interrupt neither writes nor reads, and
 // ClusterInfo reports their progress. Moves started before an error continue, and repeating the

@@ -36,7 +36,7 @@ type Config struct {
 
 	// SeedsError is the reason that an empty directory cannot start with Seeds and Join, or nil.
 	SeedsError error
-	// GrowTo is the target replication factor of a cluster that is bootstrapped from Held.
+	// GrowTo is the target replication factor of a cluster that this node forms alone, or from Held.
 	GrowTo int
 	// Held is the state of a standalone Log in the directory, or nil.
 	Held *engine.StandaloneState

@@ -369,8 +369,14 @@ func (j *Joiner) InitMetadata(ctx context.Context) error {
 		if img.ClusterID() != "" {
 			return nil, nil
 		}
-		return &raftmeta.Bootstrap{ClusterID: j.identity.ClusterID, Founders: founders,
-			ShardsPerFactor: j.core.Config.ShardsPerFactor, DefaultReplicationFactor: j.core.Config.ReplicationFactor}, nil
+		cfg := &j.core.Config
+		first := raftmeta.Bootstrap{ClusterID: j.identity.ClusterID, Founders: founders, ShardsPerFactor: cfg.ShardsPerFactor, DefaultReplicationFactor: cfg.ReplicationFactor}
+		grows := len(founders) == 1 && cfg.GrowTo > cfg.ReplicationFactor && !cfg.LowestVersion
+		if !grows {
+			return &first, nil
+		}
+		first.DefaultReplicationFactor = cfg.GrowTo // as for a standalone Log without topics
+		return &raftmeta.Found{Bootstrap: first, MetadataVersion: raftmeta.MetadataV3, FirstShard: img.NextShard()}, nil
 	})
 	if err != nil || !j.foundsLatest {
 		return err
