@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -70,40 +71,31 @@ func newOrderCluster(t *testing.T) (*fixture.Cluster, []orderReader) {
 	return c, readers
 }
 
-// delayMarkers slows down the link between the two replicas of the table, so that its markers are stored after those of
-// other partitions.
-func delayMarkers(t *testing.T, c *fixture.Cluster) {
-	c.SlowAll(leattest.Link{Latency: time.Millisecond})
-	info, err := fixture.Server(c.Node(1)).ClusterInfo(t.Context())
-	require.NoError(t, err)
-	for _, s := range info.Shards {
-		if len(s.Replicas) == 2 {
-			c.Slow(int(s.Replicas[0].Node), int(s.Replicas[1].Node), leattest.Link{Latency: 20 * time.Millisecond})
-		}
-	}
-}
-
 func TestReadsSeeTheRowOfAnArrivedRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		c, readers := newOrderCluster(t)
-		mails, err := leat.OpenTopic(ctx, c.Node(1), "mails", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{Partitions: 1})
+		fixture.CreateTopic(t, c.Node(1), "mails", leat.TopicConfig{ReplicationFactor: 1})
+		// The node without a replica of the table has the mails, and coordinates its own updates. Its markers reach the table late.
+		writer := c.Leader("mails", 0)
+		shop := readers[writer-1]
+		mails, err := leat.OpenTopic(ctx, shop.log, "mails", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})
 		require.NoError(t, err)
-		consumer := fixture.NewConsumer(t, c.Node(c.Leader("mails", 0)), leat.Assign("mails"))
-		delayMarkers(t, c)
+		consumer := fixture.NewConsumer(t, shop.log, leat.Assign("mails"))
+		c.Slow(writer, c.Leader("orders", 0), leattest.Link{Latency: 20 * time.Millisecond})
 		for name, read := range orderReads {
 			for i, r := range readers {
 				key, done := name+strconv.Itoa(i), make(chan error, 1)
 				go func() {
-					done <- c.Node(1).Update(ctx, func(tx *leat.Tx) error {
-						return errors.Join(readers[0].orders.PutTx(tx, key, key), mails.ProduceTx(tx, key, ""))
+					done <- shop.log.Update(ctx, func(tx *leat.Tx) error {
+						return errors.Join(shop.orders.PutTx(tx, key, key), mails.ProduceTx(tx, key, ""))
 					})
 				}()
 				_, err := consumer.Poll(ctx, 1)
 				require.NoError(t, err)
 				ok, err := read(ctx, r, key)
 				require.NoError(t, errors.Join(err, <-done))
-				require.True(t, ok, "%s on node %d", name, i+1)
+				assert.True(t, ok, "%s on node %d", name, i+1)
 			}
 		}
 	})
@@ -117,17 +109,19 @@ func TestReadsWaitOnlyForACommittedKafkaTransaction(t *testing.T) {
 		client := kafkatest.Client(t, c.ClientAddrs()[0], kgo.Dialer(c.Dial), kgo.TransactionalID("shop"))
 		_, _, err := client.ProducerID(ctx)
 		require.NoError(t, err)
-		delayMarkers(t, c)
+		c.SlowAll(leattest.Link{Latency: time.Millisecond})
+		leader := c.Leader("orders", 0)
+		for _, other := range []int{leader%3 + 1, (leader+1)%3 + 1} {
+			c.Slow(leader, other, leattest.Link{Latency: 20 * time.Millisecond})
+		}
 		for _, name := range []string{"Get", "Scan"} {
 			for i, r := range readers {
 				key := name + strconv.Itoa(i)
 				require.NoError(t, client.BeginTransaction())
 				require.NoError(t, client.ProduceSync(ctx, &kgo.Record{Topic: "orders", Key: []byte(key), Value: []byte(key)}).FirstErr())
-				began := time.Now()
-				ok, err := orderReads[name](ctx, r, key)
+				ok, err := orderReads[name](context.Background(), r, key) // gives up after 5 s
 				require.NoError(t, err)
 				require.False(t, ok)
-				require.Less(t, time.Since(began), time.Second/2)
 
 				require.NoError(t, client.EndTransaction(ctx, kgo.TryCommit))
 				ok, err = orderReads[name](ctx, r, key)

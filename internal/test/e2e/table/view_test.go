@@ -346,7 +346,7 @@ func TestViewConflicts(t *testing.T) {
 	})
 }
 
-// An Update returns although its marker cannot reach the partition. Get misses the row, and View waits.
+// An Update returns although its marker cannot reach the partition. Get fails rather than miss the row, and View waits.
 func TestViewWaitsForMarker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newTableFixture(t, true, leattest.WithConfig(func(c *leat.Config) { c.Machine.LowestVersion = true })) // without one-phase commits
@@ -367,9 +367,8 @@ func TestViewWaitsForMarker(t *testing.T) {
 		x.cluster.CutOneWay((writer+1)%3+1, id) // the third node may become the coordinator
 		wg.Wait()
 
-		r, _, err := table.Get(x.ctx, key)
-		require.NoError(t, err)
-		require.Equal(t, "1", string(r.Value))
+		_, _, err = table.Get(context.Background(), key)
+		require.ErrorAs(t, err, new(*leat.LeaderError))
 		heal := time.AfterFunc(100*time.Millisecond, x.cluster.Heal)
 		value, err := viewRow(x.ctx, x.node(holder), table, "a")
 		require.NoError(t, err)
