@@ -18,7 +18,7 @@ func TestAddedNodeReceivesItsShareOfBytes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const partitions, bytes = 4, 3 << 20
-		c := leattest.NewCluster(t, 1)
+		c := leattest.NewCluster(t, 1, leattest.WithConfig(func(cfg *leat.Config) { cfg.Cluster = &leat.ClusterConfig{ReplicationFactor: 1} }))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: partitions})
 		require.NoError(t, err)
 		p, err := c.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
