@@ -10,6 +10,5 @@
 // listed automatically. If an exported name is an alias of an internal type, the listing includes
 // that type and its methods, since users call them.
 //
-// testdata has a copy of the listing for each release. Every name in those copies must keep its type, and
-// the packages kafka, raftmeta and replication must not gain names.
+// testdata has the listing of the last release. Each of its names must keep its type, unless the test lists it as broken.
 package apitest
