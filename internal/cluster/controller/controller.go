@@ -183,8 +183,8 @@ func (ctl *Controller) propose(ctx context.Context, term uint64, cmd raftmeta.Co
 	return res.Err()
 }
 
-// checkDefaultFactor returns an error if a cluster that two seeds have formed has grown, because its
-// replication factor does not: operators would wrongly assume that it tolerates losing a node.
+// checkDefaultFactor returns an error if the cluster has grown but its replication factor will not, as with two
+// seeds or in a cluster of 0.6.0: operators would wrongly assume that it tolerates losing a node.
 func checkDefaultFactor(img *raftmeta.Image) error {
 	nodes := 0
 	for b := range img.Brokers() {
@@ -192,8 +192,7 @@ func checkDefaultFactor(img *raftmeta.Image) error {
 			nodes++
 		}
 	}
-	s, founders := img.Settings(), len(img.Shard(raftmeta.MetadataShard).Initial)
-	if founders == 2 && s.DefaultReplicationFactor == 2 && nodes >= recommendedFactor {
+	if s := img.Settings(); s.DefaultReplicationFactor < recommendedFactor && nodes >= recommendedFactor && s.GrowTo == 0 {
 		return fmt.Errorf("default.replication.factor is %d, but there are enough nodes for %d; raise it with "+
 			"Log.SetDefaultReplicationFactor or \"leat cluster replicate %[2]d\"", s.DefaultReplicationFactor, recommendedFactor)
 	}
