@@ -34,8 +34,6 @@ type Rules struct {
 	// If Recompress is set, batches are stored with Codec.
 	Recompress bool
 	Codec      recordbatch.Codec
-	// Deprecated: Flush has no effect. Every batch is durable before it is acknowledged.
-	Flush bool
 	// AppendTime is the timestamp for all records, in Unix milliseconds, if Limits.LogAppendTime is
 	// set.
 	AppendTime int64

@@ -471,3 +471,13 @@ func FuzzSetProperty(f *testing.F) {
 		}
 	})
 }
+
+func TestConfigAcceptsFlushProperties(t *testing.T) {
+	var c Config
+	if err := errors.Join(c.SetProperty("flush.messages", "1"), c.SetProperty("flush.ms", "1000")); err != nil {
+		t.Error(err)
+	}
+	if c.SetProperty("flush.messages", "0") == nil {
+		t.Error("flush.messages=0 was accepted")
+	}
+}

@@ -32,6 +32,9 @@ func (c Config) Properties() map[string]string {
 // callers importing a Kafka config can skip it. Cross-field rules are checked when the config is
 // used.
 func (c *Config) SetProperty(name, value string) error {
+	if name == "flush.messages" || name == "flush.ms" { // every value is satisfied, so they need no field
+		return new(Config).SetKafkaProperty(name, value)
+	}
 	p, err := find(name, value)
 	if err != nil {
 		return err

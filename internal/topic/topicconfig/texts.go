@@ -113,9 +113,6 @@ func (c *Config) Written() map[string]string {
 	return set
 }
 
-// FlushesEachRecord reports whether flush.messages is 1.
-func (c *Config) FlushesEachRecord() bool { return c.Texts.all()["flush.messages"] == "1" }
-
 // KeyShapeProperty holds the shape of a table's keys, in the syntax of package keyshape.
 const KeyShapeProperty = "leat.key.shape"
 
