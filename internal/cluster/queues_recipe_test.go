@@ -196,48 +196,31 @@ func TestUniqueJobArrivesBeforeItsRow(t *testing.T) {
 	})
 }
 
-// The dead letter of a unique job outlasts the default retention only if its topic is set up as the manual advises.
-// A redrive then frees the key.
+// The dead letter of a unique job outlasts the default retention. A redrive then frees the key.
 func TestUniqueJobKeepsItsDeadLetter(t *testing.T) {
-	keep := func(c *leat.TopicConfig) { c.Retention, c.RetentionBytes = leat.Forever, leat.Unlimited }
-	for _, setup := range []string{"created", "altered", "default"} {
-		t.Run(setup, func(t *testing.T) {
-			inQueueBubble(t, func(ctx context.Context, t *testing.T) {
-				const retention = 10 * time.Second
-				c := newCluster(t, 1, leattest.WithConfig(func(cfg *leat.Config) {
-					fewShards(1)(cfg)
-					cfg.TopicDefaults.Retention, cfg.RetentionCheckInterval = retention, time.Second
-				}))
-				l, pending, key := c.Node(1), c.createTable(t, "pending", 1)[1], []byte("a")
-				createReports(ctx, t, l)
-				require.NoError(t, l.AlterQueue(ctx, "reporter", func(c *leat.QueueConfig) { c.MaxAttempts = 1 }))
-				work := func(result error) {
-					working, stop := context.WithTimeout(ctx, 2*time.Second)
-					defer stop()
-					require.ErrorIs(t, workUnique(working, l, pending, func(context.Context, []byte) error { return result }), context.DeadlineExceeded)
-				}
-				var config leat.TopicConfig
-				keep(&config)
-				if setup == "created" {
-					_, err := l.CreateTopic(ctx, "dlq.reporter", config)
-					require.NoError(t, err)
-				}
-				require.NoError(t, enqueueUnique(ctx, l, pending, key, time.Now()))
-				work(errors.New("failed"))
-				if setup == "altered" {
-					_, err := l.CreateTopic(ctx, "dlq.reporter", config)
-					require.ErrorIs(t, err, leat.ErrTopicExists)
-					require.NoError(t, l.AlterTopic(ctx, "dlq.reporter", keep))
-				}
+	inQueueBubble(t, func(ctx context.Context, t *testing.T) {
+		const retention = 10 * time.Second
+		c := newCluster(t, 1, leattest.WithConfig(func(cfg *leat.Config) {
+			fewShards(1)(cfg)
+			cfg.TopicDefaults.Retention, cfg.RetentionCheckInterval = retention, time.Second
+		}))
+		l, pending, key := c.Node(1), c.createTable(t, "pending", 1)[1], []byte("a")
+		createReports(ctx, t, l)
+		require.NoError(t, l.AlterQueue(ctx, "reporter", func(c *leat.QueueConfig) { c.MaxAttempts = 1 }))
+		work := func(result error) {
+			working, stop := context.WithTimeout(ctx, 2*time.Second)
+			defer stop()
+			require.ErrorIs(t, workUnique(working, l, pending, func(context.Context, []byte) error { return result }), context.DeadlineExceeded)
+		}
+		require.NoError(t, enqueueUnique(ctx, l, pending, key, time.Now()))
+		work(errors.New("failed"))
 
-				time.Sleep(6 * retention)
-				_, err := l.Redrive(ctx, "reporter")
-				require.NoError(t, err)
-				work(nil)
-				_, blocked, err := pending.Get(ctx, key)
-				require.NoError(t, err)
-				require.Equal(t, setup == "default", blocked)
-			})
-		})
-	}
+		time.Sleep(6 * retention)
+		_, err := l.Redrive(ctx, "reporter")
+		require.NoError(t, err)
+		work(nil)
+		_, blocked, err := pending.Get(ctx, key)
+		require.NoError(t, err)
+		require.False(t, blocked)
+	})
 }

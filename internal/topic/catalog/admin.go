@@ -7,10 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // Admin validates changes of topics and has the engine apply them. Each method is a call of the Log, and
@@ -131,6 +133,9 @@ func (a *Admin) create(ctx context.Context, name string, cfg topicconfig.Config,
 		return nil, err
 	}
 	defer a.Calls.End()
+	if strings.HasPrefix(name, properties.DeadLetterPrefix) && !cfg.Table { // no default of the Log may delete a dead letter
+		cfg = cfg.Inherit(topicconfig.Config{CleanupPolicy: topicconfig.Delete, Retention: topicconfig.Forever, RetentionBytes: topicconfig.Unlimited})
+	}
 	if err := cmp.Or(a.checkConfig(name, cfg), a.checkTiering(topicconfig.Config{}, cfg)); err != nil {
 		return nil, engine.WithTopic(name, err)
 	}
