@@ -62,7 +62,7 @@
 //   - A subscription pattern may have 10,000 steps. It matches the topics that the client may
 //     describe; with a custom authorizer, it matches all but the internal ones.
 //   - A share group member has an ID of up to 36 bytes, and gets all partitions of a topic that has
-//     up to 64. With leat.share.keep, subscribing needs the read ACL on the topics. Renewing a lock
+//     up to 64. Subscribing needs the read ACL on the topics. Renewing a lock
 //     also renews up to 63 records that were acquired with it. Acknowledging a gap rejects it.
 //   - A late request goes undetected if its connection stays open through the wait of Arrivals. A
 //     client that pipelines 4 KiB or more behind the waiting request is disconnected.

@@ -23,14 +23,11 @@ func shareGroupHeartbeat(ctx context.Context, c *conn, req *kmsg.ShareGroupHeart
 	return c.server.backend.ServeGroup(ctx, c.client, req)
 }
 
-// authorizeShareSubscription is authorizeSubscription, but needs Read on the topics if subscribing stops
+// authorizeShareSubscription is authorizeSubscription, but needs Read on the topics, because subscribing stops
 // their retention.
 func (c *conn) authorizeShareSubscription(ctx context.Context, group string, topics []string) error {
 	if err := c.authorizeSubscription(ctx, group, topics); err != nil || len(topics) == 0 || c.server.shares == nil {
 		return err
-	}
-	if config, _, err := c.server.shares.ShareConfig(group); err != nil || !config.Keep {
-		return nil // the coordinator rejects an invalid group ID
 	}
 	return cmp.Or(c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(topics), func(i int) string { return topics[i] })...)
 }

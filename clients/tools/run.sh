@@ -119,7 +119,7 @@ scenario_share_groups() {
 	local t=$PREFIX-shared g=$PREFIX-shared-group
 	topics --create --topic "$t" --partitions 1 --replication-factor "$REPLICATION"
 	seq 1 20 | producer --topic "$t"
-	configs --alter --entity-type groups --entity-name "$g" --add-config share.auto.offset.reset=earliest
+	configs --alter --entity-type groups --entity-name "$g" --add-config leat.share.backoff.ms=0 # released records return at once, as in Kafka
 	# The consumer releases the records that it has acquired beyond its maximum.
 	equals "$(share_consumer --topic "$t" --group "$g" --max-messages 8 --timeout-ms 30000)" "$(seq 1 8)"
 	contains "$(share_groups --list --state)" "^$g +Empty"

@@ -38,6 +38,9 @@ type SharePartitions interface {
 	// The coordinator calls it, if Supported is true, before each request that may create a share
 	// group. It must be cheap after its first success.
 	Enable(ctx context.Context) error
+	// StoreDefaults durably stores the defaults of a queue, except for the settings that the group already has. The
+	// coordinator calls it after Enable, and before it creates the group.
+	StoreDefaults(ctx context.Context, group string) error
 	// HasWorker reports whether the group has an in-process worker on any node that is not fenced.
 	HasWorker(ctx context.Context, group string) (bool, error)
 	// Create creates the state of the partitions that have none.
@@ -108,24 +111,27 @@ func (c *Coordinator) checkShareSupported() error {
 	return nil
 }
 
-// enableShare must succeed before a share group is created. Enabling rules out a rollback, so it first
-// checks that the group exists or can be created.
+// enableShare must succeed before a share group is created, and gives a new one its defaults. Enabling rules out a
+// rollback, so it first checks that the group exists or can be created.
 func (c *Coordinator) enableShare(ctx context.Context, group string) error {
 	if err := c.checkShareSupported(); err != nil {
 		return err
 	}
-	_, err := submitConfirmed(ctx, c, c.PartitionFor(group), func(t *tx) (_ struct{}, err error) {
+	isNew, err := submitConfirmed(ctx, c, c.PartitionFor(group), func(t *tx) (bool, error) {
 		if t.shares[group] == nil && t.groups[group] == nil {
-			err = t.checkNewGroup(group)
-		} else {
-			_, err = t.findShare(group)
+			return true, t.checkNewGroup(group)
 		}
-		return struct{}{}, err
-	}, func(struct{}) bool { return false })
+		_, err := t.findShare(group)
+		return false, err
+	}, func(bool) bool { return false })
 	if err != nil {
 		return err
 	}
-	if err := c.opts.Share.Partitions.Enable(ctx); err != nil {
+	err = c.opts.Share.Partitions.Enable(ctx)
+	if err == nil && isNew {
+		err = c.opts.Share.Partitions.StoreDefaults(ctx, group)
+	}
+	if err != nil {
 		return fmt.Errorf("%w: enabling share groups: %w", ErrNotAvailable, err)
 	}
 	return nil

@@ -42,6 +42,8 @@ var _ SharePartitions = (*memLeaders)(nil)
 func (l *memLeaders) Supported() bool              { return !l.unsupported }
 func (l *memLeaders) Enable(context.Context) error { return l.enableErr }
 
+func (l *memLeaders) StoreDefaults(context.Context, string) error { return nil }
+
 func (l *memLeaders) HasWorker(context.Context, string) (bool, error) { return l.worker, l.workerErr }
 
 func (l *memLeaders) Create(ctx context.Context, c ShareChange) []error {

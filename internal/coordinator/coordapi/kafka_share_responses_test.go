@@ -87,9 +87,13 @@ func (a *shareClient) await(cond func() bool) {
 }
 
 func (a *shareClient) configure(group, name, value string) {
+	a.say("configure %q %s=%s -> %s", group, name, value, errorName(a.setConfig(group, name, value)))
+}
+
+func (a *shareClient) setConfig(group, name, value string) (code int16) {
 	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig,
 		ResourceName: a.name(group), Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}}}}}
-	a.say("configure %q %s=%s -> %s", group, name, value, errorName(a.ask(1, req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode))
+	return a.ask(1, req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode
 }
 
 func (a *shareClient) prepareTopics() {
@@ -277,6 +281,12 @@ func (a *shareClient) deleteOffsets(group, topic string) {
 }
 
 func (a *shareClient) run() {
+	if *kafkaAddr == "" { // Kafka's defaults, which a new queue does not have
+		for _, group := range []string{"g", "strict"} {
+			require.Zero(a.t, a.setConfig(group, "leat.share.backoff.ms", "0"))
+			require.Zero(a.t, a.setConfig(group, "errors.deadletterqueue.topic.name", ""))
+		}
+	}
 	a.configure("g", "share.auto.offset.reset", "earliest")
 	a.configure("strict", "share.auto.offset.reset", "earliest")
 	a.configure("strict", "share.renew.acknowledge.enable", "false")

@@ -19,6 +19,7 @@ type willingLeaders struct{}
 
 func (willingLeaders) Supported() bool                                 { return true }
 func (willingLeaders) Enable(context.Context) error                    { return nil }
+func (willingLeaders) StoreDefaults(context.Context, string) error     { return nil }
 func (willingLeaders) HasWorker(context.Context, string) (bool, error) { return false, nil }
 func (willingLeaders) Create(_ context.Context, c coordinator.ShareChange) []error {
 	return make([]error, len(c.Partitions))

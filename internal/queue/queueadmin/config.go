@@ -39,7 +39,8 @@ func ReadConfig(configs engine.ConfigReader, group string) Config {
 	return ParseConfig(configs.Configured(groupconfig.Resource(group)))
 }
 
-// ParseConfig converts a group's properties. A missing or invalid one has Kafka's default.
+// ParseConfig converts a group's properties. A missing or invalid one has Kafka's default, as in the queues
+// that Kafka clients created up to 0.6.0.
 func ParseConfig(set map[string]string) Config {
 	text := func(name string) string {
 		p := properties.Group(name)
@@ -123,7 +124,7 @@ func (c *Config) Validate(changes map[string]string) error {
 	return nil
 }
 
-// Defaults returns the properties that the Go API stores for a new queue: those that differ from Kafka's defaults.
+// Defaults returns the properties that are stored for every new queue: those that differ from Kafka's defaults.
 func Defaults(group string) map[string]string {
 	return map[string]string{
 		properties.ShareOffsetReset:   "earliest",

@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -26,6 +27,12 @@ var _ coordinator.SharePartitions = (*SharePartitions)(nil)
 
 func (s *SharePartitions) Supported() bool                  { return s.Queues.CheckQueues() == nil }
 func (s *SharePartitions) Enable(ctx context.Context) error { return s.Queues.EnableQueues(ctx) }
+
+func (s *SharePartitions) StoreDefaults(ctx context.Context, group string) error {
+	return s.Configs.AlterConfigured(ctx, groupconfig.Resource(group), func(now map[string]string) (map[string]string, error) {
+		return overlay(Defaults(group), now), nil
+	})
+}
 
 func (s *SharePartitions) HasWorker(ctx context.Context, group string) (bool, error) {
 	n, err := s.Queues.Workers(ctx, group)

@@ -16,13 +16,11 @@ import (
 	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
-	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/tx/update"
-	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -100,10 +98,6 @@ func (s *Set) Start(ctx context.Context, group string, topics []string, cfg Conf
 	slow.Stop()
 	if err != nil {
 		return nil, err
-	}
-	if _, chosen := s.o.Configs.Configured(groupconfig.Resource(group))[properties.DeadLetterTopic]; !chosen {
-		s.o.Logger.Warn("the queue has Kafka's defaults and no dead letter topic; jobs that keep failing will be dropped", "group", group,
-			"attempts", queueadmin.ReadConfig(s.o.Configs, group).MaxAttempts, "property", properties.DeadLetterTopic)
 	}
 	w := newWorker(s, group, len(followed), cfg)
 	if fn != nil {

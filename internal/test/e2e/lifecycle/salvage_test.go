@@ -258,7 +258,7 @@ func TestSalvageRestartsQueueThatLostState(t *testing.T) {
 	})
 }
 
-// Such a group has no stored config, and by default starts at the end.
+// Such a group of an earlier release has no stored config, and by default starts at the end.
 func TestSalvageRestartsKafkaShareGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const group = "kafka-share-group"
@@ -271,13 +271,18 @@ func TestSalvageRestartsKafkaShareGroup(t *testing.T) {
 		join := kmsg.NewPtrShareGroupHeartbeatRequest()
 		join.GroupID, join.MemberID, join.SubscribedTopicNames = group, "member", []string{"t"}
 		require.Zero(x, prepared(join.RequestWith(ctx, client)).ErrorCode)
+		unset := kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group}}}
+		require.Zero(x, prepared(unset.RequestWith(ctx, client)).Resources[0].ErrorCode)
 		time.Sleep(time.Second)
 		client.Close()
 		stopServing()
 		require.NoError(x, <-served)
 		fixture.ProduceEach(x, x.l, "t", 0, "a", "b")
+		w := prepared(x.l.NewWorker(x.Context(), group, []string{"t"}))
+		text := fmt.Sprintf("%x", sha256.Sum256(nil)) // only the queue's state has it
+		require.NoError(x, w.Finish(x.Context(), leat.RetryAfter(time.Hour, errors.New(text)), prepared(w.Take(x.Context(), 1))...))
 		x.stop()
-		x.rot(group, ".values", ".blob", "")
+		x.rot(text[20:36])
 		require.Equal(x, []leat.LostQueue{{Queue: group, Topic: "t"}}, x.accept().Queues)
 		require.EqualValues(x, 2, prepared(x.l.DescribeQueue(x.Context(), group)).Ready)
 	})

@@ -1,10 +1,6 @@
 package listener
 
 import (
-	"bytes"
-	"errors"
-	"log/slog"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,7 +12,6 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/kafka"
-	"github.com/leatlog/leat/leattest"
 )
 
 func TestShareFetchWaitsWhilePaused(t *testing.T) {
@@ -40,27 +35,6 @@ func TestShareFetchWaitsWhilePaused(t *testing.T) {
 		require.Equal(x, "b#2", m.receive())
 		require.Equal(x, time.Minute, time.Since(start))
 	})
-}
-
-func TestWorkerWarnsOfKafkasDefaults(t *testing.T) {
-	for group, warnings := range map[string]int{"by-kafka": 1, "by-go": 0} {
-		var logged bytes.Buffer
-		log, err := leat.Open(t.Context(), leat.Config{InMemory: true, AutoCreateTopics: true, Groups: leat.GroupsConfig{OffsetsPartitions: 1},
-			Logger: slog.New(slog.NewTextHandler(&logged, nil))})
-		require.NoError(t, err)
-		_, err = log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
-		require.NoError(t, err)
-		client, err := kgo.NewClient(kgo.SeedBrokers(leattest.ServeKafka(t, log)))
-		require.NoError(t, err)
-		req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
-		req.GroupID, req.Topics = "by-kafka", []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{}}}}
-		_, err = req.RequestWith(t.Context(), client)
-		client.Close()
-		require.NoError(t, err)
-		_, err = log.NewWorker(t.Context(), group, []string{"t"})
-		require.NoError(t, errors.Join(err, log.Close()))
-		require.Equal(t, warnings, strings.Count(logged.String(), "will be dropped"), group)
-	}
 }
 
 func TestShareGroupSessionTimeout(t *testing.T) {

@@ -50,10 +50,11 @@ func TestShareGroupACLsOnTopics(t *testing.T) {
 		require.ErrorIs(x, c.alter(groupKind, "g", setConfig, topic, " dlq.foreign"), kerr.TopicAuthorizationFailed)
 		require.NoError(x, c.alter(groupKind, "g", setConfig, topic, "dlq.own"))
 		require.Zero(x, join("g"))
+		require.Zero(x, join("plain"))
 
 		deny(kmsg.ACLOperationRead, "t")
 		require.EqualValues(x, kafka.TopicAuthorizationFailed, join("g"), "the group stops retention")
-		require.Zero(x, join("plain"))
+		require.EqualValues(x, kafka.TopicAuthorizationFailed, join("new"), "so would a new group")
 		for name, value := range map[string]string{topic: "dlq.own", "errors.deadletterqueue.copy.record.enable": "true", "leat.share.keep": "true"} {
 			require.ErrorIs(x, c.alter(groupKind, "plain", setConfig, name, value), kerr.TopicAuthorizationFailed, name)
 			require.NoError(x, c.alter(groupKind, "unused", setConfig, name, value), name)

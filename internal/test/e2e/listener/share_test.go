@@ -209,6 +209,43 @@ func TestShareConsumersAndWorker(t *testing.T) {
 	})
 }
 
+// A queue has the same defaults whoever creates it, and keeps what was set before.
+func TestShareGroupOfKafkaClientHasQueueDefaults(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
+		x.produce(0, "a")
+		m, configs := x.member("m"), &configClient{x, x.client(), x.Context()}
+		join := func(group string) {
+			resp := m.RoundTrip(&kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: group, MemberID: "m", SubscribedTopicNames: []string{"t"}})
+			require.Zero(x, resp.(*kmsg.ShareGroupHeartbeatResponse).ErrorCode)
+		}
+		describe := func(group string) leat.QueueInfo {
+			info, err := x.log.DescribeQueue(x.Context(), group)
+			require.NoError(x, err)
+			return info
+		}
+		require.NoError(x, x.log.AlterQueue(x.Context(), "go", func(*leat.QueueConfig) {}))
+		want := describe("go").Config
+
+		join("joined")
+		m.RoundTrip(&kmsg.AlterShareGroupOffsetsRequest{GroupID: "reset", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+			{Topic: "t", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{}}}}})
+		for _, group := range []string{"joined", "reset"} {
+			want.DeadLetterTopic = "dlq." + group
+			require.Equal(x, want, describe(group).Config)
+			require.EqualValues(x, 1, describe(group).Ready)
+		}
+
+		require.NoError(x, configs.alter(groupKind, "chosen", setConfig, "share.auto.offset.reset", "latest"))
+		join("chosen")
+		require.Zero(x, describe("chosen").Ready)
+
+		// A queue that a Kafka client created in an earlier release has no configs.
+		m.RoundTrip(&kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "joined"}}})
+		join("joined")
+		require.Equal(x, 5, describe("joined").Config.MaxAttempts)
+	})
+}
+
 // The records of a partition that was added while no worker ran are ready.
 func TestShareGroupCountsNewPartitions(t *testing.T) {
 	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
