@@ -17,9 +17,6 @@ type JobSelection struct {
 	Key []byte
 	// All selects every job and dead letter.
 	All bool
-	// Overwrite lets RunJobs redrive dead letters whose key has since been changed or deleted in a table or a compacted
-	// topic. Their jobs then replace the newer values. CancelJobs ignores it.
-	Overwrite bool
 	// Progress, if not nil, is called with the totals so far, at least about once a second while partitions are
 	// available, and at the end. It runs on the caller's goroutine, and may use the Log.
 	Progress func(JobTotals)
@@ -59,9 +56,6 @@ func (l *Log) CancelJobs(ctx context.Context, group string, s JobSelection) (Job
 // It treats dead letters as [Log.Redrive] does, and has its errors too. A job that is snoozed or dies during the call
 // may be run, and counted, again. Otherwise RunJobs is like [Log.CancelJobs].
 func (l *Log) RunJobs(ctx context.Context, group string, s JobSelection) (JobTotals, error) {
-	if s.Overwrite {
-		return l.changeJobs(ctx, queueapi.OverwriteJobs, group, s)
-	}
 	return l.changeJobs(ctx, queueapi.RunJobs, group, s)
 }
 

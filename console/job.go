@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -114,14 +113,7 @@ func (c *Console) withJobRecord(ctx context.Context, id queueapi.JobID, listed *
 
 // recordOfJob returns a job's record in the form that a batch has.
 func recordOfJob(j *queueapi.Job) *recordbatch.Record {
-	var headers []byte
-	for _, h := range j.Headers {
-		valueLength := int64(len(h.Value))
-		if h.Value == nil {
-			valueLength = -1
-		}
-		headers = append(binary.AppendVarint(headers, int64(len(h.Key))), h.Key...)
-		headers = append(binary.AppendVarint(headers, valueLength), h.Value...)
-	}
-	return &recordbatch.Record{Offset: j.Offset, Timestamp: j.Timestamp, Key: j.Key, Value: j.Value, NumHeaders: len(j.Headers), RawHeaders: headers}
+	r := &recordbatch.Record{Offset: j.Offset, Timestamp: j.Timestamp, Key: j.Key, Value: j.Value}
+	r.SetHeaders(j.Headers)
+	return r
 }

@@ -53,7 +53,7 @@ func (c *Console) changeJobOnItsPage(w http.ResponseWriter, r *http.Request) err
 	}
 	action := r.PostForm.Get("action")
 	query := parseJobList(r.PostForm).query("did", action, "job", id.String(), "was", string(was))
-	if action == "cancel" || was == queue.Dead { // a redriven job has a new offset
+	if action == "cancel" || was == queue.Dead { // the page of a dead letter no longer finds a redriven job
 		return redirect(w, r, "jobs", query...)
 	}
 	// A job that no worker has read keeps its place in the backlog, where only the old position finds it.

@@ -25,7 +25,7 @@ func TestJobActions(t *testing.T) {
 	v.see(page)
 	_, text := act("run", "mails:0:1", "")
 	require.Contains(t, text, "The dead letter of offset 1 in partition 0 was redriven.")
-	require.Regexp(t, `mails:0:0 dead .* mails:0:2 ready .* mails:0:3 ready`, text)
+	require.Regexp(t, `mails:0:0 dead .* mails:0:1 ready .* mails:0:2 ready`, text)
 	_, text = act("cancel", "mails:0:0", "")
 	require.NotContains(t, text, "mails:0:0")
 	_, text = act("reschedule", "mails:0:2", "2999-01-01")

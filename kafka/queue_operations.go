@@ -16,7 +16,7 @@ import (
 var groupOperationOf = map[queueapi.Op]kmsg.ACLOperation{
 	queueapi.ListJobs: kmsg.ACLOperationDescribe,
 	queueapi.RunJob:   kmsg.ACLOperationRead, queueapi.RescheduleJob: kmsg.ACLOperationRead, queueapi.CancelJob: kmsg.ACLOperationRead,
-	queueapi.RunJobs: kmsg.ACLOperationRead, queueapi.OverwriteJobs: kmsg.ACLOperationRead, queueapi.CancelJobs: kmsg.ACLOperationRead,
+	queueapi.RunJobs: kmsg.ACLOperationRead, queueapi.CancelJobs: kmsg.ACLOperationRead,
 	queueapi.DeleteQueue: kmsg.ACLOperationDelete, queueapi.DetachTopic: kmsg.ACLOperationDelete,
 }
 

@@ -201,7 +201,6 @@ func (a *app) queueRedriveCommand() *cobra.Command {
 		Long: "Send dead letters back to their queues, where they start again at attempt 1. Each is sent exactly once,\n" +
 			"so run the command again after an error or a timeout. The dead letter topic keeps its records.\n" +
 			"A dead letter that cannot be sent stays, and the command fails with the reason after it has sent the others.\n" +
-			"For example, a dead letter stays if it would replace a newer value in a table or a compacted topic.\nTo send it anyway, use \"leat queue run --overwrite\".\n" +
 			"To redrive a single job, or those with a key, use \"leat queue run\".",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: a.completeQueues,

@@ -39,25 +39,16 @@ const selectionTimeoutHelp = "A selection is changed in several requests, and --
 func (a *app) withSelection(cmd *cobra.Command, op queueapi.Op, verb, deadVerb string) *cobra.Command {
 	req := &queueapi.Request{Op: op}
 	var state, key string
-	var all, overwrite bool
+	var all bool
 	f := cmd.Flags()
 	f.StringVar(&state, "state", "", "select the jobs in this `state`: in_flight, retrying, dead, blocked, scheduled or ready")
 	f.StringVar(&key, "key", "", "select the jobs with this `key`")
 	f.BoolVar(&all, "all", false, "select all jobs and dead letters")
-	if op == queueapi.RunJobs {
-		f.BoolVar(&overwrite, "overwrite", false, "redrive the selected dead letters even if that replaces a newer value of their key")
-	}
 	cmd.Long += "\nInstead of naming jobs, you can select them with --state, --key or --all. Without --state, the selection includes dead letters.\n" +
 		selectionTimeoutHelp
 	selects := func() bool { return f.Changed("state") || f.Changed("key") || all }
 	namedArgs, runNamed := cmd.Args, cmd.RunE
 	cmd.Args = func(cmd *cobra.Command, args []string) (err error) {
-		if overwrite {
-			req.Op = queueapi.OverwriteJobs
-		}
-		if overwrite && !selects() {
-			return usagef("--overwrite needs a selection, such as --state dead --key KEY")
-		}
 		if !selects() {
 			return namedArgs(cmd, args)
 		}

@@ -186,7 +186,7 @@ func TestQueuesInCluster(t *testing.T) {
 	})
 }
 
-func TestQueueRedriveOverwritesOnlyOnRequest(t *testing.T) {
+func TestQueueRedriveLeavesANewerRow(t *testing.T) {
 	t.Parallel()
 	ctx, log := testContext(t), leattest.New(t)
 	_, err := log.CreateTopic(ctx, "rows", leat.TopicConfig{CleanupPolicy: leat.Compact, Table: true})
@@ -208,11 +208,9 @@ func TestQueueRedriveOverwritesOnlyOnRequest(t *testing.T) {
 		return err == nil && q.DeadLetters == 1
 	}, time.Minute, 10*time.Millisecond)
 
-	in, fail := leatOn(t, leattest.ServeKafka(t, log))
-	require.Regexp(t, "rows:0:0 was not redriven: its key has since been changed.*--overwrite", fail(exitFailed, "queue", "redrive", "indexer"))
-	require.Contains(t, fail(exitUsage, "queue", "run", "indexer", "rows:0:0", "--overwrite"), "needs a selection")
-	require.Equal(t, "redrove 1 job (1 dead)\n", in("", "queue", "run", "indexer", "--state", "dead", "--overwrite"))
+	in, _ := leatOn(t, leattest.ServeKafka(t, log))
+	require.Equal(t, "redrove 1 job (1 dead)\n", in("", "queue", "run", "indexer", "--state", "dead"))
 	row, _, err := rows.Get(ctx, []byte("k"))
 	require.NoError(t, err)
-	require.Equal(t, "old", string(row.Value))
+	require.Equal(t, "new", string(row.Value))
 }

@@ -24,7 +24,7 @@ type recovery struct {
 	config leat.TopicConfig // of the restored topic
 	groups []*group
 	queues []string // that read the topic, and still exist in the live Log
-	// expiredJobs are the waiting jobs whose records retention has removed, in the order of their offsets.
+	// expiredJobs are the waiting jobs that have no record in the topic, in the order of their offsets.
 	expiredJobs []leat.Record
 	// uncopied maps the other waiting jobs of a compacted topic to their queues. Copying a job's record removes its entry.
 	uncopied map[leat.JobID][]string
@@ -157,7 +157,7 @@ func (r *recovery) readJobs(ctx context.Context, queue string, partitions []leat
 		for _, j := range jobs {
 			switch {
 			case j.Topic != r.topic || j.State == leat.JobDead:
-			case j.Offset < partitions[j.Partition].LogStart:
+			case j.Offset < partitions[j.Partition].LogStart, j.Offset >= partitions[j.Partition].HighWatermark: // a redrive can choose such an offset
 				r.expiredJobs = append(r.expiredJobs, leat.Record{Partition: j.Partition, Offset: j.Offset, Timestamp: j.Timestamp,
 					Key: j.Key, Value: j.Value, Headers: append(slices.Clone(j.Headers), only)})
 			case r.config.CleanupPolicy != leat.Delete:
@@ -183,7 +183,7 @@ func (r *recovery) fill(ctx context.Context) error {
 	if err := createAcceptingAll(ctx, r.live, r.topic, cfg); err != nil {
 		return err
 	}
-	// A queue that starts at the latest offset, as those of Kafka clients do, would skip all copied jobs.
+	// A queue that starts at the latest offset would skip all copied jobs.
 	// So attach the queues while the topic is empty.
 	for _, queue := range r.queues {
 		w, err := r.live.NewWorker(ctx, queue, []string{r.topic})

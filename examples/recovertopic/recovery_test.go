@@ -241,6 +241,30 @@ func TestRecoveryKeepsJobsWhoseRecordsExpired(t *testing.T) {
 	require.Empty(t, s.jobs("auditor"))
 }
 
+func TestRecoveryKeepsARedrivenJobWhoseRecordWasDeleted(t *testing.T) {
+	s := newScene(t, leat.TopicConfig{})
+	s.produce("orders", record("a", "failed"))
+	w, err := s.log.NewWorker(s.ctx, "mailer", []string{"orders"})
+	require.NoError(t, err)
+	jobs, err := w.Take(s.ctx, 1)
+	require.NoError(t, err)
+	require.NoError(t, w.Finish(s.ctx, leat.Reject(nil), jobs...))
+	require.NoError(t, w.Close())
+	require.Eventually(t, func() bool {
+		q, err := s.log.DescribeQueue(s.ctx, "mailer")
+		return err == nil && q.DeadLetters == 1
+	}, time.Minute, time.Millisecond)
+	p, err := s.orders().Partition(0)
+	require.NoError(t, err)
+	require.NoError(t, p.DeleteRecords(s.ctx, 1))
+	_, err = s.log.Redrive(s.ctx, "mailer")
+	require.NoError(t, err)
+	s.lose()
+
+	s.mustRecover()
+	require.Equal(t, []string{"failed"}, s.jobs("mailer"))
+}
+
 func TestRecoveryReportsJobsWhoseRecordsWereCompacted(t *testing.T) {
 	s := newScene(t, leat.TopicConfig{CleanupPolicy: leat.Compact, Table: true})
 	s.produce("orders", record("a", "first"), record("b", "delayed", leat.NotBefore(time.Now().Add(time.Hour))), record("b", "newest"))

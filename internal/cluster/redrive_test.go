@@ -26,12 +26,17 @@ func addDeadLetter(ctx context.Context, t *testing.T, l *leat.Log, w *leat.Worke
 	}
 }
 
-// All leaders and coordinators move during a Redrive, each time at a later step.
+// The leader of the jobs moves during a Redrive, each time at a later step.
 func TestRedriveAcrossLeaderChanges(t *testing.T) {
+	t.Run("one shard", func(t *testing.T) { redriveAcrossLeaderChanges(t, leat.TopicConfig{}) })
+	t.Run("two shards", func(t *testing.T) { redriveAcrossLeaderChanges(t, leat.TopicConfig{DedicatedShards: 1}) })
+}
+
+func redriveAcrossLeaderChanges(t *testing.T, topic leat.TopicConfig) {
 	inQueueBubble(t, func(ctx context.Context, t *testing.T) {
 		c := newCluster(t, 3, leattest.WithConfig(fewShards(1)))
 		l := c.Node(1)
-		createQueue(ctx, t, l, leat.TopicConfig{})
+		createQueue(ctx, t, l, topic)
 		w := newWorker(ctx, t, l)
 		addDeadLetter(ctx, t, l, w, 0)
 		for id := 1; id <= 3; id++ {
@@ -58,9 +63,9 @@ func TestRedriveAcrossLeaderChanges(t *testing.T) {
 // A Redrive that ends during its commit reports that its count is uncertain, and loses no dead letter.
 func TestRedriveWithUnknownOutcome(t *testing.T) {
 	inQueueBubble(t, func(ctx context.Context, t *testing.T) {
-		c := newCluster(t, 1, leattest.WithConfig(fewShards(1)), lowestVersion)
+		c := newCluster(t, 1, leattest.WithConfig(fewShards(1)))
 		l := c.Node(1)
-		createQueue(ctx, t, l, leat.TopicConfig{})
+		createQueue(ctx, t, l, leat.TopicConfig{DedicatedShards: 1}) // so that the commit has two phases
 		w := newWorker(ctx, t, l)
 		addDeadLetter(ctx, t, l, w, 0)
 		require.NoError(t, c.at(1).HoldCommits(ctx, true))
@@ -76,5 +81,6 @@ func TestRedriveWithUnknownOutcome(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 1, sent)
 		takeJobs(ctx, t, w, "0")
+		require.Equal(t, leat.QueueCounts{InFlight: 1}, queueCounts(ctx, t, l), "the first call has left nothing")
 	})
 }

@@ -137,6 +137,10 @@ func (q *Queue) apply(l *lock, i int, a *Ack) {
 		return
 	}
 	it := q.removeFromLock(l, i)
+	if it.isWitness() {
+		q.endStaged(l, a.Type == Accept)
+		return
+	}
 	if q.canceled[it.offset] {
 		q.finish(it)
 		return

@@ -30,6 +30,9 @@ const (
 	Reschedule
 	// Take acquires such a record for Action.Member.
 	Take
+	// Stage stores Action.Records, which have died, for a redrive by Action.Member. They are delivered again if a
+	// transaction commits Outcome.Acks. Its Offset is -1, so that earlier versions find no record and change nothing.
+	Stage
 )
 
 // Action is an operator's change to one record.
@@ -42,10 +45,11 @@ type Action struct {
 	Member Member
 	// Dead limits the action to a dead record. Any other counts as Finished.
 	Dead bool
-	// Patient makes Cancel wait for a record in a lock.
+	// Patient makes Cancel wait for a record in a lock, and Stage for one in a transaction.
 	Patient bool
 	// From is the Next of the previous attempt.
-	From []byte
+	From    []byte
+	Records []Record `json:",omitempty"`
 }
 
 // Outcome is the result of an Action. Without Applied, Again or Full, the action does not apply to the State.
@@ -58,10 +62,14 @@ type Outcome struct {
 	// Full reports that the action would exceed CanceledMax.
 	Full     bool
 	Delivery *Delivery // of Take
+	Acks     []Ack     `json:",omitempty"` // of Stage
 }
 
 // Act applies an action. It must be the only operation of its step, and the Log's records must stay valid.
 func (q *Queue) Act(a Action) Outcome {
+	if a.Kind == Stage {
+		return q.stage(&a)
+	}
 	receipts := q.get(makeKey(kindActions))
 	if state, ok := q.findReceipt(receipts, a.ID); ok {
 		return Outcome{State: state, Applied: true}

@@ -52,6 +52,15 @@
 // Dead letters are moved exactly once in the same way: AcquireDead, then Hold in the transaction that
 // produces them.
 //
+// # Redriving
+//
+// A redrive returns dead records to the share partition, and adds nothing to the log. The action Stage copies them
+// into a lock, whose last item is a witness without a record. The transaction that finishes their dead letters
+// accepts the witness, which makes the records due. Any other end of the witness forgets them.
+//
+// Versions up to 0.6.0 see an ordinary lock, and deliver its records when it ends. They may thus repeat a job whose
+// redrive was interrupted, but lose none.
+//
 // # Operating on records
 //
 // List describes the unfinished records in one state, and Act changes one of them. An action is an operation of a step,

@@ -14,7 +14,7 @@ type item struct {
 	flags      int64
 	hash       [16]byte // of the key, with flagOrdered
 	lastError  string
-	held       bool // a hold or a postponedAck names it; not stored
+	held       bool // a hold or a postponedAck names it, or it is staged; not stored
 }
 
 const (

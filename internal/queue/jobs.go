@@ -235,7 +235,9 @@ func (l *lister) acquired(from []byte) {
 	var all []locked
 	for _, lock := range l.q.locks {
 		for i := range lock.items {
-			if it := lock.items[i]; it.offset >= offsetIn(from) && !l.q.canceled[it.offset] && (l.State == "" || (it.flags&flagDead != 0) == (l.State == Dead)) {
+			it := lock.items[i]
+			unfinished := !it.isWitness() && !l.q.canceled[it.offset]
+			if unfinished && it.offset >= offsetIn(from) && (l.State == "" || (it.flags&flagDead != 0) == (l.State == Dead)) {
 				all = append(all, locked{it, lock.since})
 			}
 		}

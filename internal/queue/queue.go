@@ -79,6 +79,7 @@ func Load(s Storage, log Log, c Config, now Time) (*Queue, error) {
 			q.addToLock(l, it)
 		}
 		l.updateFloor()
+		q.loadStaged(l)
 		return true
 	})
 	q.scan(makeKey(kindHold), q.loadHold)
@@ -249,6 +250,7 @@ func (q *Queue) Describe() (Info, error) {
 		Delayed: q.lengths[delayedList], InLines: q.inLines, Dead: q.lengths[deadList] - int64(q.acquired)}
 	for _, l := range q.locks {
 		i.Dead += int64(len(l.items))
+		i.Acquired -= boolNumber(l.witness() != nil)
 	}
 	for offset := range q.canceled {
 		if l, _ := q.lockOf(offset); l != nil {

@@ -15,8 +15,8 @@ const (
 	// the record dead. Without Config.DeadLetters it is ignored, because the record would be dropped, and
 	// a number that is too large means never.
 	NotBeforeHeader = "leat-not-before"
-	// OnlyGroupHeader names the only share group that receives a record, as topic/group. It is ignored in
-	// other topics, because consumers copy headers to the records that they produce.
+	// OnlyGroupHeader names the only share group that receives a record, as topic/group. Redrives up to 0.6.0
+	// appended such records. It is ignored in other topics, because consumers copy headers to the records that they produce.
 	OnlyGroupHeader = "leat-only-group"
 	// DeadCopyHeader marks a dead letter that includes its record, which may be entirely null. It follows the
 	// record's own headers.

@@ -60,6 +60,7 @@ type Selected struct {
 // selector is a step of a Selection in progress. It visits records as a listing does.
 type selector struct {
 	Selection
+	end   base.Offset // of the log's records that may be selected
 	out   Selected
 	l     *lister
 	taken acquisition
@@ -77,16 +78,16 @@ func (q *Queue) Select(sel Selection, end base.Offset) (out Selected) {
 		return out
 	}
 	sel.Due = max(q.now.Wall, 0)
-	if sel.At.End == 0 {
-		sel.At.End = end
-	}
-	if sel.At.End == 0 { // there has never been a record
+	if end == 0 && q.lastID == 0 { // there has never been a record, in the log or from a redrive
 		return out
+	}
+	if sel.At.End == 0 {
+		sel.At.End = max(end, 1)
 	}
 	if sel.At.Sequence == 0 {
 		sel.At.Sequence, sel.At.Lock = q.sequence, q.lastID+1
 	}
-	s := &selector{Selection: sel, out: Selected{Changed: make(map[State]int64), Next: sel.At},
+	s := &selector{Selection: sel, end: min(sel.At.End, end), out: Selected{Changed: make(map[State]int64), Next: sel.At},
 		taken: acquisition{Request: Request{Member: sel.Member, MaxRecords: takeRecordsMax, MaxBytes: takeBytesMax}, q: q}}
 	s.l = &lister{Listing: Listing{State: sel.State, From: sel.At.From, Limit: 1}, q: q, selector: s}
 	q.withCopies(func() { s.l.run(s.sections()) })
@@ -127,7 +128,8 @@ func (s *selector) sections() []section {
 func (s *selector) full() bool { return !s.taken.wantsMore() }
 
 func (s *selector) matches(r *Record) bool {
-	return r.Offset < s.At.End && (s.Key == nil || r.Key != nil && bytes.Equal(r.Key, s.Key)) && r.hasHeaders(s.Headers)
+	inRange := r.Offset < s.At.End || r.Offset >= spareOffsets
+	return inRange && (s.Key == nil || r.Key != nil && bytes.Equal(r.Key, s.Key)) && r.hasHeaders(s.Headers)
 }
 
 // visit applies the action to an item, if that is selected. key is nil for an item in a lock.
@@ -173,9 +175,9 @@ func (s *selector) unread(l *lister, from []byte) {
 	q := l.q
 	_, end := q.log.Bounds()
 	at := max(q.cursor, offsetIn(from))
-	for passing := at == q.cursor; at < s.At.End && l.examine(copyKey(at)); {
+	for passing := at == q.cursor; at < s.end && l.examine(copyKey(at)); {
 		next, err := q.log.Read(at, func(r *Record) bool {
-			if r.Offset >= min(end, s.At.End) || !l.examine(copyKey(r.Offset)) {
+			if r.Offset >= min(end, s.end) || !l.examine(copyKey(r.Offset)) {
 				return false
 			}
 			if passing {

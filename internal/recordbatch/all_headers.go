@@ -1,6 +1,9 @@
 package recordbatch
 
-import "iter"
+import (
+	"encoding/binary"
+	"iter"
+)
 
 // AllHeaders yields the key and value of each header without allocating; both alias RawHeaders. It stops
 // at a malformed header, which Headers reports.
@@ -14,4 +17,18 @@ func (r *Record) AllHeaders() iter.Seq2[[]byte, []byte] {
 			}
 		}
 	}
+}
+
+// SetHeaders replaces the record's headers with a copy of these.
+func (r *Record) SetHeaders(headers []RecordHeader) {
+	var b []byte
+	for _, h := range headers {
+		valueLength := int64(len(h.Value))
+		if h.Value == nil {
+			valueLength = -1
+		}
+		b = append(binary.AppendVarint(b, int64(len(h.Key))), h.Key...)
+		b = append(binary.AppendVarint(b, valueLength), h.Value...)
+	}
+	r.NumHeaders, r.RawHeaders = len(headers), b
 }

@@ -93,7 +93,7 @@ func (l *Local) operateQueue(ctx context.Context, req *queueapi.Request, authori
 		resp, err = l.Jobs.List(ctx, req, authorize)
 	case queueapi.RunJob, queueapi.RescheduleJob, queueapi.CancelJob:
 		resp.State, err = l.Jobs.Act(ctx, req, authorize)
-	case queueapi.RunJobs, queueapi.OverwriteJobs, queueapi.CancelJobs:
+	case queueapi.RunJobs, queueapi.CancelJobs:
 		resp, err = l.Jobs.Change(ctx, req, authorize)
 	case queueapi.DeleteQueue:
 		err = l.Queues.Delete(ctx, req.Group)

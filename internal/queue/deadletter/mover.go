@@ -110,7 +110,7 @@ func (m *Mover) Move(ctx context.Context, from *share.Replica, member queue.Memb
 }
 
 // isPendingDelay reports whether a dead job's header still delays it, because an operator has run the job early. The header
-// would delay the dead letter, and the job after a redrive.
+// would delay the dead letter in a queue that reads it.
 func (m *Mover) isPendingDelay(h recordbatch.RecordHeader) bool {
 	if h.Key != queue.NotBeforeHeader {
 		return false
@@ -130,7 +130,7 @@ func (m *Mover) EnsureTopic(ctx context.Context, group, name string) error {
 		return nil
 	}
 	// A dead letter is larger than its record, whose topic may also have a higher limit than the default.
-	_, err := m.o.Topics.Create(ctx, name, topicconfig.Config{Partitions: 1, CleanupPolicy: topicconfig.Delete, MaxMessageBytes: txbuf.BytesMax}, false)
+	_, err := m.o.Topics.Create(ctx, name, topicconfig.Config{Partitions: 1, MaxMessageBytes: txbuf.BytesMax}, false)
 	if errors.Is(err, engine.ErrTopicExists) {
 		return nil
 	}

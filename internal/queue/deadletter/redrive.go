@@ -19,7 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/topic/catalog"
-	"github.com/leatlog/leat/internal/topic/produce"
+	"github.com/leatlog/leat/internal/tx/txbuf"
 	"github.com/leatlog/leat/internal/tx/update"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -30,7 +30,7 @@ const (
 	redriveBytesMax   = 256 << 10
 )
 
-// Redrive sends a queue's dead letters back to their partitions, if authorize allows it to read the dead letter topic
+// Redrive returns the jobs of a queue's dead letters to the queue, if authorize allows it to read the dead letter topic
 // and to write to the queue's topics. It returns the number sent, also with an error. If the access.Actor of ctx
 // exceeds its quota, Redrive stops with an *access.ThrottledError.
 //
@@ -81,14 +81,12 @@ type Batch struct {
 	Letters []queue.Delivery
 	// Homes are the partitions to which the jobs may be sent.
 	Homes []*catalog.Partition
-	// Overwrite also sends the jobs whose key has another value by now.
-	Overwrite bool
 }
 
 // RedriveSome is Redrive for one batch. It returns update.ErrLockLost if the member has lost some of the letters.
 func (m *Mover) RedriveSome(ctx context.Context, b Batch) (Sent, error) {
 	r := m.newRedrive(b.Group, b.Member, b.Homes)
-	r.p, r.overwrite = b.In, b.Overwrite
+	r.p = b.In
 	err := r.send(ctx, b.Letters)
 	return r.Sent, err
 }
@@ -101,7 +99,12 @@ func (m *Mover) Throttled(ctx context.Context) error {
 // Leave returns the dead letters that a member has acquired in p and has not sent. If ctx ends, that continues
 // in the background.
 func (m *Mover) Leave(ctx context.Context, p *catalog.Partition, group string, member queue.Member) error {
-	leader, err := m.o.Queues.Share(p.At, queueadmin.RedriveGroup(group))
+	return m.leave(ctx, p, queueadmin.RedriveGroup(group), member)
+}
+
+// leave ends a member's locks in one share partition.
+func (m *Mover) leave(ctx context.Context, p *catalog.Partition, group string, member queue.Member) error {
+	leader, err := m.o.Queues.Share(p.At, group)
 	if err == nil {
 		err = m.o.Calls.Offload.Do(ctx, member, func() error {
 			_, err := leader.Exchange(m.o.Calls.Draining(), share.Request{Request: queue.Request{Member: member}, Leave: queue.Return})
@@ -122,8 +125,7 @@ type redrive struct {
 	group  string
 	member queue.Member
 	// homes are the queue's partitions. A producer of the dead letter topic must not reach others through it.
-	homes     map[base.TopicPartition]*catalog.Partition
-	overwrite bool
+	homes map[base.TopicPartition]*catalog.Partition
 	// left has the offsets of the letters in p that were not sent. The redrive group's MaxLocks bounds them.
 	left      map[base.Offset]bool
 	leftInAll int // in all partitions
@@ -142,8 +144,12 @@ func (m *Mover) newRedrive(group string, member queue.Member, homes []*catalog.P
 	return r
 }
 
-// downloadPoll is the pause while dead letters are downloaded from tiered storage.
-const downloadPoll = 20 * time.Millisecond
+const (
+	// pollInterval is the pause while dead letters are downloaded from tiered storage, or a job is part of a transaction.
+	pollInterval = 20 * time.Millisecond
+	// stagePatience limits the wait for that transaction. It exceeds the timeout of one whose node has died.
+	stagePatience = 15 * time.Second
+)
 
 func (r *redrive) run(ctx context.Context) (err error) {
 	m, p := r.m, r.p
@@ -168,7 +174,7 @@ func (r *redrive) run(ctx context.Context) (err error) {
 			return p.MapError(err)
 		}
 		if res.Downloading {
-			if err := base.Sleep(ctx, base.SystemClock{}, downloadPoll); err != nil {
+			if err := base.Sleep(ctx, base.SystemClock{}, pollInterval); err != nil {
 				return err
 			}
 			continue
@@ -180,7 +186,11 @@ func (r *redrive) run(ctx context.Context) (err error) {
 		}
 		// A letter that was left returns when its lock expires. Examining it again could keep the call from ever ending.
 		letters = slices.DeleteFunc(letters, func(d queue.Delivery) bool { return r.left[d.Offset] })
-		if err := r.send(ctx, letters); err != nil && !errors.Is(err, update.ErrLockLost) { // a new leader delivers the letters again
+		err = r.send(ctx, letters)
+		if errors.Is(err, update.ErrLockLost) { // a partition has a new leader, so the letters must be delivered again
+			err = m.Leave(ctx, p, r.group, r.member)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -192,7 +202,12 @@ type job struct {
 	id     queueapi.JobID
 	// home is nil for a letter of another queue that shares the dead letter topic. This queue only passes it.
 	home   *catalog.Partition
-	record engine.Record
+	record queue.Record
+}
+
+func (j *job) setRecord(key, value []byte, headers []recordbatch.RecordHeader) {
+	j.record = queue.Record{Record: recordbatch.Record{Offset: j.id.Offset, Key: key, Value: value}}
+	j.record.SetHeaders(headers)
 }
 
 // send sends the jobs of the letters, except those that it leaves.
@@ -204,34 +219,28 @@ func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 		return err
 	}
 	r.held, r.renewed = letters, r.m.steady()
-	// The jobs of each compacted partition get a commit of their own, so that a busy partition delays no other.
-	var direct []*job
-	var compacted []*history
+	var jobs []*job
+	size := 0
 	for i := range letters {
 		j, err := r.jobOf(ctx, &letters[i])
 		switch {
-		case isLeft(err):
+		case errors.Is(err, engine.ErrUnknownPartition), errors.Is(err, queue.ErrJobState):
 			r.leave(j, err)
 		case err != nil:
 			return err
-		case r.overwrite || j.home == nil || !needsHistory(j.home):
-			direct = append(direct, j)
+		case j.record.Size() > txbuf.BytesMax:
+			r.leave(j, errTooLarge)
 		default:
-			compacted = addToHistory(compacted, j)
+			jobs, size = append(jobs, j), size+j.record.Size()
+		}
+		if size >= redriveBytesMax || i == len(letters)-1 { // a letter without a copy is smaller than its job
+			if err := r.commit(ctx, jobs, size); err != nil {
+				return err
+			}
+			jobs, size, r.held = nil, 0, letters[i+1:]
 		}
 	}
-	err := r.bisect(direct, func(jobs []*job) error { return r.commit(ctx, jobs, nil) })
-	for _, h := range compacted {
-		if err == nil {
-			err = r.bisect(h.jobs, func(jobs []*job) error { return r.sendCurrent(ctx, h, jobs) })
-		}
-	}
-	return err
-}
-
-// isLeft reports whether err concerns one letter, which stays for a later call.
-func isLeft(err error) bool {
-	return produce.IsTooLarge(err) || errors.Is(err, engine.ErrUnknownPartition) || errors.Is(err, queue.ErrJobState)
+	return nil
 }
 
 func (r *redrive) leave(j *job, err error) {
@@ -254,62 +263,47 @@ func (r *redrive) jobOf(ctx context.Context, d *queue.Delivery) (*job, error) {
 		return j, fmt.Errorf("%w: queue %q does not read topic %q partition %d; create it if it is missing, start a worker, then redrive again",
 			engine.ErrUnknownPartition, r.group, j.id.Topic, j.id.Partition)
 	}
-	j.record = engine.Record{Topic: j.id.Topic, Partition: j.id.Partition, Key: letter.Key, Value: letter.Value, Headers: described.Headers}
 	if !slices.ContainsFunc(letter.Headers, isCopyHeader) {
-		err = r.readOriginal(ctx, j, string(header(letter, topicIDHeader)))
+		return j, r.readOriginal(ctx, j, string(header(letter, topicIDHeader)))
 	}
-	return j, err
+	j.setRecord(letter.Key, letter.Value, described.Headers)
+	return j, nil
 }
 
-// bisect passes the jobs to send. If one of them fails the others, bisect finds it by sending halves, and leaves it.
-func (r *redrive) bisect(jobs []*job, send func([]*job) error) error {
-	err := send(jobs)
-	switch {
-	case !isLeft(err):
-		return err
-	case len(jobs) == 1:
-		r.leave(jobs[0], err)
-		return nil
-	}
-	half := len(jobs) / 2
-	if err := r.bisect(jobs[:half], send); err != nil {
-		return err
-	}
-	return r.bisect(jobs[half:], send)
-}
-
-// commit produces the jobs and finishes their letters in one transaction, unless check fails. check may be nil.
-func (r *redrive) commit(ctx context.Context, jobs []*job, check func(*update.Tx) error) error {
+// commit stages the jobs in their queue. One transaction then releases them and finishes their letters.
+func (r *redrive) commit(ctx context.Context, jobs []*job, size int) error {
 	if len(jobs) == 0 {
 		return nil
 	}
-	var sent, bytes int
+	letters := engine.Acks{In: r.p.At, Group: queueadmin.RedriveGroup(r.group), Member: r.member}
+	var homes []*catalog.Partition
+	records, sent := make(map[*catalog.Partition][]queue.Record), 0
+	for _, j := range jobs {
+		letters.List = append(letters.List, ackOf(&j.letter, queue.Accept))
+		if j.home == nil {
+			continue
+		}
+		if records[j.home] == nil {
+			homes = append(homes, j.home)
+		}
+		j.record.Timestamp = r.m.o.Updates.Clock.Now().UnixMilli()
+		records[j.home] = append(records[j.home], j.record)
+		sent++
+	}
+	// Leaving makes the jobs due before the call returns, or drops them after a failure.
+	defer queueadmin.InParallel(len(homes), func(i int) {
+		_ = r.m.leave(ctx, homes[i], r.group, r.member) // or the queue does so by itself
+	})
+	staged, errs := make([][]queue.Ack, len(homes)), make([]error, len(homes))
+	queueadmin.InParallel(len(homes), func(i int) { staged[i], errs[i] = r.stage(ctx, homes[i], records[homes[i]]) })
+	if err := cmp.Or(errs...); err != nil {
+		return err
+	}
 	err := r.m.update(ctx, func(tx *update.Tx) error {
-		if check != nil {
-			if err := check(tx); err != nil {
-				return err
-			}
+		tx.Accept(letters)
+		for i, p := range homes {
+			tx.Accept(engine.Acks{In: p.At, Group: r.group, Member: r.member, List: staged[i]})
 		}
-		sent, bytes = 0, 0
-		acks := engine.Acks{In: r.p.At, Group: queueadmin.RedriveGroup(r.group), Member: r.member}
-		for _, j := range jobs {
-			acks.List = append(acks.List, ackOf(&j.letter, queue.Accept))
-			if j.home == nil {
-				continue
-			}
-			if err := r.checkRow(ctx, tx, j); err != nil {
-				return err
-			}
-			record := j.record
-			only := recordbatch.RecordHeader{Key: queue.OnlyGroupHeader, Value: []byte(record.Topic + "/" + r.group)}
-			record.Headers = append(slices.Clip(record.Headers), only)
-			if err := tx.ProduceTo(&record, record.Partition); err != nil {
-				return err
-			}
-			sent++
-			bytes += recordbatch.RecordSizeMax(record.Key, record.Value, record.Headers)
-		}
-		tx.Accept(acks)
 		return nil
 	})
 	if errors.Is(err, engine.ErrOutcomeUnknown) {
@@ -317,7 +311,27 @@ func (r *redrive) commit(ctx context.Context, jobs []*job, check func(*update.Tx
 	}
 	if err == nil {
 		r.Jobs += sent
-		r.m.o.Access.Charge(r.m.steady(), access.ActorOf(ctx), bytes)
+		r.m.o.Access.Charge(r.m.steady(), access.ActorOf(ctx), size+sent*recordbatch.RecordSizeMax(nil, nil, nil))
 	}
 	return err
+}
+
+// stage stores records in the queue's state in p, and returns the acknowledgements that release them.
+func (r *redrive) stage(ctx context.Context, p *catalog.Partition, records []queue.Record) ([]queue.Ack, error) {
+	leader, err := r.m.o.Queues.Share(p.At, r.group)
+	for waited := time.Duration(0); err == nil; waited += pollInterval {
+		var o queue.Outcome
+		o, err = leader.Act(ctx, queue.Action{Kind: queue.Stage, Offset: base.NoOffset, Member: r.member, Records: records, Patient: waited < stagePatience})
+		switch {
+		case err != nil:
+		case o.Applied:
+			return o.Acks, nil
+		case o.Again:
+			err = base.Sleep(ctx, base.SystemClock{}, pollInterval)
+		default:
+			return nil, fmt.Errorf("leat: %w: the leader of topic %q partition %d runs a version that redrives differently; upgrade all nodes",
+				errors.ErrUnsupported, p.Topic.Name, p.Number)
+		}
+	}
+	return nil, queueadmin.ShareError(p, r.group, err)
 }

@@ -50,7 +50,7 @@ type selection struct {
 	left error
 }
 
-// Change serves one page of queueapi.CancelJobs, RunJobs or OverwriteJobs; see queueapi.ChangeAll. If a partition fails, it returns the
+// Change serves one page of queueapi.CancelJobs or RunJobs; see queueapi.ChangeAll. If a partition fails, it returns the
 // totals so far, and a Next that skips the partition.
 func (a *Admin) Change(ctx context.Context, req *queueapi.Request, authorize queueapi.Authorize) (resp queueapi.Response, err error) {
 	x := &selection{Admin: a, Request: req}
@@ -239,8 +239,7 @@ func (x *selection) stepInLetters(ctx context.Context, s *source) (out queue.Sel
 	var sent deadletter.Sent
 	out, err = x.send(ctx, s, group, sel)
 	if err == nil {
-		sent, err = x.DeadLetters.RedriveSome(ctx, deadletter.Batch{In: p, Group: x.Group, Member: sel.Member, Letters: out.Deliveries,
-			Homes: x.partitions, Overwrite: x.Op == queueapi.OverwriteJobs})
+		sent, err = x.DeadLetters.RedriveSome(ctx, deadletter.Batch{In: p, Group: x.Group, Member: sel.Member, Letters: out.Deliveries, Homes: x.partitions})
 	}
 	out.Changed = asDead(int64(sent.Jobs))
 	if sent.Left != nil {

@@ -15,7 +15,7 @@ type remains struct {
 	effects map[int][]int // the deliveries whose transactions committed
 	dead    map[int][]int // the attempts that each dead letter reports
 
-	redriven int // the records that redrives have added to rejectsTopic
+	redriven int // the dead letters of rejectsGroup
 }
 
 // check returns the violations in a history.

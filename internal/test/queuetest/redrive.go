@@ -5,20 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/queue"
 )
 
-// A redriven job has a new offset and new attempts, which the history cannot express. Redrives therefore have
+// A redriven job has new attempts, which the history cannot express. Redrives therefore have
 // their own queue, whose topics keep all records.
 const (
 	rejectsGroup = "rejecters"
 	rejectsTopic = "rejects"
+	// acceptedTopic gets a record in the transaction that acknowledges a job of rejectsTopic.
+	acceptedTopic = "accepted"
 )
 
 // Redrive produces a job for the second queue, rejects most of that queue's jobs for a moment, and redrives its
@@ -37,10 +37,12 @@ func (w *Workload) Redrive(ctx context.Context, l *leat.Log) error {
 	moment, stop := context.WithTimeout(ctx, callTimeout/2)
 	defer stop()
 	stopSoon := sync.OnceFunc(func() { time.AfterFunc(200*time.Millisecond, stop) })
-	_ = l.Work(moment, rejectsGroup, []string{rejectsTopic}, func(context.Context, *leat.Job) error { // always ends with an error
+	_ = l.Work(moment, rejectsGroup, []string{rejectsTopic}, func(ctx context.Context, j *leat.Job) error { // always ends with an error
 		stopSoon()
 		if w.oneIn(4) {
-			return nil
+			return l.Update(ctx, func(tx *leat.Tx) error {
+				return errors.Join(tx.Produce(leat.Record{Topic: acceptedTopic, Value: j.Value}), tx.Ack(j))
+			})
 		}
 		return finishWith[reject]
 	}, leat.WithWorkers(2))
@@ -48,33 +50,42 @@ func (w *Workload) Redrive(ctx context.Context, l *leat.Log) error {
 	return err
 }
 
-// checkRedrives redrives the remaining dead letters. Each job must then have been redriven as often as it has
-// died. It returns the number of redriven records.
+// checkRedrives redrives the remaining dead letters. Each job must then have been accepted once, or wait once. It returns
+// the number of dead letters.
 func checkRedrives(ctx context.Context, l *leat.Log) (n int, err error) {
 	if _, err := l.Redrive(ctx, rejectsGroup); err != nil {
 		return 0, err
 	}
-	excess := make(map[int]int) // by job
-	err = eachRecord(ctx, l, rejectsTopic, func(id int, r leat.Record) error {
-		if slices.ContainsFunc(r.Headers, func(h leat.Header) bool { return h.Key == queue.OnlyGroupHeader }) {
-			excess[id]++
-			n++
+	excess := make(map[string]int) // by job
+	for topic, delta := range map[string]int{rejectsTopic: -1, acceptedTopic: 1} {
+		err := eachRecord(ctx, l, topic, func(_ int, r leat.Record) error {
+			excess[string(r.Value)] += delta
+			return nil
+		})
+		if err != nil {
+			return 0, err
 		}
-		return nil
-	})
-	if err != nil {
-		return n, err
 	}
-	err = eachRecord(ctx, l, "dlq."+rejectsGroup, func(id int, _ leat.Record) error {
-		excess[id]--
-		return nil
-	})
-	if err != nil && !errors.Is(err, leat.ErrUnknownTopic) {
-		return n, err
+	for query, more := (leat.JobQuery{}), true; more; more = query.Page != "" {
+		var jobs []leat.JobInfo
+		jobs, query.Page, err = l.Jobs(ctx, rejectsGroup, query)
+		if err != nil {
+			return 0, err
+		}
+		for _, j := range jobs {
+			excess[string(j.Value)]++
+		}
 	}
-	maps.DeleteFunc(excess, func(_, n int) bool { return n == 0 })
+	maps.DeleteFunc(excess, func(_ string, n int) bool { return n == 0 })
 	if len(excess) > 0 {
-		return n, fmt.Errorf("not redriven exactly once; redrives minus dead letters, by job: %v", excess)
+		return 0, fmt.Errorf("not redriven exactly once; excess copies, by job: %v", excess)
 	}
-	return n, nil
+	err = eachRecord(ctx, l, "dlq."+rejectsGroup, func(int, leat.Record) error {
+		n++
+		return nil
+	})
+	if errors.Is(err, leat.ErrUnknownTopic) {
+		return 0, nil
+	}
+	return n, err
 }

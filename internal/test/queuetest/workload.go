@@ -52,9 +52,10 @@ func New(seed uint64, killed func(*leat.Log) bool) *Workload {
 // Create creates the topics and the queues. It may be repeated after an error.
 func (w *Workload) Create(ctx context.Context, l *leat.Log) error {
 	for name, cfg := range map[string]leat.TopicConfig{
-		jobsTopic:    {Partitions: 3, Retention: time.Millisecond}, // only the queue keeps the records
-		effectsTable: {Partitions: 2, CleanupPolicy: leat.Compact, Table: true},
-		rejectsTopic: {Partitions: 1},
+		jobsTopic:     {Partitions: 3, Retention: time.Millisecond}, // only the queue keeps the records
+		effectsTable:  {Partitions: 2, CleanupPolicy: leat.Compact, Table: true},
+		rejectsTopic:  {Partitions: 1},
+		acceptedTopic: {Partitions: 1},
 	} {
 		if _, err := l.CreateTopic(ctx, name, cfg); err != nil && !errors.Is(err, leat.ErrTopicExists) {
 			return err

@@ -41,7 +41,6 @@ const (
 	RescheduleJob  Op = "reschedule-job"  // Group, Job, At
 	CancelJob      Op = "cancel-job"      // Group, Job
 	RunJobs        Op = "run-jobs"        // Group, State, Key, All, Page
-	OverwriteJobs  Op = "overwrite-jobs"  // the same; RunJobs with leat.JobSelection.Overwrite
 	CancelJobs     Op = "cancel-jobs"     // the same
 	DeleteQueue    Op = "delete-queue"    // Group
 	DetachTopic    Op = "detach-topic"    // Group, Topic

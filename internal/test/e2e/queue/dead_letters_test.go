@@ -121,15 +121,11 @@ func TestQueueLargeDeadLetters(t *testing.T) {
 		require.NoError(x, w.Finish(x.ctx, leat.Reject(nil), x.take(w, large, "small")...))
 		require.Equal(x, leat.QueueCounts{}, x.counts())
 
-		limit(1 << 20)
+		limit(1 << 20) // it limits only what is appended
 		sent, err := x.l.Redrive(x.ctx, "q")
-		require.ErrorIs(x, err, leat.ErrRecordTooLarge)
-		require.Equal(x, 1, sent)
-		limit(2 << 20)
-		sent, err = x.l.Redrive(x.ctx, "q")
 		require.NoError(x, err)
-		require.Equal(x, 1, sent)
-		x.take(w, "small", large)
+		require.Equal(x, 2, sent)
+		x.take(w, large, "small")
 	})
 }
 
@@ -144,8 +140,8 @@ func TestQueueDeadLettersHarmNoTopic(t *testing.T) {
 		}
 		x.produce(leat.Record{Topic: "table", Key: []byte("k"), Value: []byte("newer")})
 		sent, err := x.l.Redrive(x.ctx, "q")
-		require.ErrorIs(x, err, leat.ErrJobState)
-		require.Equal(x, []any{0, leat.Offset(2), leat.Offset(1)}, []any{sent, x.end("table"), x.end("dlq.q")})
+		require.NoError(x, err)
+		require.Equal(x, []any{1, leat.Offset(2), leat.Offset(1)}, []any{sent, x.end("table"), x.end("dlq.q")})
 	})
 }
 

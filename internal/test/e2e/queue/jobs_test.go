@@ -188,7 +188,9 @@ func TestDeadLetterSharesItsOffsetWithAnotherJob(t *testing.T) {
 			require.NoError(x, err)
 			require.Equal(x, leat.JobDead, was)
 		}
-		require.EqualValues(x, 1, x.take(x.worker("q", "t"), "a")[0].Offset, "the redriven job has no delay")
+		w := x.worker("q", "t")
+		require.NotZero(x, x.take(w, "a")[0].Offset, "the redriven job has no delay")
+		x.takeNothing(w, time.Second)
 		require.Equal(x, []string{"a in_flight", "a scheduled"}, x.states())
 	})
 }

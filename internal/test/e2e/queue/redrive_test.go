@@ -1,8 +1,12 @@
 package queue
 
 import (
+	"context"
+	"errors"
 	"strconv"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -64,22 +68,25 @@ func (x *queueTest) deadLetters() int64 {
 	return info.DeadLetters
 }
 
-// A dead letter is either sent, or stays and is reported. No key changes its value unless the caller asks for that.
+// A dead letter is either sent to its queue alone, or stays and is reported.
 func TestRedriveSendsOrKeepsEachLetter(t *testing.T) {
 	write := func(key, value string) func(*queueTest) { return func(x *queueTest) { x.produce(keyed(key, value)) } }
-	deleteAndCompact := func(x *queueTest) {
-		x.produce(keyed("k", ""), keyed("other", "1"))
-		for range 2 { // the first pass leaves the tombstone
-			time.Sleep(2 * time.Second)
-			x.produce(keyed("other", "2"))
-			topic, err := x.l.Topic(x.ctx, "keyed")
-			require.NoError(x, err)
-			_, err = topic.Compact(x.ctx)
-			require.NoError(x, err)
-		}
-		if x.cluster == nil { // a cluster keeps tombstones for longer
-			require.Zero(x, x.lastOf("k"))
-		}
+	compact := func(x *queueTest) {
+		x.produce(keyed("k", "new"))
+		time.Sleep(2 * time.Second)
+		x.produce(keyed("other", "new"))
+		topic, err := x.l.Topic(x.ctx, "keyed")
+		require.NoError(x, err)
+		_, err = topic.Compact(x.ctx)
+		require.NoError(x, err)
+	}
+	expire := func(x *queueTest) {
+		topic, err := x.l.Topic(x.ctx, "keyed")
+		require.NoError(x, err)
+		time.Sleep(2 * time.Second)
+		_, err = topic.ApplyRetention(x.ctx)
+		require.NoError(x, err)
+		require.Zero(x, x.lastOf("k"))
 	}
 	trim := func(x *queueTest) {
 		require.NoError(x, x.partition("keyed").DeleteRecords(x.ctx, 1))
@@ -89,35 +96,26 @@ func TestRedriveSendsOrKeepsEachLetter(t *testing.T) {
 		fixture.CreateTopic(x, x.l, "keyed", leat.TopicConfig{})
 		x.produce(keyed("k", "unrelated"))
 	}
-	const outdated, missing = "its key has since been changed or deleted", "it has no copy of its record"
 	cases := []struct {
 		name   string
 		topic  leat.TopicConfig
 		noCopy bool
 		value  string           // of the job; "" is a tombstone
 		then   func(*queueTest) // after the job has died
-		stays  string           // the reason, or "" if the job is sent
+		others []string         // the jobs that then adds
+		stays  bool
+		moved  bool // the job gets another offset
 	}{
-		{name: "topic/newer value", value: "old", then: write("k", "new")},
-		{name: "topic/removed record", value: "old", then: trim},
+		{name: "topic/expired record", topic: leat.TopicConfig{Retention: time.Second}, value: "old", then: expire},
+		{name: "topic/deleted record", value: "old", then: trim, moved: true},
+		{name: "topic/recreated", value: "old", then: recreate, others: []string{"unrelated"}, moved: true},
 		{name: "topic/no copy", noCopy: true, value: "old"},
-		{name: "topic/no copy, removed record", noCopy: true, value: "old", then: trim, stays: missing},
-		{name: "topic/no copy, recreated topic", noCopy: true, value: "old", then: recreate, stays: missing},
-		{name: "compacted/other key", topic: compactedTopic, value: "old", then: write("other", "new")},
-		{name: "compacted/same value", topic: compactedTopic, value: "old", then: write("k", "old")},
-		{name: "compacted/tombstone", topic: compactedTopic},
-		{name: "compacted/no copy", topic: compactedTopic, noCopy: true, value: "old"},
-		{name: "compacted/newer value", topic: compactedTopic, value: "old", then: write("k", "new"), stays: outdated},
-		{name: "compacted/deleted key", topic: compactedTopic, value: "old", then: write("k", ""), stays: outdated},
-		{name: "compacted/forgotten key", topic: compactedTopic, value: "old", then: deleteAndCompact, stays: outdated},
-		{name: "compacted/tombstone, newer value", topic: compactedTopic, then: write("k", "new"), stays: outdated},
-		{name: "compacted/no copy, newer value", topic: compactedTopic, noCopy: true, value: "old", then: write("k", "new"), stays: outdated},
-		{name: "table/other key", topic: tableTopic, value: "old", then: write("other", "new")},
-		{name: "table/tombstone", topic: tableTopic},
-		{name: "table/no copy", topic: tableTopic, noCopy: true, value: "old"},
-		{name: "table/newer value", topic: tableTopic, value: "old", then: write("k", "new"), stays: outdated},
-		{name: "table/deleted row", topic: tableTopic, value: "old", then: write("k", ""), stays: outdated},
-		{name: "table/tombstone, newer value", topic: tableTopic, then: write("k", "new"), stays: outdated},
+		{name: "topic/no copy, deleted record", noCopy: true, value: "old", then: trim, stays: true},
+		{name: "topic/no copy, recreated", noCopy: true, value: "old", then: recreate, others: []string{"unrelated"}, stays: true},
+		{name: "compacted/removed record", topic: compactedTopic, value: "old", then: compact, others: []string{"new", "new"}},
+		{name: "compacted/no copy, removed record", topic: compactedTopic, noCopy: true, value: "old", then: compact, others: []string{"new", "new"}, stays: true},
+		{name: "table/newer value", topic: tableTopic, value: "old", then: write("k", "new"), others: []string{"new"}},
+		{name: "table/tombstone, newer value", topic: tableTopic, then: write("k", "new"), others: []string{"new"}},
 	}
 	calls := map[string]func(*queueTest, leat.JobID) error{
 		"Redrive": func(x *queueTest, _ leat.JobID) error {
@@ -136,7 +134,9 @@ func TestRedriveSendsOrKeepsEachLetter(t *testing.T) {
 	for _, c := range cases {
 		for name, call := range calls {
 			run := onBothEnginesInSoak
-			if name == "Redrive" {
+			if c.noCopy && c.topic.CleanupPolicy == leat.Compact { // a cluster compacts later
+				run = inQueueTest
+			} else if name == "Redrive" {
 				run = onBothEngines
 			}
 			t.Run(c.name+"/"+name, func(t *testing.T) {
@@ -149,81 +149,143 @@ func TestRedriveSendsOrKeepsEachLetter(t *testing.T) {
 					}
 					before := x.lastOf("k")
 					err := call(x, id)
-					if c.stays != "" {
+					require.Equal(x, before, x.lastOf("k"), "other readers see no new record")
+					w := x.worker("q", "keyed")
+					if c.stays {
 						require.ErrorIs(x, err, leat.ErrJobState)
-						require.ErrorContains(x, err, "dead letter of keyed:0:0 was not redriven: "+c.stays)
-						require.Equal(x, before, x.lastOf("k"))
+						require.ErrorContains(x, err, "dead letter of keyed:0:0 was not redriven: it has no copy of its record")
 						require.EqualValues(x, 1, x.deadLetters())
-						_, err = x.l.RunJobs(x.ctx, "q", leat.JobSelection{State: leat.JobDead, Overwrite: true})
-					}
-					if c.stays == missing {
-						require.ErrorContains(x, err, missing)
 						_, err = x.l.CancelJob(x.ctx, "q", id)
 						require.NoError(x, err)
-						require.Equal(x, before, x.lastOf("k"))
 					} else {
 						require.NoError(x, err)
-						sent := x.lastOf("k")
-						require.Greater(x, sent.Offset, before.Offset)
-						require.Equal(x, []any{job.Value, job.Headers[0].Key, "leat-only-group"}, []any{sent.Value, sent.Headers[0].Key, sent.Headers[1].Key})
+						j := x.take(w, c.value)[0]
+						require.Equal(x, []any{job.Key, job.Value, job.Headers, 1}, []any{j.Key, j.Value, j.Headers, j.Attempt})
+						require.Equal(x, c.moved, j.Offset != id.Offset)
+						require.NoError(x, w.Finish(x.ctx, nil, j))
 					}
+					require.NoError(x, w.Finish(x.ctx, nil, x.take(w, c.others...)...))
 					require.Zero(x, x.deadLetters())
+					require.Zero(x, x.counts())
 				})
 			})
 		}
 	}
 }
 
-func TestRedriveSendsTheOthersOfABatch(t *testing.T) {
-	for name, topic := range map[string]leat.TopicConfig{"compacted": compactedTopic, "table": tableTopic} {
-		t.Run(name, func(t *testing.T) {
-			inQueueTest(t, nil, func(x *queueTest) {
-				fixture.CreateTopic(x, x.l, "keyed", topic)
-				x.kill(keyed("a", "1"), keyed("b", "1"), keyed("a", "2"), keyed("c", "1"), keyed("d", "1"))
-				x.produce(keyed("c", "2"))
-				for _, want := range []int{3, 0} {
-					sent, err := x.l.Redrive(x.ctx, "q")
-					require.ErrorIs(x, err, leat.ErrJobState)
-					require.ErrorContains(x, err, "2 dead letters stay")
-					require.Equal(x, want, sent)
-				}
-				require.EqualValues(x, 2, x.deadLetters())
-				x.take(x.worker("q", "keyed"), "2", "1", "2", "1")
-			})
-		})
-	}
+// Redriven jobs keep the order of their key, also across a crash, and later jobs do not overtake them.
+func TestRedriveKeepsTheOrderOfAKey(t *testing.T) {
+	onBothEngines(t, func(c *leat.QueueConfig) { c.OrderByKey = true }, func(x *queueTest) {
+		fixture.CreateTopic(x, x.l, "keyed", leat.TopicConfig{})
+		x.kill(keyed("k", "1"), keyed("k", "2"))
+		sent, err := x.l.Redrive(x.ctx, "q")
+		require.NoError(x, err)
+		require.Equal(x, 2, sent)
+		x.produce(keyed("k", "3"))
+		x.crash()
+		w := x.worker("q", "keyed")
+		for _, value := range []string{"1", "2", "3"} {
+			jobs := x.take(w, value)
+			x.takeNothing(w, time.Second)
+			require.NoError(x, w.Finish(x.ctx, nil, jobs...))
+		}
+	})
 }
 
-// Each key gets a newer value at another moment of the redrive.
-func TestRedriveOverwritesNoConcurrentWrite(t *testing.T) {
-	for name, topic := range map[string]leat.TopicConfig{"compacted": compactedTopic, "table": tableTopic} {
-		t.Run(name, func(t *testing.T) {
-			onBothEngines(t, nil, func(x *queueTest) {
-				fixture.CreateTopic(x, x.l, "keyed", topic)
-				const keys = 30
-				var jobs []leat.Record
-				for i := range keys {
-					jobs = append(jobs, keyed(strconv.Itoa(i), "old"))
-				}
-				x.kill(jobs...)
-				p, err := x.l.NewProducer()
-				require.NoError(x, err)
-				var writer sync.WaitGroup
-				writer.Go(func() {
-					for i := range keys {
-						_, err := p.ProduceSync(x.ctx, keyed(strconv.Itoa(i), "new"))
-						assert.NoError(x, err)
-					}
-				})
-				_, err = x.l.Redrive(x.ctx, "q")
-				writer.Wait()
-				if err != nil {
-					require.ErrorIs(x, err, leat.ErrJobState)
-				}
-				for i := range keys {
-					require.Equal(x, "new", string(x.lastOf(strconv.Itoa(i)).Value), "key %d", i)
-				}
+// Concurrent calls send each job once, in several transactions and locks.
+func TestConcurrentRedrivesOfManyJobs(t *testing.T) {
+	onBothEngines(t, nil, func(x *queueTest) {
+		const n = 300
+		var records []leat.Record
+		var values []string
+		for i := range n {
+			records, values = append(records, jobRecord(strconv.Itoa(i))), append(values, strconv.Itoa(i))
+		}
+		x.produce(records...)
+		w := x.worker("q", "t")
+		require.NoError(x, w.Finish(x.ctx, leat.Reject(nil), x.take(w, values...)...))
+		require.NoError(x, w.Close())
+		require.EqualValues(x, n, x.deadLetters())
+		var sent atomic.Int64
+		var calls sync.WaitGroup
+		for range 3 {
+			calls.Go(func() {
+				n, err := x.l.Redrive(x.ctx, "q")
+				assert.NoError(x, err)
+				sent.Add(int64(n))
 			})
-		})
+		}
+		calls.Wait()
+		require.EqualValues(x, n, sent.Load())
+		require.Equal(x, leat.QueueCounts{Ready: n}, x.counts())
+	})
+}
+
+func TestRedriveOnFullDiskLosesNoJob(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		disk := x.onFaultDisk(leat.Hooks{})
+		fixture.CreateTopic(x, x.l, "keyed", leat.TopicConfig{})
+		const n = 5
+		for range n {
+			x.kill(leat.Record{Topic: "keyed", Value: []byte(strings.Repeat("x", 900<<10))})
+		}
+		disk.Occupy()
+		time.Sleep(2 * time.Second)
+		first, err := x.l.Redrive(x.ctx, "q")
+		if first < n { // the store may have freed space meanwhile
+			require.ErrorIs(x, err, leat.ErrDiskFull)
+		}
+		disk.Vacate()
+		require.EqualValues(x, n-first, x.deadLetters())
+		time.Sleep(time.Minute) // the failed call could not end its lock
+		rest, err := x.l.Redrive(x.ctx, "q")
+		require.NoError(x, err)
+		require.Equal(x, n, first+rest)
+		require.Equal(x, leat.QueueCounts{Ready: n}, x.counts())
+	})
+}
+
+// A job with another offset can be selected, even in a topic without records.
+func TestCancelJobsFindsJobRedrivenToRecreatedTopic(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		fixture.CreateTopic(x, x.l, "keyed", leat.TopicConfig{})
+		x.kill(keyed("k", "old"))
+		require.NoError(x, x.l.DeleteTopic(x.ctx, "keyed"))
+		fixture.CreateTopic(x, x.l, "keyed", leat.TopicConfig{})
+		_, err := x.l.Redrive(x.ctx, "q")
+		require.NoError(x, err)
+		totals, err := x.l.CancelJobs(x.ctx, "q", leat.JobSelection{Key: []byte("k")})
+		require.NoError(x, err)
+		require.Equal(x, map[leat.JobState]int64{leat.JobReady: 1}, totals.ByState)
+		require.Zero(x, x.counts())
+	})
+}
+
+func TestNewDeadLetterTopicIgnoresDefaultsThatDelete(t *testing.T) {
+	open := func(x *queueTest) {
+		x.change = func(c *leat.Config) {
+			c.AutoCreateTopics = true
+			c.TopicDefaults = leat.TopicConfig{Retention: time.Hour, RetentionBytes: 1 << 20, CleanupPolicy: leat.Compact}
+		}
+		x.open()
 	}
+	runQueueTest(t, open, nil, func(x *queueTest) {
+		fixture.CreateTopic(x, x.l, "keyed", leat.TopicConfig{})
+		x.kill(keyed("k", "v"))
+		for group, topic := range map[string]string{"p": "", "other": "dlq.automatic"} {
+			ctx, cancel := context.WithTimeout(x.ctx, time.Minute)
+			err := x.l.Process(ctx, group, []string{"keyed"}, func(*leat.Tx, leat.Record) error { return errors.New("failed") }, leat.WithDeadLetters(topic))
+			cancel()
+			require.ErrorIs(x, err, context.DeadlineExceeded)
+		}
+		fixture.CreateTopic(x, x.l, "dlq.created", leat.TopicConfig{})
+		fixture.CreateTopic(x, x.l, "dlq.chosen", leat.TopicConfig{Retention: time.Minute})
+		for name, retention := range map[string]time.Duration{"dlq.q": leat.Forever, "dlq.p": leat.Forever, "dlq.automatic": leat.Forever,
+			"dlq.created": leat.Forever, "dlq.chosen": time.Minute} {
+			topic, err := x.l.Topic(x.ctx, name)
+			require.NoError(x, err)
+			c := topic.Config()
+			require.Equal(x, []any{retention, int64(leat.Unlimited), leat.Delete}, []any{c.Retention, c.RetentionBytes, c.CleanupPolicy}, name)
+		}
+	})
 }

@@ -33,8 +33,8 @@ func TestRedriveLeavesLettersOfUnreadPartition(t *testing.T) {
 			}
 			require.NoError(x, x.worker("q", "t").Close())
 			redrive(want, nil)
+			require.EqualValues(x, want, x.counts().Ready)
 		}
-		require.EqualValues(x, 1, x.end("t"))
 	})
 }
 

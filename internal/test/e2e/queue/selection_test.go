@@ -168,9 +168,9 @@ func TestRedriveOfSelectionSurvivesClose(t *testing.T) {
 		first, err := x.l.RunJobs(x.ctx, "q", closing)
 		require.ErrorIs(x, err, leat.ErrClosed)
 		x.open()
-		require.EqualValues(x, first.Changed, x.end("t"))
+		require.EqualValues(x, first.Changed, x.counts().Ready)
 		require.Equal(x, byState{leat.JobDead: n - first.Changed}, x.changed(x.l.RunJobs(x.ctx, "q", s)))
-		require.EqualValues(x, n, x.end("t"))
+		require.EqualValues(x, n, x.counts().Ready)
 		require.Equal(x, "other", string(x.jobs(leat.JobDead)[0].Value))
 	})
 }

@@ -204,7 +204,7 @@ func TestRedriveKeepsToTheQuota(t *testing.T) {
 		sent, err := admin.DescribeQueues(x.ctx, c, []string{"q"})[0].Redrive(x.ctx, c)
 		require.NoError(x, err)
 		require.Equal(x, jobs, sent)
-		require.EqualValues(x, 2*jobs, x.end("t"))
+		require.EqualValues(x, jobs, x.counts().Ready)
 		require.InDelta(x, jobs-1, time.Since(start).Minutes(), 0.6)
 	})
 }
