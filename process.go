@@ -139,10 +139,7 @@ func WithRetry(c RetryConfig) GroupOption {
 //
 // A dead letter has the record's key, value and headers, if they fit in the topic's MaxMessageBytes, and
 // the same additional headers as that of a queue; see [DeadLetterErrorHeader]. To process dead letters
-// again, run Process on their topic in another group. [Log.Redrive] does not apply, because every consumer
-// group of the original topic would receive the record a second time.
-//
-// Dead letters expire with their topic's retention, after 7 days by default.
+// again, run Process on their topic in another group. [Log.Redrive] applies only to queues.
 //
 // [Log.JoinGroup] rejects the option.
 func WithDeadLetters(topic string) GroupOption {

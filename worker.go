@@ -18,7 +18,7 @@ import (
 // defaults of [QueueConfig].
 //
 // If fn returns nil, the job is acknowledged. An error or a panic retries the job after a backoff. After the
-// last attempt, the job becomes a dead letter, which expires after 7 days by default; see [Log.Redrive].
+// last attempt, the job becomes a dead letter; see [Log.Redrive].
 // [RetryAfter], [Snooze] and [Reject] choose another outcome.
 //
 // A job can run twice, for example after a crash. Use [Tx.Ack] for writes that must happen exactly once.

@@ -49,7 +49,7 @@ func openShop(ctx context.Context, log *leat.Log) (*shop, error) {
 	if err != nil {
 		return nil, err
 	}
-	shipments, err := leat.OpenTopic(ctx, log, "shipments", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})
+	shipments, err := leat.OpenTopic(ctx, log, "shipments", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{Retention: 24 * time.Hour})
 	if err != nil {
 		return nil, err
 	}

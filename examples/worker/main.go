@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"time"
 
 	"github.com/leatlog/leat"
 )
@@ -31,7 +32,7 @@ func main() {
 }
 
 func openMails(ctx context.Context, log *leat.Log) (*leat.TypedTopic[string, string], error) {
-	return leat.OpenTopic(ctx, log, "mails", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})
+	return leat.OpenTopic(ctx, log, "mails", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{Retention: 24 * time.Hour})
 }
 
 // worker is the tutorial's code, except for its first call.

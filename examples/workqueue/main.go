@@ -36,6 +36,10 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
+	// The retention deletes finished jobs, and waits for the others.
+	if _, err := log.CreateTopic(ctx, "mails", leat.TopicConfig{Retention: 24 * time.Hour}); err != nil {
+		return err
+	}
 	p, err := log.NewProducer()
 	if err != nil {
 		return err
