@@ -56,7 +56,7 @@ func Restore(ctx context.Context, from, to string, keys cryptfs.Keys) error {
 	if err := diskfs.MakeDir(d.fs, filepath.Dir(partial)); err != nil {
 		return err
 	}
-	if err := os.Mkdir(partial, before.Mode().Perm()&0o755|0o700); err != nil { // it may contain credentials
+	if err := os.Mkdir(partial, diskfs.DirMode); err != nil {
 		return err
 	}
 	err = store.LinkDir(d.fs, from, partial)

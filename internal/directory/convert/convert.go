@@ -165,13 +165,7 @@ func (c *conversion) add(name string) error {
 }
 
 func (c *conversion) copyAll(ctx context.Context, dir string) error {
-	info, err := c.FS.Stat(c.From)
-	if err == nil {
-		err = diskfs.MakeDir(c.FS, c.FS.PathDir(dir))
-	}
-	if err == nil {
-		err = c.FS.MkdirAll(dir, info.Mode().Perm()|0o700) // no more accessible than the original
-	}
+	err := diskfs.MakeDir(c.FS, dir)
 	target := c.FS
 	if err == nil && !c.Decrypt {
 		target, err = store.UnsealForWrite(c.FS, dir, c.Keys, nil)

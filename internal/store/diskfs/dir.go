@@ -7,8 +7,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
+// DirMode is the mode of the directories that leat creates. It keeps other users from their files.
+const DirMode = 0o700
+
 // MakeDir creates a directory and its parents durably. Losing the entry of any of them would lose
-// the directory's contents.
+// the directory's contents. An existing directory keeps its mode.
 func MakeDir(fsys vfs.FS, dir string) error {
 	var made []string
 	for d := dir; ; {
@@ -25,7 +28,7 @@ func MakeDir(fsys vfs.FS, dir string) error {
 		made = append(made, parent)
 		d = parent
 	}
-	if err := fsys.MkdirAll(dir, 0o755); err != nil {
+	if err := fsys.MkdirAll(dir, DirMode); err != nil {
 		return err
 	}
 	for _, d := range made {

@@ -130,7 +130,7 @@ func (g *FailStopFS) create(op, name string, category vfs.DiskWriteCategory, do 
 func (g *FailStopFS) createInMem(name string) (vfs.File, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if err := g.mem.MkdirAll(g.dir, 0o755); err != nil {
+	if err := g.mem.MkdirAll(g.dir, DirMode); err != nil {
 		return nil, err
 	}
 	f, err := g.mem.Create(name, vfs.WriteCategoryUnspecified)
@@ -247,6 +247,9 @@ func (g *FailStopFS) Stat(name string) (vfs.FileInfo, error) {
 	}
 	return g.FS.Stat(name)
 }
+
+// MkdirAll creates a directory with DirMode. Pebble would let every user read a checkpoint.
+func (g *FailStopFS) MkdirAll(dir string, _ fs.FileMode) error { return g.FS.MkdirAll(dir, DirMode) }
 
 // Unwrap returns the underlying file system.
 func (g *FailStopFS) Unwrap() vfs.FS { return g.FS }
