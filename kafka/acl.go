@@ -41,7 +41,11 @@ func ruleOf(a *kmsg.CreateACLsRequestCreation) (access.Rule, error) {
 	r := access.Rule{Resource: access.Resource{Type: a.ResourceType, Pattern: a.ResourcePatternType, Name: a.ResourceName},
 		Host: a.Host, Operation: a.Operation, Deny: a.PermissionType == kmsg.ACLPermissionTypeDeny}
 	r.SetPrincipal(a.Principal)
-	if err := r.ValidateStorable(); err != nil {
+	validate := r.ValidateStorable
+	if r.Deny { // one that matches no client would leave open what it seems to close
+		validate = r.Validate
+	}
+	if err := validate(); err != nil {
 		return r, errorf(InvalidRequest, "%v", err)
 	}
 	return r, nil

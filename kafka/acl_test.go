@@ -168,3 +168,25 @@ func TestACLsRoundTripLikeKafka(t *testing.T) {
 		require.Equal(t, a.Principal, ask[*kmsg.DeleteACLsResponse](c, remove).Results[0].MatchingACLs[0].Principal)
 	}
 }
+
+// A deny ACL that matches no client is rejected. One that is already stored can still be listed and deleted.
+func TestDenyACLMustMatchClients(t *testing.T) {
+	n := newGuarded(t, &access.Policy{SuperUsers: []string{access.Anonymous.User}})
+	c := n.dial(t)
+	for _, who := range [][2]string{{"User:bob", "10.0.0.0/8"}, {"User:bob", "localhost"}, {"Group:ops", "*"}} {
+		a := creation(t, "topic:orders", kmsg.ACLOperationRead)
+		a.Principal, a.Host = who[0], who[1]
+		stored, err := ruleOf(&a)
+		require.NoError(t, err)
+		a.PermissionType, stored.Deny = kmsg.ACLPermissionTypeDeny, true
+		create := &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{a}}
+		require.EqualValues(t, InvalidRequest, ask[*kmsg.CreateACLsResponse](c, create).Results[0].ErrorCode, who)
+		require.Empty(t, ask[*kmsg.DescribeACLsResponse](c, describeAll(3)).Resources)
+
+		require.NoError(t, n.Book().AddRules(t.Context(), []access.Rule{stored})[0])
+		require.Len(t, ask[*kmsg.DescribeACLsResponse](c, describeAll(3)).Resources, 1)
+		remove := &kmsg.DeleteACLsRequest{Version: 3, Filters: []kmsg.DeleteACLsRequestFilter{{ResourceType: a.ResourceType, ResourceName: &a.ResourceName,
+			ResourcePatternType: a.ResourcePatternType, Principal: &a.Principal, Host: &a.Host, Operation: a.Operation, PermissionType: a.PermissionType}}}
+		require.Len(t, ask[*kmsg.DeleteACLsResponse](c, remove).Results[0].MatchingACLs, 1)
+	}
+}
