@@ -144,7 +144,7 @@ func alterUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.AlterUser
 		alter(req.Deletions[i].Name, func() error { return c.deleteCredential(ctx, &req.Deletions[i]) })
 	}
 	for i := range req.Upsertions {
-		alter(req.Upsertions[i].Name, func() error { return c.storeCredential(ctx, &req.Upsertions[i]) })
+		alter(req.Upsertions[i].Name, func() error { return c.storeCredential(ctx, &req.Upsertions[i], !wire.SetsAllMechanisms(req)) })
 	}
 	batch.Flush()
 	return resp
@@ -165,7 +165,7 @@ func (c *conn) deleteCredential(ctx context.Context, d *kmsg.AlterUserSCRAMCrede
 	})
 }
 
-func (c *conn) storeCredential(ctx context.Context, u *kmsg.AlterUserSCRAMCredentialsRequestUpsertion) error {
+func (c *conn) storeCredential(ctx context.Context, u *kmsg.AlterUserSCRAMCredentialsRequestUpsertion, alone bool) error {
 	mechanism, err := scramMechanism(u.Mechanism)
 	if err != nil {
 		return err
@@ -187,6 +187,7 @@ func (c *conn) storeCredential(ctx context.Context, u *kmsg.AlterUserSCRAMCreden
 	if err != nil {
 		return err
 	}
+	k.Alone = alone
 	return c.server.backend.Book().AlterUser(ctx, u.Name, func(now access.UserKeys) (access.UserKeys, error) {
 		return now.With(mechanism, k), nil
 	})

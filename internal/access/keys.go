@@ -28,9 +28,11 @@ type Keys struct {
 	// Generation is equal for successive keys that may derive from the same password. Sessions end
 	// when it changes. It is empty for keys that were not stored by With.
 	Generation string
+	// Alone means that a client has set the password for just this mechanism, as Kafka's tools do.
+	Alone bool
 }
 
-// Equal reports whether two credentials are equal, ignoring Change and Generation.
+// Equal reports whether two credentials are equal, ignoring Change, Generation and Alone.
 func (k Keys) Equal(other Keys) bool {
 	return k.Iterations == other.Iterations && bytes.Equal(k.Salt, other.Salt) && bytes.Equal(k.Stored, other.Stored) && bytes.Equal(k.Server, other.Server)
 }
@@ -46,6 +48,9 @@ type UserKeys map[string]Keys
 
 // With returns the user's keys with those of a mechanism replaced. Keys with different salts or
 // iterations do not reveal whether their passwords differ, and so keep the generation.
+//
+// If k changes a password Alone, the keys that leat has added for other mechanisms are removed,
+// because they would still accept the old password.
 func (u UserKeys) With(mechanism string, k Keys) UserKeys {
 	next := make(UserKeys, len(u)+1)
 	old, had := u[mechanism]
@@ -53,8 +58,11 @@ func (u UserKeys) With(mechanism string, k Keys) UserKeys {
 	if !had || bytes.Equal(k.Salt, old.Salt) && k.Iterations == old.Iterations && !k.Equal(old) {
 		k.Generation = rand.Text()
 	}
+	changedAlone := k.Alone && had && !k.Equal(old)
 	for name, other := range u {
-		next[name] = other
+		if other.Alone || !changedAlone {
+			next[name] = other
+		}
 		k.Change = max(k.Change, other.Change+1)
 	}
 	next[mechanism] = k
@@ -70,6 +78,9 @@ func (k Keys) Text() string {
 	}
 	if k.Generation != "" {
 		text += ",generation=" + k.Generation
+	}
+	if k.Alone {
+		text += ",alone=true"
 	}
 	return text
 }
@@ -91,6 +102,8 @@ func ParseKeys(text string) (k Keys, err error) {
 			k.Change, err = strconv.Atoi(value)
 		case "generation":
 			k.Generation = value
+		case "alone":
+			k.Alone = value == "true"
 		}
 		if err != nil {
 			return Keys{}, fmt.Errorf("malformed %s in stored SCRAM keys", name)

@@ -3,6 +3,7 @@ package accessadmin
 import (
 	"context"
 	"crypto/pbkdf2"
+	"crypto/rand"
 	"crypto/sha256"
 	"crypto/sha512"
 	"errors"
@@ -52,6 +53,9 @@ var mechanisms = []kadm.ScramMechanism{kadm.ScramSha512, kadm.ScramSha256}
 // if the broker reveals it, as leat does: the broker can then tell whether the password has changed, and
 // disconnects the user's clients if it has.
 func SetPassword(ctx context.Context, c *kgo.Client, user, password string) error {
+	if password == "" {
+		return errors.New("the password must not be empty")
+	}
 	req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
 	req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: user}}
 	wire.AskSalts(req)
@@ -70,20 +74,23 @@ func SetPassword(ctx context.Context, c *kgo.Client, user, password string) erro
 		}
 	}
 	for _, m := range mechanisms {
-		u := kadm.UpsertSCRAM{User: user, Mechanism: m, Iterations: sasl.IterationsMin, Password: password}
+		u := kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: user, Mechanism: int8(m), Iterations: sasl.IterationsMin, Salt: []byte(rand.Text())}
 		info := current[m]
-		if salt := wire.Salt(&info); len(salt) > 0 && password != "" && info.Iterations >= sasl.IterationsMin && info.Iterations <= sasl.IterationsMax {
-			h := sha256.New
-			if m == kadm.ScramSha512 {
-				h = sha512.New
-			}
-			u.Password, u.Salt, u.Iterations = "", salt, info.Iterations
-			u.SaltedPassword, err = pbkdf2.Key(h, password, salt, int(info.Iterations), h().Size())
-			if err != nil {
-				return err
-			}
+		if salt := wire.Salt(&info); len(salt) > 0 && info.Iterations >= sasl.IterationsMin && info.Iterations <= sasl.IterationsMax {
+			u.Salt, u.Iterations = salt, info.Iterations
 		}
-		if err := alter(ctx, c, user, nil, []kadm.UpsertSCRAM{u}); err != nil {
+		h := sha256.New
+		if m == kadm.ScramSha512 {
+			h = sha512.New
+		}
+		u.SaltedPassword, err = pbkdf2.Key(h, password, u.Salt, int(u.Iterations), h().Size())
+		if err != nil {
+			return err
+		}
+		req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
+		req.Upsertions = append(req.Upsertions, u)
+		wire.MarkAllMechanisms(req)
+		if err := alter(ctx, c, user, req); err != nil {
 			return err
 		}
 	}
@@ -103,7 +110,9 @@ func DeleteUser(ctx context.Context, c *kgo.Client, user string) error {
 		if !slices.Contains(users[0].Mechanisms, m.String()) {
 			continue
 		}
-		if err := alter(ctx, c, user, []kadm.DeleteSCRAM{{User: user, Mechanism: m}}, nil); err != nil {
+		req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
+		req.Deletions = []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: user, Mechanism: int8(m)}}
+		if err := alter(ctx, c, user, req); err != nil {
 			return err
 		}
 	}
@@ -112,17 +121,13 @@ func DeleteUser(ctx context.Context, c *kgo.Client, user string) error {
 
 // alter changes the credentials for one mechanism. Brokers reject a request that names a user
 // twice.
-func alter(ctx context.Context, c *kgo.Client, user string, del []kadm.DeleteSCRAM, set []kadm.UpsertSCRAM) error {
-	results, err := kadm.NewClient(c).AlterUserSCRAMs(ctx, del, set)
+func alter(ctx context.Context, c *kgo.Client, user string, req *kmsg.AlterUserSCRAMCredentialsRequest) error {
+	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
 		return err
 	}
-	a, ok := results[user]
-	if !ok {
+	if len(resp.Results) == 0 || resp.Results[0].User != user {
 		return admin.ErrNoResult
 	}
-	if a.Err != nil {
-		return errortext.Wrap(a.Err, a.ErrMessage)
-	}
-	return nil
+	return errortext.OfCode(resp.Results[0].ErrorCode, resp.Results[0].ErrorMessage)
 }
