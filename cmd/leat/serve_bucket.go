@@ -22,7 +22,7 @@ func (b *serveBucket) addFlags(f *pflag.FlagSet) {
 	f.BoolVar(&b.remote.AllowUnencrypted, unencryptedFlag, false, unencryptedFlagUsage)
 	f.DurationVar(&b.remote.Interval, "bucket-interval", 0, "longest `time` between a write and the start of its upload to the bucket; standalone only (default 1s)")
 	f.DurationVar(&b.remote.Retention, "bucket-retention", 0, "`time` that a point-in-time restore can go back; standalone only (default: the value last used with this bucket, or 24h for a new bucket)")
-	f.StringVar(&b.remote.Name, "bucket-name", "", "`name` that identifies this server in the bucket. If the server crashes, a replacement with the same name can take the bucket over automatically (default: the host name and --dir)")
+	f.StringVar(&b.remote.Name, "bucket-name", "", "`name` that identifies this server in the bucket. If the server crashes, a replacement with the same name can take the bucket over automatically; without a name, it needs --bucket-take-over")
 	f.BoolVar(&b.remote.ReadOnly, "bucket-read-only", false, "restore and read from the bucket, but never write to it, as for a test copy; standalone only")
 	f.BoolVar(&b.remote.TakeOver, "bucket-take-over", false, "make this server the one that writes to the bucket, and lock out the server that wrote to it before; set it for one start only")
 	f.BoolVar(&b.endBackup, "end-backup", false, "confirm that you have removed --bucket on purpose, which clears the alert about the missing backup; set it for one start only")

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// Options describe a bucket and its writer. All fields but TakeOver and Opening are required.
+// Options describe a bucket and its writer. All fields but TakeOver, NameIsDefault and Opening are required.
 type Options struct {
 	Bucket bucket.Bucket
 	// Name, Interval, Retention and TakeOver are as in leat.RemoteConfig.
@@ -25,6 +25,8 @@ type Options struct {
 	TakeOver  bool
 	Clock     base.Clock
 	Logger    *slog.Logger
+	// NameIsDefault means that nobody has chosen Name, so that another deployment may have it too.
+	NameIsDefault bool
 	// Opening is when Open began to wait for the bucket. It is zero for the attempts of a Log that already accepts writes.
 	Opening time.Time
 
@@ -265,6 +267,9 @@ func (o *Options) admit(st *state, place string, head *header) (known bool, err 
 		return false, fenced(head, "this directory lacks its newest writes", kept+staleAdvice)
 	case head.Seal == "" && head.Name != o.Name:
 		return false, fenced(head, fmt.Sprintf("it has not closed, so it may still be running, and this is %q", o.Name), kept+unclosedAdvice)
+	case head.Seal == "" && o.NameIsDefault:
+		return false, fenced(head, "it has not closed, so it may still be running, and only a chosen RemoteConfig.Name takes over from such a writer",
+			kept+unclosedAdvice)
 	}
 	return current, nil
 }

@@ -83,7 +83,7 @@ func (c *Config) Options(dir string, clock base.Clock, logger *slog.Logger) arch
 		name = name[:min(len(name), archive.NameBytesMax)]
 	}
 	return archive.Options{Bucket: Guard(c.Bucket), Name: strings.ToValidUTF8(name, "?"), TakeOver: c.TakeOver, Clock: clock, Logger: logger,
-		Interval: cmp.Or(c.Interval, DefaultInterval), Retention: c.Retention}
+		Interval: cmp.Or(c.Interval, DefaultInterval), Retention: c.Retention, NameIsDefault: c.Name == ""}
 }
 
 // Guard returns b with the timeouts that all of leat's requests have.

@@ -452,3 +452,18 @@ func TestHandoverReplaysWhileTheWriterRuns(t *testing.T) {
 		require.Equal(t, next.write(1, 100), restoredEnd(t, b, time.Time{}))
 	})
 }
+
+// Both machines have the same host name and path.
+func TestDefaultNameDoesNotTakeOver(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, twin := newMachine(t, b, ""), newMachine(t, b, "")
+		m.start().write(1, 100)
+		time.Sleep(time.Minute)
+		require.ErrorIs(t, twin.open(), leat.ErrFenced)
+
+		m.kill()
+		m.start().write(1, 100) // the same directory needs no name
+		m.stop()
+		twin.start()
+	})
+}
