@@ -77,10 +77,10 @@ type RemoteConfig struct {
 	// Retention is how far back [Restore] can go. The bucket stores it, and zero keeps the stored value. A new bucket gets
 	// that of the Log's previous bucket, or else 24 hours.
 	Retention time.Duration
-	// Name identifies this deployment. The default is the host name and the directory. Set it where a replacement gets
-	// another host name, and never give two deployments the same Name.
+	// Name identifies this deployment, so that a replacement with an empty directory can take over after a crash. Never give
+	// two deployments the same Name. The default, the host name and the directory, only labels the writer.
 	//
-	// If the bucket's writer has closed, an empty directory takes over whatever its Name. Otherwise both must have the same
+	// If the bucket's writer has closed, an empty directory takes over whatever its Name. Otherwise both must set the same
 	// Name, and the writer must have uploaded nothing for three of its Intervals (at least 3 s, at most one Interval and a
 	// minute). An outage of the bucket extends that wait by up to 48 s. If Open sees an upload, it waits up to 45 s for the
 	// writer to close.
@@ -124,7 +124,7 @@ func (l *Log) WaitBackup(ctx context.Context) error {
 
 // Restore writes the state of a Log at a time to dir, which must be empty or not exist. The zero time, like any after the
 // last upload, means the newest state. For the backups of a cluster, it is the last one up to that time. Restore never
-// writes to the bucket, and does not download tiered records.
+// writes to the bucket, and does not download tiered records. Other users lose their permissions for an existing dir.
 //
 // The directory opens like a [Log.Checkpoint]. It needs the bucket for its tiered records: with RemoteConfig.ReadOnly as
 // a copy, or with TakeOver to replace a later state.
@@ -180,7 +180,7 @@ type restoreOptions struct {
 }
 
 // WithRestoreEncryption has Restore encrypt the directory, like Config.Encryption. The keys need not be those of the Log that was
-// backed up. Without this option, the directory is not encrypted, even if the bucket is.
+// backed up. If that Log was encrypted, Restore returns [ErrEncryptionKey] without this option.
 func WithRestoreEncryption(keys KeySource) RestoreOption {
 	return func(o *restoreOptions) { o.keys = keys }
 }

@@ -160,6 +160,9 @@ type manifest struct {
 	After   store.CommitNumber `json:"after,omitempty"`
 	Through store.CommitNumber `json:"through,omitempty"`
 
+	// Encrypted is set if the directory was encrypted. A restore then requires a key for its own.
+	Encrypted bool `json:"encrypted,omitempty"`
+
 	Files []file `json:"files"`
 	segments.Needs
 	// Numbering is set in the backup of a cluster.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -211,6 +212,13 @@ func (t *Target) restore(ctx context.Context, v *view, at time.Time, s *successo
 	if err != nil {
 		return err
 	}
+	if m.Encrypted && !cryptfs.Encrypts(t.FS) {
+		return fmt.Errorf("%w: the backup is of an encrypted directory, and %s has no key; set one with Config.Encryption or "+
+			"WithRestoreEncryption (--dir-key-file)", cryptfs.ErrKey, t.Dir)
+	}
+	if err := t.hideFromOthers(); err != nil {
+		return err
+	}
 	d := &download{view: v, m: m, at: at, fs: t.FS, dir: t.path(unfinishedDir), report: t.Progress, strict: t.Strict, successor: s}
 	known := len(v.lostFiles)
 	if err = d.run(ctx); err == nil && s != nil {
@@ -230,6 +238,22 @@ func (t *Target) restore(ctx context.Context, v *view, at time.Time, s *successo
 		return err
 	}
 	return t.restore(ctx, v, at, s)
+}
+
+// hideFromOthers takes the permissions of other users from an empty directory that was made for the restore. Those of its
+// group are somebody's choice, as is the mode of a volume that this user cannot change.
+func (t *Target) hideFromOthers() error {
+	if cryptfs.Raw(t.FS) != store.Disk() || t.checkEmpty(false) != nil {
+		return nil
+	}
+	info, err := os.Stat(t.Dir)
+	if err == nil {
+		err = os.Chmod(t.Dir, info.Mode()&^0o007)
+	}
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	return err
 }
 
 // moveUp moves the files of finishedDir into the directory. It can be repeated after a crash.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/inuse"
 )
 
@@ -64,6 +65,7 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 	}
 	w.keepSegments(m.Needs)
 	fsys := b.store.FS()
+	m.Encrypted = cryptfs.Encrypts(fsys)
 	u := &upload{w: w, fs: b.store.ReadFS(), begin: func(int64) {}, damaged: b.reportVerification}
 	gapSince := b.beginSnapshot(m, u)
 	logged := b.logged.Load()

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/segments"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 )
 
 // Uploader stores the backups of a cluster, each as a snapshot without a log. A later Uploader of the same cluster
@@ -148,7 +149,7 @@ func (u *Uploader) Alerts() []string { return append(u.w.alerts(u.collected), u.
 // snapshot stores and verifies a snapshot. download is as for writer.verify.
 func (u *Uploader) snapshot(ctx context.Context, s *Staged, download bool) (err error) {
 	w := u.w
-	m := &manifest{Time: s.AsOf.UTC(), From: w.head.at.Seq + 1, Needs: s.Needs, Numbering: s.Numbering}
+	m := &manifest{Time: s.AsOf.UTC(), From: w.head.at.Seq + 1, Needs: s.Needs, Numbering: s.Numbering, Encrypted: cryptfs.Encrypts(s.FS)}
 	var reporting sync.Mutex
 	up := upload{w: w, fs: s.FS, dir: s.Dir, base: w.head.Snapshot, since: w.head.at.Epoch, byTime: true, begin: s.Begin,
 		done: func(_ string, bytes int64) error {

@@ -1,0 +1,57 @@
+package encrypt
+
+import (
+	"os"
+	"path/filepath"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/backup"
+)
+
+func TestRestoreOfEncryptedLogNeedsKey(t *testing.T) {
+	remote, dir := &leat.RemoteConfig{Bucket: leat.DirBucket(t.TempDir()), AllowUnencrypted: true}, t.TempDir()
+	l := open(t, leat.Config{Dir: t.TempDir(), Encryption: keys(1), Remote: remote})
+	n := produce(t, l, 0, 3, 10)
+	require.NoError(t, l.Close())
+
+	require.ErrorIs(t, leat.Restore(t.Context(), remote.Bucket, dir, time.Time{}), leat.ErrEncryptionKey)
+	_, err := leat.Open(t.Context(), leat.Config{Dir: dir, Remote: remote})
+	require.ErrorIs(t, err, leat.ErrEncryptionKey)
+	require.Empty(t, readable(t, dir))
+	require.Equal(t, n, countIn(t, leat.Config{Dir: dir, Encryption: keys(2), Remote: remote}))
+}
+
+func TestDirectoriesArePrivate(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows has no modes")
+	}
+	ctx, b := t.Context(), leat.DirBucket(t.TempDir())
+	t.Chdir(t.TempDir())
+	for _, dir := range []string{"existing", "empty"} {
+		require.NoError(t, os.Mkdir(dir, 0o755))
+		require.NoError(t, os.Chmod(dir, 0o755)) // whatever the umask
+	}
+	require.NoError(t, open(t, leat.Config{Dir: "existing"}).Close())
+	l := open(t, leat.Config{Dir: filepath.Join("parent", "data"), Remote: &leat.RemoteConfig{Bucket: b}})
+	produce(t, l, 0, 3, 10)
+	require.NoError(t, l.Checkpoint(ctx, "checkpoint"))
+	require.NoError(t, l.Close())
+	require.NoError(t, leat.Restore(ctx, b, "restored", time.Time{}))
+	require.NoError(t, leat.Restore(ctx, b, "empty", time.Time{}))
+	_, err := leat.Convert(ctx, leat.ConvertConfig{From: "existing", To: "converted", Encryption: keys(1)})
+	require.NoError(t, err)
+	require.NoError(t, os.CopyFS("shared", os.DirFS("checkpoint")))
+	require.NoError(t, backup.Restore(ctx, "shared", "copied", nil))
+
+	for dir, want := range map[string]os.FileMode{"existing": 0o755, "empty": 0o750,
+		"parent/data": 0o700, "checkpoint": 0o700, "restored": 0o700, "converted": 0o700, "copied": 0o700} {
+		info, err := os.Stat(dir)
+		require.NoError(t, err)
+		require.Equal(t, want, info.Mode().Perm(), dir)
+	}
+}
