@@ -306,10 +306,8 @@ func (l *Log) SetReplicationFactor(ctx context.Context, topic string, factor int
 	return l.mapError(l.engine.SetReplicationFactor(ctx, topic, factor))
 }
 
-// InheritsAuthentication reports whether the cluster requires authentication that this node's own
-// configuration does not. A program that exposes the Log in another way, such as through
-// ServeKafka, DialNode or a console, can use it to fail closed. The channel is closed when the
-// result may have changed. On a standalone Log the results are false and nil.
+// InheritsAuthentication is like [Log.RequiresAuthentication], but reports only a requirement that this node's own
+// configuration lacks or, on a standalone Log, that no listener has asked for since Open.
 func (l *Log) InheritsAuthentication() (inherits bool, changed <-chan struct{}) {
 	if l.dialed() || l.inheritsAuthentication == nil {
 		return false, nil

@@ -93,7 +93,13 @@ func (l *Log) initListener(ctx context.Context, n *cluster.Node, name string) er
 	if name == "" {
 		l.inheritsAuthentication = auth.Inherits
 	}
-	return auth.Declare(ctx, l.cfg.Cluster.kafkaOptions().NoAuthentication)
+	if err := auth.Declare(ctx, l.cfg.Cluster.kafkaOptions().NoAuthentication); err != nil {
+		return err
+	}
+	if n.Parts.Declarations.Required(name).Mode != access.AuthAccess {
+		return nil
+	}
+	return l.accessCache.MakeSecret(ctx) // a backup has the requirement, but not the secret with which nodes meet it
 }
 
 func (l *Log) listenerAuthentication(n *cluster.Node, name string, o kafka.Options) (*clientauth.Listener, error) {

@@ -8,13 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/access/clientauth"
 	"github.com/leatlog/leat/internal/access/sasl"
 	"github.com/leatlog/leat/kafka"
 )
@@ -186,10 +186,10 @@ type KafkaDenial struct {
 // WithKafkaAccess enables authentication and authorization. The listener fails to start if no user
 // who can manage users and ACLs would be able to authenticate.
 //
-// In ClusterConfig.Kafka it secures the whole cluster: nodes without the option inherit these
-// settings, even while running. Users, PlainUsers, Rules, Tokens, Login, ScramKeys, Allow and
-// mandatory client certificates cannot be inherited; a node without the option then fails to open
-// with [ErrAuthenticationRequired], and a running one rejects all clients.
+// In ClusterConfig.Kafka, or on any listener of a standalone Log, it secures the whole Log, its checkpoints and its backups:
+// listeners without the option inherit these settings, even while running. Users, PlainUsers, Rules, Tokens, Login,
+// ScramKeys, Allow and mandatory client certificates cannot be inherited. ServeKafka or Open then
+// returns [ErrAuthenticationRequired], and a running node rejects all clients.
 // [WithKafkaNoAuthentication] turns authentication off again.
 func WithKafkaAccess(a KafkaAccess) KafkaOption {
 	policy := sync.OnceValues(a.policy) // it derives keys, and options may be applied more than once
@@ -395,13 +395,23 @@ func (l *Log) ensureAdmin(ctx context.Context, o *kafka.Options) error {
 	return nil
 }
 
-// warnOfUnenforcedAccess logs, once, that a listener ignores stored users or ACLs, as can happen
-// after restoring a backup of a secured cluster.
-func (l *Log) warnOfUnenforcedAccess(addr net.Addr) {
-	if len(l.accessCache.Users()) == 0 && len(l.accessCache.Rules().All()) == 0 {
-		return
+// initAccess creates the cache of users and ACLs, and finds the stored requirement of authentication.
+func (l *Log) initAccess(configs access.Store) {
+	l.authentication = clientauth.Cluster{Store: configs}
+	if l.cfg.Cluster == nil {
+		s := &clientauth.Standalone{Store: configs}
+		configs, l.authentication, l.inheritsAuthentication = s, s, s.Inherits
 	}
-	l.unenforcedWarning.Do(func() {
-		l.cfg.Logger.Warn("kafka: users or ACLs are stored, but this listener does not enforce them; use --admin or WithKafkaAccess", "listen", addr.String())
-	})
+	l.accessCache = access.NewBook(configs)
+}
+
+// RequiresAuthentication reports whether the Log has stored that clients must authenticate. A program that exposes the Log in
+// its own way, such as through [Log.DialNode], can use it to fail closed. The channel is closed when the result may have
+// changed. On a dialed Log the results are false and nil.
+func (l *Log) RequiresAuthentication() (required bool, changed <-chan struct{}) {
+	if l.dialed() {
+		return false, nil
+	}
+	changed = l.engine.ConfigsChanged() // subscribe before reading, so that no change is missed
+	return l.authentication.Required("").Mode != access.AuthNone, changed
 }

@@ -40,7 +40,7 @@ func (l *Log) serveSocket(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s, err := l.newKafkaServer(ctx, ln.Addr(), "", nil, []KafkaOption{WithKafkaAdvertised(dirsocket.Addr), WithKafkaDial()})
+	s, err := l.newKafkaServer(ctx, "", nil, []KafkaOption{WithKafkaAdvertised(dirsocket.Addr), WithKafkaDial()})
 	if err != nil {
 		return errors.Join(err, ln.Close())
 	}

@@ -211,7 +211,7 @@ func TestLoginOptions(t *testing.T) {
 	c := newConsole(t, log, console.Login(leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "r00t"}})))
 	ask := func(method, at string, header http.Header, form url.Values) *http.Response {
 		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(at), Port: 80}),
-			method, "/login", strings.NewReader(form.Encode()))
+			method, "http://localhost/login", strings.NewReader(form.Encode()))
 		for name, values := range header {
 			r.Header[name] = values
 		}

@@ -25,7 +25,7 @@ func TestCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		access := leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "secret"}})
 		nodes := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, c *leat.Config) {
-			// All clients must authenticate.
+			// All clients must authenticate, and the console reaches the other nodes as a node.
 			c.Cluster = &leat.ClusterConfig{HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 2 * time.Second, Kafka: []leat.KafkaOption{access}}
 		}))
 		_, err := nodes.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 12})
@@ -37,7 +37,7 @@ func TestCluster(t *testing.T) {
 			require.NoError(t, err)
 		}
 		require.NoError(t, p.Close())
-		v := visitInMemory(t, newConsole(t, nodes.Node(2)))
+		v := visitInMemory(t, newConsole(t, nodes.Node(2), console.Login(leat.WithKafkaNoAuthentication())))
 		page := v.see("records?topic=t")
 		for i := range 12 {
 			require.Contains(t, page, fmt.Sprint("in ", i, "."))

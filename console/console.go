@@ -47,6 +47,7 @@ func ReadOnly() Option { return func(c *Console) { c.readOnly = true } }
 //
 // With [New], pass the options of a Kafka listener, including [leat.WithKafkaAccess]. With
 // [Connect], pass no options; the client options must not configure SASL.
+// Login(leat.WithKafkaNoAuthentication()) shows no login page, and gives everyone whom your middleware admits full access.
 //
 // Passwords are accepted only over TLS, on a loopback address or on a Unix socket.
 func Login(listener ...leat.KafkaOption) Option {
@@ -89,6 +90,8 @@ type Console struct {
 	logins *logins
 	user   string
 	expire func() // ends the user's session
+	// waived is set if the program has turned authentication off, so that the Log's requirement does not apply.
+	waived bool
 
 	mu     sync.Mutex
 	client *kgo.Client
@@ -266,10 +269,25 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Set("Cache-Control", "no-store")
+	if !isExpectedHost(r) {
+		http.Error(w, "On a loopback address, this console accepts only the host name localhost and IP addresses.", http.StatusMisdirectedRequest)
+		return
+	}
+	required, changed := c.lacksAuthentication(r)
+	if required {
+		http.Error(w, needsAuthentication, http.StatusForbidden)
+		return
+	}
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
 	r = r.WithContext(ctx)
+	watcher.Go(func() {
+		defer cancel()
+		c.awaitRequirement(r, changed)
+	})
 	err := c.serve(w, r)
 	if err == nil || r.Context().Err() != nil && c.ctx.Err() == nil { // the browser has disconnected
 		return

@@ -7,9 +7,8 @@
 //	mux.Handle("/log/", c)
 //
 // A [Console] is an http.Handler that can be mounted at any path that ends in a slash. By default
-// it does not authenticate users; restrict access with middleware, or use [Login]. Without [Login],
-// the console of a Log has the node's privileges, even in a cluster that requires authentication;
-// see [leat.Log.InheritsAuthentication].
+// it does not authenticate users; restrict access with middleware, or use [Login]. If the Log requires authentication,
+// a console without Login rejects requests. On a loopback address, it accepts only the host name localhost and IP addresses.
 //
 // The console uses the Kafka protocol: over in-memory connections with [New], and over the network
 // to any Kafka cluster with [Connect]. It connects on the first request, and does not poll the
@@ -20,8 +19,7 @@
 // Record contents are always escaped, never rendered as HTML. Changes require a CSRF token;
 // [ReadOnly] rejects all changes.
 //
-// Middleware that does not authenticate should reject requests while [leat.Log.InheritsAuthentication]
-// reports true. http.Server.Shutdown ends the live views and searches on that server.
+// http.Server.Shutdown ends the live views and searches on that server.
 //
 // # Searching
 //

@@ -97,7 +97,7 @@ func TestUnchangedFormChangesNothing(t *testing.T) {
 		return append(all, quotas, acls)
 	}
 
-	v, before := visit(t, "/", newConsole(t, log, console.WithSharedTemplates())), state()
+	v, before := visit(t, "/", newConsole(t, log, console.WithSharedTemplates(), console.Login(leat.WithKafkaNoAuthentication()))), state()
 	for list, n := range map[string]int{"schedules": 4, "rights": 5, "quotas": 4} {
 		links := regexp.MustCompile(`href="([^"]*)#\w+"[^>]*>Change<`).FindAllStringSubmatch(v.see(list), -1)
 		require.Len(t, links, n, list)

@@ -149,6 +149,10 @@ func (c *Console) checkLogin() error {
 				opt(&o)
 			}
 		}
+		if o.Access == nil && o.NoAuthentication {
+			c.logins, c.waived = nil, true
+			return nil
+		}
 		if o.Access == nil {
 			return errors.New("console: Login: authentication is not configured: pass leat.WithKafkaAccess, as for the Log's listener")
 		}

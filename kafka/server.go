@@ -23,10 +23,9 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// ErrInsecure is returned for a listener on a non-loopback address that has neither TLS nor
-// Options.Insecure.
-var ErrInsecure = errors.New("kafka: the listener is not on a loopback address: enable TLS (leat.WithKafkaTLS) or allow plaintext " +
-	"(leat.WithKafkaInsecure)")
+// ErrInsecure is matched by the error for a listener on a non-loopback address that lacks TLS or
+// authentication, and does not waive it.
+var ErrInsecure = errors.New("kafka: the listener is not on a loopback address")
 
 // Options configures a [Server]. Zero values select the defaults.
 type Options struct {
@@ -37,7 +36,7 @@ type Options struct {
 	Insecure bool
 	// Access configures authentication and authorization. If nil, every client has full access.
 	Access *access.Policy
-	// NoAuthentication withdraws this node's requirement that the cluster's clients authenticate.
+	// NoAuthentication withdraws the stored requirement that clients authenticate.
 	// It is read by the Log, not by the server.
 	NoAuthentication bool
 	// Advertised is the host:port that clients are told to connect to (advertised.listeners). The
@@ -258,7 +257,7 @@ func (s *Server) Close() { s.stop() }
 // begin validates and registers the listener.
 func (s *Server) begin(ctx context.Context, ln net.Listener) error {
 	if s.opts.TLS == nil && !s.opts.Insecure && !isLoopback(ln.Addr()) {
-		return fmt.Errorf("%w (%s)", ErrInsecure, ln.Addr())
+		return fmt.Errorf("%w (%s): enable TLS (leat.WithKafkaTLS) or allow plaintext (leat.WithKafkaInsecure)", ErrInsecure, ln.Addr())
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

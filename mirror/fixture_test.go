@@ -186,8 +186,12 @@ func (s *site) close() {
 	s.serving.Wait()
 }
 
+// restart replaces the listener's options. Without any, it turns authentication off.
 func (s *site) restart(options ...leat.KafkaOption) {
 	s.close()
+	if len(options) == 0 {
+		options = []leat.KafkaOption{leat.WithKafkaNoAuthentication()}
+	}
 	s.options = options
 	s.open()
 }

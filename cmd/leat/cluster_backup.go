@@ -26,7 +26,7 @@ type backupResult struct {
 	Dir string `json:"dir"`
 	backup.Result
 	Seconds float64 `json:"seconds"`
-	// LeftOut lists the data that the brokers do not expose, or that this user may not read.
+	// LeftOut lists the data that the brokers do not expose, or that leat cannot store.
 	LeftOut []string `json:"left_out"`
 	// UploadedBytes is set with --bucket. It excludes tiered records.
 	UploadedBytes *int64 `json:"bytes_uploaded,omitempty"`
@@ -41,13 +41,13 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		Long: "Backup copies the cluster's data to a local directory. \"leat backup restore\" turns the backup into a standalone\n" +
 			"Log or a new cluster's first node. Backups into the same directory are incremental, and an\n" +
 			"interrupted backup is resumed. A topic's backup includes the configs that it inherits from the brokers.\n" +
-			"DIR is encrypted only with --dir-key-file, whether or not the cluster is.\n\n" +
+			"--dir-key-file encrypts DIR, and is required if the cluster is encrypted.\n\n" +
 			"With --bucket, the new files of DIR are then uploaded, and tiered records go to the bucket instead of\n" +
 			"DIR. The bucket's prefix must not be the cluster's own. \"leat backup restore\" restores from it.\n\n" +
 			"The user needs these ACLs:\n" +
 			"  read and describe-configs on all topics, describe on the cluster\n" +
 			"  read on the groups of all queues\n" +
-			"  describe-configs on the cluster and on all groups; without them, the backup omits quotas and some configs\n" +
+			"  describe-configs on the cluster and on all groups\n" +
 			"  alter-configs on the cluster, to pause commits briefly when transactions keep changing the data,\n" +
 			"    and to record an upload for \"leat cluster status\"\n" +
 			"  alter on the cluster, for --users",

@@ -267,16 +267,19 @@ func TestClusterBackupWithDocumentedACLs(t *testing.T) {
 	run("", "acl", "allow", "bob", "describe", "cluster")
 	require.Contains(t, failLeat(t, exitFailed, args...), "leat acl allow USER describe-configs 'topic:*'")
 	run("", "acl", "allow", "bob", "describe-configs", "topic:*")
-	require.Len(t, parse[backupResult](t, mustLeat(t, "", args...)).LeftOut, 4) // group configs, quotas, offset retention, users
-	defaults, err := backup.ReadDefaults(store.Disk(), dir)
-	require.NoError(t, err)
-	require.Greater(t, defaults.OffsetsRetentionMinutes, int64(100*365*24*60), "an unknown retention must not expire offsets")
+	require.Contains(t, failLeat(t, exitFailed, args...), "leat acl allow USER describe-configs cluster 'group:*'")
+	require.NoDirExists(t, dir)
 
 	require.Contains(t, help, "describe-configs on the cluster and on all groups")
 	run("", "acl", "allow", "bob", "describe-configs", "cluster")
+	require.Contains(t, failLeat(t, exitFailed, args...), "leat acl allow USER describe-configs 'group:*'")
 	run("", "acl", "allow", "bob", "describe-configs", "group:*")
 	out := parse[backupResult](t, mustLeat(t, "", args...))
 	require.Empty(t, out.Warnings)
 	require.Len(t, out.LeftOut, 1)
 	require.Contains(t, out.LeftOut[0], "2 users")
+
+	// Neither a server nor a console opens the backup to everyone.
+	require.Contains(t, failLeat(t, exitUsage, "console", "--dir", dir, "--listen", "127.0.0.1:0"), "requires authentication")
+	require.Contains(t, failLeat(t, exitUsage, "serve", "--dir", dir, "--listen", "127.0.0.1:0"), "clients must authenticate")
 }

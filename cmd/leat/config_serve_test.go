@@ -181,6 +181,18 @@ func TestServeNodeRemembersAuthentication(t *testing.T) {
 	}
 }
 
+func TestServeRejectsTLSAloneOnNetworkAddress(t *testing.T) {
+	t.Parallel()
+	certFile, keyFile, _, _ := certificateFiles(t)
+	check := []string{"serve", "--check", "--in-memory", "--tls-cert", certFile, "--tls-key", keyFile}
+	for _, listen := range []string{"--listen=:9092", "--listener=outside.listen=:9094"} {
+		require.Contains(t, failLeat(t, exitUsage, append(check, listen)...), "with TLS alone")
+		for _, choice := range []string{"--no-authentication", "--insecure", "--super-user=ada", "--tls-client-ca=" + certFile} {
+			mustLeat(t, "", append(check, listen, choice)...)
+		}
+	}
+}
+
 func TestServePropertiesWithoutAdmin(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{

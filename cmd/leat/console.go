@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/subtle"
@@ -12,16 +13,18 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/console"
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 const (
@@ -81,6 +84,9 @@ func (a *app) consoleCommand() *cobra.Command {
 			fmt.Fprintln(a.stderr, "warning: the Log is stopped, so the console is read-only; the Log cannot start until the console exits")
 		}
 		if a.dir.path != "" && c.passwordFile == "" {
+			if err := a.checkDirectoryIsOpen(ctx); err != nil {
+				return err
+			}
 			fmt.Fprintln(a.stderr, "warning: every user of this machine can reach the Log through the console; set --console-password-file")
 		}
 		client, err := a.client.options()
@@ -126,6 +132,30 @@ func (a *app) consoleCommand() *cobra.Command {
 	return cmd
 }
 
+// checkDirectoryIsOpen returns an error if the Log of --dir requires authentication, which its socket does not check.
+func (a *app) checkDirectoryIsOpen(ctx context.Context) error {
+	client, err := a.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	ctx, cancel := a.withTimeout(ctx)
+	defer cancel()
+	brokers, err := kadm.NewClient(client).BrokerMetadata(ctx)
+	if err != nil || len(brokers.Brokers) == 0 {
+		return cmp.Or(err, admin.ErrNoResult)
+	}
+	values, err := admin.OwnProperties(ctx, client, brokers.Brokers[0].NodeID, properties.Authentication)
+	var required access.Authentication
+	if text, ok := values[properties.Authentication]; ok && err == nil { // an earlier release lacks it
+		err = json.Unmarshal([]byte(text), &required)
+	}
+	if required.Mode.Strength() > 0 {
+		return hintf(usagef("the Log in %s requires authentication, but the console would have none", a.dir.path), "use --console-password-file")
+	}
+	return err
+}
+
 func (a *app) printConsoleReady(url string) error {
 	if a.json {
 		return json.NewEncoder(a.stdout).Encode(ready{Console: url})
@@ -165,55 +195,18 @@ func (c *consoleConfig) startFor(ctx context.Context, log *leat.Log, s *serveCon
 	opts := c.options(logger, registry)
 	if c.login {
 		opts = append(opts, console.Login(s.access.option))
+	} else if c.passwordFile != "" { // guardConsole authenticates
+		opts = append(opts, console.Login(leat.WithKafkaNoAuthentication()))
 	}
 	pages, err := console.New(log, opts...)
 	if err != nil {
 		return nil, err
 	}
-	var handler http.Handler = pages
-	if c.passwordFile == "" && !c.login {
-		handler = whileClusterIsOpen(log, pages)
-		if inherits, _ := log.InheritsAuthentication(); inherits {
-			logger.Warn("console: rejecting all requests", "reason", consoleNeedsAuthentication)
-		}
-	}
-	server, err := c.start(ctx, "--console", handler, &s.tls, t, s.insecure, logger)
+	server, err := c.start(ctx, "--console", pages, &s.tls, t, s.insecure, logger)
 	if err != nil {
 		return nil, errors.Join(err, pages.Close())
 	}
 	return &consoleServer{server, pages}, nil
-}
-
-const consoleNeedsAuthentication = "the cluster requires authentication, and this console has none: " +
-	"restart the node with --console-password-file, or with --console-login and the cluster's flags such as --admin"
-
-// whileClusterIsOpen guards a console that asks for no credentials, and so acts with the node's
-// privileges. When the node inherits authentication it rejects requests, and cancels those in
-// progress.
-func whileClusterIsOpen(log *leat.Log, next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		inherits, changed := log.InheritsAuthentication()
-		if inherits {
-			http.Error(w, consoleNeedsAuthentication, http.StatusForbidden)
-			return
-		}
-		ctx, cancel := context.WithCancel(r.Context())
-		var watcher sync.WaitGroup
-		defer watcher.Wait()
-		defer cancel()
-		watcher.Go(func() {
-			defer cancel()
-			for !inherits {
-				select {
-				case <-changed:
-					inherits, changed = log.InheritsAuthentication()
-				case <-ctx.Done():
-					return
-				}
-			}
-		})
-		next.ServeHTTP(w, r.WithContext(ctx))
-	})
 }
 
 // consoleServer is the console started by serve.
@@ -234,7 +227,7 @@ func (c *consoleConfig) start(ctx context.Context, flag string, pages http.Handl
 	if err != nil {
 		return nil, err
 	}
-	return startWeb(ctx, "console", ln, t, "/", guardConsole(pages, password, ln.Addr()), logger), nil
+	return startWeb(ctx, "console", ln, t, "/", guardConsole(pages, password), logger), nil
 }
 
 // prepare reads the shared password, if there is one, and checks that c.listen is safe to serve.
@@ -257,33 +250,19 @@ func (c *consoleConfig) prepare(flag string, files *serveTLS, insecure bool) (at
 	return at, password, err
 }
 
-// guardConsole requires the password, if one is set. On a loopback address it also rejects host
-// names other than localhost, to prevent DNS rebinding.
-func guardConsole(next http.Handler, password string, at net.Addr) http.Handler {
-	tcp, ok := at.(*net.TCPAddr)
-	local := ok && tcp.IP.IsLoopback()
+// guardConsole requires the password, if one is set.
+func guardConsole(next http.Handler, password string) http.Handler {
+	if password == "" {
+		return next
+	}
 	want := sha256.Sum256([]byte(password))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if host := hostOf(r.Host); local && host != "localhost" && net.ParseIP(host) == nil {
-			http.Error(w, fmt.Sprintf("This console accepts only local requests: open http://%s/", at), http.StatusMisdirectedRequest)
+		_, presented, _ := r.BasicAuth()
+		if got := sha256.Sum256([]byte(presented)); subtle.ConstantTimeCompare(got[:], want[:]) != 1 {
+			w.Header().Set("WWW-Authenticate", `Basic realm="leat", charset="UTF-8"`)
+			http.Error(w, "The console requires a password.", http.StatusUnauthorized)
 			return
-		}
-		if password != "" {
-			_, presented, _ := r.BasicAuth()
-			if got := sha256.Sum256([]byte(presented)); subtle.ConstantTimeCompare(got[:], want[:]) != 1 {
-				w.Header().Set("WWW-Authenticate", `Basic realm="leat", charset="UTF-8"`)
-				http.Error(w, "The console requires a password.", http.StatusUnauthorized)
-				return
-			}
 		}
 		next.ServeHTTP(w, r)
 	})
-}
-
-// hostOf returns a Host header without its port.
-func hostOf(s string) string {
-	if h, _, err := net.SplitHostPort(s); err == nil {
-		s = h
-	}
-	return strings.ToLower(strings.Trim(s, "[]"))
 }

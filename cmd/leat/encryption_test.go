@@ -73,6 +73,12 @@ func TestEncryptedDirectoryNeedsAnEncryptedBucket(t *testing.T) {
 	}
 	requireNoPlaintext(t, staging, "a secret value")
 	restored := filepath.Join(t.TempDir(), "restored")
-	mustLeat(t, "", "backup", "restore", url, restored)
-	require.Equal(t, "a secret value\n", mustLeat(t, "", "consume", "t", "--dir", restored))
+	require.Contains(t, failLeat(t, exitFailed, "backup", "restore", url, restored), "the backup is of an encrypted directory")
+	mustLeat(t, "", "backup", "restore", url, restored, "--dir-key-file", key)
+	require.Equal(t, "a secret value\n", mustLeat(t, "", "consume", "t", "--dir", restored, "--dir-key-file", key))
+
+	encrypted, err := leat.Open(t.Context(), leat.Config{Dir: restored, Encryption: leat.KeyFile(key)})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, encrypted.Close()) })
+	require.Contains(t, failLeat(t, exitFailed, "cluster", "backup", staging+"2", "--brokers", leattest.ServeKafka(t, encrypted)), "the source is encrypted")
 }

@@ -31,7 +31,7 @@ var jsonNotes = map[string]string{
 	"Result.partitions_anew":              "The number of partitions that were copied in full, although the previous backup had them",
 	"Result.warnings":                     "Possible inconsistencies in the backup",
 	"Result.as_of":                        "The time of the backup's state",
-	"backupResult.left_out":               "The data that the brokers do not expose, or that the user may not read",
+	"backupResult.left_out":               "The data that the brokers do not expose, or that leat cannot store",
 	"backupResult.bytes_uploaded":         "Only with --bucket. Excludes tiered records",
 	"drainedNode.shards_left":             "The number of shards with a replica on the node. At 0 you can remove the node",
 	"drainedNode.obstacle":                "Why the replicas cannot move",

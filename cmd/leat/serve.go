@@ -41,8 +41,8 @@ func (a *app) serveCommand() *cobra.Command {
 			"the address. Log messages go to stderr.\n\n" +
 			"Each flag has an environment variable, such as LEAT_NODE_ID for --node-id. Flags take precedence\n" +
 			"over variables, and variables over --config.\n\n" +
-			"There is no authentication or authorization unless --authorize or --admin is set. A non-loopback\n" +
-			"address requires --tls-cert and --tls-key, or --insecure.",
+			"--admin or --authorize enables authentication, which stays on until --no-authentication. A non-loopback\n" +
+			"address requires --tls-cert and --tls-key with authentication, or --insecure.",
 		Example: "  leat serve --dir data\n" +
 			"  leat serve --dir data --console 127.0.0.1:8080\n" +
 			"  leat serve --dir data --metrics 127.0.0.1:9308\n" +
@@ -122,6 +122,10 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	defer func() {
 		if errors.Is(err, access.ErrNoAdmin) { // the library's text names a Go field
 			err = hintf(access.ErrNoAdmin, "set --admin and --admin-password-file")
+		}
+		if errors.Is(err, leat.ErrAuthenticationRequired) {
+			err = hintf(err, "pass the flags that secured the Log, such as --admin, --token-keys or --tls-client-ca; "+
+				"to turn authentication off, set --no-authentication, in a cluster on every node")
 		}
 	}()
 	tuneMemory(int64(c.memoryBudget))
@@ -203,6 +207,9 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		logger.Warn("only clients on this host can use the advertised address", "err", err)
 	}
 	c.tls.certs.warnOfInvalid()
+	if err := c.checkAuthentication(tlsConfig); err != nil {
+		return err
+	}
 	if c.check {
 		return a.checkConfig(c, cfg, tlsConfig)
 	}
@@ -290,10 +297,6 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		return nil
 	}
 	err = c.cluster.explainOpen(c.withFlagNames(err))
-	if errors.Is(err, leat.ErrAuthenticationRequired) {
-		return hintf(err, "start this node with the same authentication flags as the other nodes, such as --admin, "+
-			"--token-keys or --tls-client-ca; to disable authentication, set --no-authentication on every node")
-	}
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 // serveAccess holds the authentication and authorization flags of serve.
 type serveAccess struct {
 	authorize bool
-	off       bool // withdraws the cluster's requirement
+	off       bool // withdraws the stored requirement
 
 	admin, adminPasswordFile string
 	resetAdmin               bool
@@ -51,7 +51,7 @@ func (a *serveAccess) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&a.tokens.Issuer, "token-issuer", "", "`issuer` that an OAuth token must name")
 	f.StringVar(&a.tokens.Audience, "token-audience", "", "comma-separated `audiences`; an OAuth token must name one of them. If unset, tokens that name an audience are rejected")
 	f.StringVar(&a.tokens.UserClaim, "token-user-claim", "", "token `claim` that holds the user name (default sub)")
-	f.BoolVar(&a.off, "no-authentication", false, "turn authentication off in a cluster that has required it; takes effect once every node has this flag")
+	f.BoolVar(&a.off, "no-authentication", false, "accept every client, also with TLS on a network address or after authentication was required; in a cluster, set it on every node")
 }
 
 // isOn reports whether the flags enable access control.

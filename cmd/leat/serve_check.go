@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/access/clientauth"
 	"github.com/leatlog/leat/kafka"
 )
 
@@ -101,11 +102,36 @@ func (c *serveConfig) checkListener(flag string, t *tls.Config) error {
 	if _, err := c.tls.resolve(flag, c.listen, c.insecure); err != nil {
 		return err
 	}
-	var o kafka.Options
-	for _, apply := range c.kafkaOptions(t) {
-		apply(&o)
+	return c.withFlagNames(c.appliedOptions(t).Validate())
+}
+
+// checkAuthentication rejects a listener on a network address that has TLS alone, before the Log is opened. It leaves an
+// invalid address to later checks.
+func (c *serveConfig) checkAuthentication(t *tls.Config) error {
+	check := func(flag string, l *serveConfig, t *tls.Config) error {
+		if !clientauth.HasTLSAlone(l.appliedOptions(t)) {
+			return nil
+		}
+		if at, err := net.ResolveTCPAddr("tcp", l.listen); err != nil || at.IP.IsLoopback() {
+			return nil
+		}
+		return hintf(usagef("%s %s: address is not loopback, and with TLS alone anyone who can connect has full access", flag, l.listen),
+			"set --admin or --tls-client-ca, or --no-authentication to allow that")
 	}
-	return c.withFlagNames(o.Validate())
+	err := check("--listen", c, t)
+	for _, l := range c.extra {
+		err = cmp.Or(err, check(l.listenFlag(), &l.serveConfig, l.tlsConfig))
+	}
+	return err
+}
+
+// appliedOptions returns the result of c.kafkaOptions.
+func (c *serveConfig) appliedOptions(t *tls.Config) *kafka.Options {
+	o := new(kafka.Options)
+	for _, apply := range c.kafkaOptions(t) {
+		apply(o)
+	}
+	return o
 }
 
 // checkDistinctAddresses rejects two settings that would listen on the same host and port.

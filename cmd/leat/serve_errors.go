@@ -25,6 +25,8 @@ var fieldFlags = func() map[string]string {
 		"TopicDefaults.Table":             "--topic-default leat.table",
 		"TopicDefaults.RowTTL":            "--topic-default leat.row.ttl.ms",
 		"Config.Remote":                   "--bucket",
+		"RemoteConfig.Name":               "--bucket-name",
+		"WithKafkaNoAuthentication":       "--no-authentication",
 		"Cluster":                         "--node-id",
 		"Cluster.TLS":                     "TLS (--tls-cert, --tls-key, --raft-tls-ca)",
 		"RootCAs":                         "--raft-tls-ca",
@@ -61,9 +63,9 @@ func (e *flagError) Unwrap() error { return e.err }
 func (e *flagError) Error() string { return nameFlags(e.err.Error(), e.dir) }
 
 // withoutFlag removes the Go names that no flag sets, and those whose flag the text already names.
-var withoutFlag = strings.NewReplacer("field Tokens", "Tokens", "Tokens or Login", "Tokens", "Join (--join)", "Join",
-	"--admin or WithKafkaAccess", "--admin", ", Limits.MemoryBytesPerAddr", "",
+var withoutFlag = strings.NewReplacer("field Tokens", "Tokens", "Tokens or Login", "Tokens", "Join (--join)", "Join", ", Limits.MemoryBytesPerAddr", "",
 	"RemoteConfig.TakeOver (--bucket-take-over)", "TakeOver", "ReadOnly (--bucket-read-only)", "ReadOnly",
+	"Config.Encryption or WithRestoreEncryption (--dir-key-file)", "Config.Encryption",
 	"Config.Remote (--bucket)", "Config.Remote", "Config.EndBackup (--end-backup)", "EndBackup")
 
 // nameFlags replaces the Go names in a text of the library by flags. Quoted values and paths, which

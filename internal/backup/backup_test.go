@@ -458,7 +458,8 @@ func TestRunDuringTransactionCommits(t *testing.T) {
 		"once":        {commits: 1},
 		"until held":  {commits: 1 << 20, holds: true},
 		"always":      {commits: 1 << 20, warning: "not in others"},
-		"not allowed": {commits: 1 << 20, holds: true, unheld: errors.New("no right"), warning: "could not be paused: no right"},
+		"unreachable": {commits: 1 << 20, holds: true, unheld: errors.New("no route"), warning: "could not be paused: no route"},
+		"denied":      {commits: 1 << 20, holds: true, unheld: backup.ErrHoldDenied},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -483,6 +484,11 @@ func TestRunDuringTransactionCommits(t *testing.T) {
 					logs[i].put(recordbatch.BuildMarker(recordbatch.Marker{Commit: true}, 5, 0, time.Now().UnixMilli()))
 				}
 				states.put(state(t, 5, 4))
+			}
+			if x.unheld == backup.ErrHoldDenied {
+				_, err := d.run(t, c)
+				require.ErrorIs(t, err, backup.ErrHoldDenied)
+				return
 			}
 			r := d.mustRun(t, c)
 			require.False(t, c.held)

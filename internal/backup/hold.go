@@ -16,7 +16,7 @@ const (
 
 // hold pauses transaction commits at the Source until release is called, for a few seconds at most.
 // Commits resume automatically if this process dies. Success is judged by what actually committed;
-// err only explains a failure in the warning.
+// err only explains a failure.
 func (r *run) hold(ctx context.Context) (release func(), err error) {
 	ask := func(ctx context.Context, on bool) error {
 		ctx, cancel := context.WithTimeout(ctx, holdRenewInterval)

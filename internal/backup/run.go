@@ -176,6 +176,9 @@ func (r *run) listContents(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if r.contents.Encrypted && r.Keys == nil {
+		return fmt.Errorf("%w: the source is encrypted, and %s has no key; set --dir-key-file", cryptfs.ErrKey, r.Dir)
+	}
 	if r.contents.Queues == nil {
 		r.contents.Queues = new(Queues)
 	}
@@ -319,6 +322,8 @@ func (r *run) iterations(ctx context.Context) error {
 		switch {
 		case hole == nil && !committed && !altered:
 			return nil
+		case hole == nil && tries >= triesMax && committed && errors.Is(unheld, ErrHoldDenied):
+			return unheld
 		case hole == nil && tries >= triesMax:
 			why := ""
 			if unheld != nil {
@@ -360,7 +365,7 @@ func (r *run) warn(format string, args ...any) {
 // changed since the previous iteration, ordered by partition ID.
 func (r *run) plan() (jobs []*job, err error) {
 	old := r.record
-	r.record = &Record{Version: recordVersion, Cluster: old.Cluster, AsOf: old.AsOf, NextPartition: old.NextPartition, Configured: r.contents.Configured,
+	r.record = &Record{Version: recordVersion, Cluster: old.Cluster, AsOf: old.AsOf, NextPartition: old.NextPartition, Configured: r.contents.configured(),
 		Bucket: old.Bucket, Scrubbed: old.Scrubbed}
 	if r.iteration > 0 {
 		r.record.HighestProducerID, r.record.LeaderEpoch = old.HighestProducerID, old.LeaderEpoch

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
@@ -14,6 +15,10 @@ import (
 
 // ErrGone is returned by a Source for a topic that was deleted after Contents listed it.
 var ErrGone = errors.New("topic was deleted during the backup")
+
+// ErrHoldDenied is matched by the error of a Source.Hold that lacks a permission.
+var ErrHoldDenied = errors.New("a consistent backup must pause commits, which requires the alter-configs ACL on the cluster " +
+	"(leat acl allow USER alter-configs cluster)")
 
 // Source provides the data to back up. Its methods may be called concurrently.
 type Source interface {
@@ -42,8 +47,25 @@ type Contents struct {
 	Unmarked error
 	// Configured holds the configs of groups, users and other resources.
 	Configured []Configured
+	// Authentication is what the source requires of its clients. Its Mode is empty if that is unknown.
+	Authentication access.Authentication
+	// Encrypted reports that a directory of the source is encrypted, so that the backup needs keys too.
+	Encrypted bool
 	// Defaults is what the topics and groups inherit. Run sets its AsOf.
 	Defaults engine.Defaults
+}
+
+// configured returns Configured with the requirement of authentication.
+func (c *Contents) configured() []Configured {
+	required := access.Authentication{Mode: c.Authentication.Mode}
+	if required.Mode == "" {
+		return c.Configured
+	}
+	if countUsers(c.Configured) > 0 { // nobody could log in to a listener that inherits the policy without them
+		required.Policy = c.Authentication.Policy
+	}
+	r := access.AuthenticationResource(0, "")
+	return append(slices.Clip(c.Configured), Configured{Kind: r.Kind, Name: r.Name, Configs: required.Configs()})
 }
 
 // Topic describes a topic of a Source.

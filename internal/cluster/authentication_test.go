@@ -18,7 +18,6 @@ import (
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/cluster/clustertest"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/listen"
 )
 
 // serveAsOlderBuild responds to ApiVersions at a node's client address, without a declaration.
@@ -72,15 +71,15 @@ func TestAuthenticationOfOlderBuild(t *testing.T) {
 
 				short, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 				defer cancel()
-				require.Error(t, upgraded.Parts.Declarations.Declare(short, listen.Authentication{Mode: listen.AuthNone}, false), "a live node that does not respond must not count as open")
+				require.Error(t, upgraded.Parts.Declarations.Declare(short, access.Authentication{Mode: access.AuthNone}, false), "a live node that does not respond must not count as open")
 
 				var sasl atomic.Bool
 				sasl.Store(secured)
 				stop := serveAsOlderBuild(t, older, &sasl)
-				require.NoError(t, upgraded.Parts.Declarations.Declare(t.Context(), listen.Authentication{Mode: listen.AuthNone}, false))
-				want := listen.Authentication{Node: older.Core.Self, Mode: listen.AuthAccess}
+				require.NoError(t, upgraded.Parts.Declarations.Declare(t.Context(), access.Authentication{Mode: access.AuthNone}, false))
+				want := access.Authentication{Node: older.Core.Self, Mode: access.AuthAccess}
 				if !secured {
-					require.Equal(t, listen.AuthNone, upgraded.Parts.Declarations.Required("").Mode)
+					require.Equal(t, access.AuthNone, upgraded.Parts.Declarations.Required("").Mode)
 					sasl.Store(true) // the older build is restarted with authentication
 					stop()
 					c.Stop(1)

@@ -23,6 +23,9 @@ import (
 // named makes a certificate valid for the nodes of a leattest.Cluster.
 func named(c *x509.Certificate) { c.DNSNames = []string{"node1", "node2", "node3"} }
 
+// anyClient lets a node start with TLS alone.
+var anyClient = []leat.KafkaOption{leat.WithKafkaNoAuthentication()}
+
 // A cluster runs with mTLS while first the certificates and then the CA are rotated.
 func TestTLS(t *testing.T) {
 	t.Parallel()
@@ -36,7 +39,7 @@ func TestTLS(t *testing.T) {
 		}
 		c := leattest.NewCluster(t, len(now), leattest.WithNodeConfig(func(id int, cfg *leat.Config) {
 			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second,
-				TLS: func() (*tls.Config, error) { return now[id-1].Load(), nil }}
+				TLS: func() (*tls.Config, error) { return now[id-1].Load(), nil }, Kafka: anyClient}
 		}))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6})
 		require.NoError(t, err)
@@ -121,7 +124,7 @@ func TestTLSRejectsUntrustedNodes(t *testing.T) {
 				"missing files":              {leat.ClusterTLSFiles("/no/cert.pem", "/no/key.pem", "/no/ca.pem"), []string{"TLS", "/no/cert.pem"}},
 			} {
 				runCase(t, name, func(t *testing.T) {
-					err := openRefused(t, intruders.node(func(cfg *leat.ClusterConfig) { cfg.TLS, cfg.Insecure = tc.tls, tc.tls == nil }))
+					err := openRefused(t, intruders.node(func(cfg *leat.ClusterConfig) { cfg.TLS, cfg.Insecure, cfg.Kafka = tc.tls, tc.tls == nil, anyClient }))
 					t.Log(err)
 					for _, s := range tc.has {
 						require.ErrorContains(t, err, s)

@@ -134,7 +134,7 @@ func IsRetriable(err error) bool {
 var ErrNoQuorum = errors.New("leat: no quorum")
 
 // ErrAuthenticationRequired is exported by the root package under the same name.
-var ErrAuthenticationRequired = errors.New("leat: the cluster requires clients to authenticate")
+var ErrAuthenticationRequired = errors.New("leat: clients must authenticate")
 
 // ErrNotReady is matched by the error of a node that is starting or catching up.
 var ErrNotReady = errors.New("leat: not ready")

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/clusterinfo"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/group/groupconfig"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -54,6 +55,10 @@ func (b *backend) NodeConfig() []kafka.ConfigEntry {
 	if text, err := json.Marshal(b.o.Policy.Export()); err == nil {
 		all = append(all, kafka.StaticConfig(properties.Policy, string(text), string(text)))
 	}
+	if text, err := json.Marshal(b.o.Authentication()); err == nil {
+		all = append(all, kafka.StaticConfig(properties.Authentication, string(text), string(text)))
+	}
+	all = append(all, kafka.StaticConfig(properties.Encrypted, strconv.FormatBool(cryptfs.Encrypts(b.o.Store.FS())), "false"))
 	mark := b.o.Engine.LastUpdate()
 	return append(all, kafka.StaticConfig(properties.LastUpdate, mark, mark))
 }

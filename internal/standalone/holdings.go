@@ -3,6 +3,7 @@ package standalone
 import (
 	"fmt"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
@@ -33,14 +34,20 @@ func Holdings(host engine.SettingsHost, s *store.Store) (*engine.StandaloneState
 	if err != nil {
 		return nil, err
 	}
+	var set raftmeta.ConfigSet
 	err = s.Scan(configPrefix, func(name string, value []byte) error {
 		r, err := decodeConfigs(name, value)
 		h.Configured = append(h.Configured, &raftmeta.Configured{Resource: raftmeta.Resource{Kind: r.Kind, Name: r.Name}, Configs: r.Configs})
+		set = set.With(raftmeta.Resource{Kind: r.Kind, Name: r.Name}, r.Configs)
 		h.Settings = append(h.Settings, name)
 		return err
 	})
 	if err != nil {
 		return nil, err
+	}
+	required, declared := access.StandaloneRequirement(set), access.AuthenticationResource(0, "")
+	if required.Mode != access.AuthNone && set.Get(declared) == nil { // a cluster reads only declarations
+		h.Configured = append(h.Configured, &raftmeta.Configured{Resource: declared, Configs: required.Configs()})
 	}
 	_, used, err := s.Get(engine.NextPartitionIDSetting)
 	if err != nil || !used && len(h.Configured) == 0 {

@@ -23,7 +23,7 @@ auth:
   # A Secret whose key "password" is the initial password of the superuser.
   secretName: ""
   admin: admin
-  # Run without authentication. Every client can then read, write and delete everything.
+  # Run with --no-authentication. Every client can then read, write and delete everything.
   disabled: false
 
 metrics:

@@ -1,13 +1,13 @@
-// Package clientauth makes the Kafka listeners of a cluster's nodes agree on client authentication,
-// so that a node that is started with weaker settings does not open the cluster to everyone.
+// Package clientauth makes the Kafka listeners of a Log agree on client authentication, so that a
+// listener that is started with weaker settings does not open the Log to everyone.
 //
-// Each Listener declares in the cluster's metadata what its own options require. A listener without
-// an access policy inherits the strongest declaration. If it cannot enforce that declaration, its
-// node fails to open; if the node is already running, the listener logs an error and, where the
+// Each Listener declares what its own options require: in the cluster's metadata, or in the configs of a
+// Standalone Log. A listener without an access policy inherits the strongest declaration. If it cannot
+// enforce that declaration, it fails. The listener of a running node logs an error instead and, where the
 // declaration is an access policy, admits only other nodes.
 //
 // If several nodes have their own authentication settings, the node that started last is the
-// source. When a running node inherits settings, it closes its client connections.
+// source. When a running listener inherits settings, it closes its client connections.
 //
-// Serve runs one goroutine, and waits for it before it returns.
+// Serve waits for its goroutines before it returns.
 package clientauth

@@ -8,14 +8,13 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/kafka"
 )
 
-// Declarations are the authentication requirements in the cluster's metadata.
+// Declarations are the authentication requirements that a Log stores.
 type Declarations interface {
-	Declare(ctx context.Context, own listen.Authentication, withdraw bool) error
-	Required(listener string) listen.Authentication
+	Declare(ctx context.Context, own access.Authentication, withdraw bool) error
+	Required(listener string) access.Authentication
 }
 
 // Options describe a listener and its node.
@@ -28,12 +27,16 @@ type Options struct {
 	// Changed returns a channel that is closed when the declarations may have changed.
 	Changed func() <-chan struct{}
 	Logger  *slog.Logger
+	// Detached means that no node depends on the listener. It then stops if it cannot enforce a requirement,
+	// and its NoAuthentication applies at once.
+	Detached bool
 }
 
-// Listener is the authentication of one client listener of a node.
+// Listener is the authentication of one client listener.
 type Listener struct {
-	own          listen.Authentication
+	own          access.Authentication
 	withdraw     bool // the options turn authentication off
+	detached     bool
 	declarations Declarations
 	changed      func() <-chan struct{}
 	logger       *slog.Logger
@@ -46,16 +49,16 @@ func NewListener(o Options) (*Listener, error) {
 		return nil, err
 	}
 	own.Listener = o.Name
-	l := &Listener{own: own, withdraw: o.Kafka.NoAuthentication, declarations: o.Declarations, changed: o.Changed, logger: o.Logger}
+	l := &Listener{own: own, withdraw: o.Kafka.NoAuthentication, detached: o.Detached, declarations: o.Declarations, changed: o.Changed, logger: o.Logger}
 	if o.Name != "" {
 		l.logger = l.logger.With("listener", o.Name)
 	}
 	return l, nil
 }
 
-func (l *Listener) hasPolicy() bool { return l.own.Mode == listen.AuthAccess }
+func (l *Listener) hasPolicy() bool { return l.own.Mode == access.AuthAccess }
 
-func (l *Listener) required() listen.Authentication {
+func (l *Listener) required() access.Authentication {
 	return l.declarations.Required(l.own.Listener)
 }
 
@@ -67,7 +70,7 @@ func (l *Listener) Declare(ctx context.Context, nodeWithdraws bool) error {
 		return err
 	}
 	switch {
-	case l.hasPolicy(), l.withdraw && nodeWithdraws:
+	case l.hasPolicy(), l.withdraw && (nodeWithdraws || l.detached):
 		return nil
 	case l.withdraw: // withdraws only the requirement for the listener's name
 		return checkInheritance(l.own, l.declarations.Required(""))
@@ -83,7 +86,7 @@ func (l *Listener) Inherits() (inherits bool, changed <-chan struct{}) {
 	}
 	changed = l.changed() // subscribe before reading, so that no change is missed
 	required := l.required().Mode
-	return required != listen.AuthNone && required != l.own.Mode, changed
+	return required != access.AuthNone && required != l.own.Mode, changed
 }
 
 // ServeFunc serves Kafka clients on ln until ctx is done, and closes ln. inherited is the policy to
@@ -91,26 +94,30 @@ func (l *Listener) Inherits() (inherits bool, changed <-chan struct{}) {
 type ServeFunc func(ctx context.Context, ln net.Listener, inherited *access.Policy) error
 
 // Serve calls serve until ctx is done, and closes ln. A listener without a policy of its own follows
-// the cluster's: each change closes all connections and calls serve again.
+// the stored one: each change closes all connections and calls serve again.
 func (l *Listener) Serve(ctx context.Context, ln net.Listener, serve ServeFunc) (err error) {
-	if l.hasPolicy() {
+	if l.hasPolicy() || l.detached && l.withdraw {
 		return serve(ctx, ln, nil)
 	}
 	shared := shareSocket(ln)
 	defer func() { err = errors.Join(err, shared.Close()) }()
 	for err == nil && ctx.Err() == nil {
 		required := l.required()
-		policy := l.inherit(required)
+		if problem := checkInheritance(l.own, required); problem != nil && l.detached {
+			return problem
+		}
+		policy, next := l.inherit(required), shared.Next()
 		serving, stop := context.WithCancel(ctx)
 		var watcher sync.WaitGroup
 		watcher.Go(func() {
 			defer stop()
 			l.awaitChange(serving, required)
+			next.followed.Store(serving.Err() == nil)
 		})
-		err = serve(serving, shared.Next(), policy)
+		err = serve(serving, next, policy)
 		stop()
 		watcher.Wait()
-		if err == nil && ctx.Err() == nil && policy != nil && l.required().Mode == listen.AuthNone {
+		if err == nil && ctx.Err() == nil && policy != nil && l.required().Mode == access.AuthNone {
 			l.logger.Warn("kafka: authentication was turned off in the cluster; accepting all clients")
 		}
 	}
@@ -118,7 +125,7 @@ func (l *Listener) Serve(ctx context.Context, ln net.Listener, serve ServeFunc) 
 }
 
 // inherit returns the policy to enforce for a requirement, and logs what it means for clients.
-func (l *Listener) inherit(required listen.Authentication) *access.Policy {
+func (l *Listener) inherit(required access.Authentication) *access.Policy {
 	policy, _ := inheritedPolicy(required) // checkInheritance returns the same error
 	switch problem := checkInheritance(l.own, required); {
 	case problem != nil && l.withdraw && policy != nil:
@@ -130,15 +137,15 @@ func (l *Listener) inherit(required listen.Authentication) *access.Policy {
 	case problem != nil:
 		l.logger.Error("kafka: accepting clients without a certificate until this node is restarted with the cluster's TLS settings", "err", problem)
 	case policy != nil:
-		l.logger.Info("kafka: clients must authenticate; settings inherited from the cluster", "from_node", required.Node)
+		l.logger.Info("kafka: clients must authenticate; using the stored settings", "from", source(required))
 	}
 	return policy
 }
 
 // awaitChange blocks until the cluster's requirement differs from served, or ctx is done.
-func (l *Listener) awaitChange(ctx context.Context, served listen.Authentication) {
-	effective := func(a listen.Authentication) [2]string {
-		if a.Mode == listen.AuthNone {
+func (l *Listener) awaitChange(ctx context.Context, served access.Authentication) {
+	effective := func(a access.Authentication) [2]string {
+		if a.Mode == access.AuthNone {
 			a.Mode = l.own.Mode // the node's own certificate requirement is not a change
 		}
 		return [2]string{string(a.Mode), a.Policy}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 )
 
 // sharedSocket lets successive servers use one net.Listener without releasing its address. Connections that
@@ -13,6 +14,9 @@ type sharedSocket struct {
 	accepted chan accepted // unbuffered, never closed
 	closed   chan struct{} // closed by Close
 	wg       sync.WaitGroup
+	start    sync.Once // accepting begins with a server's first Accept, so that its options are known to be valid
+	// Close closes the underlying listener and waits for the goroutine. It is idempotent.
+	Close func() error
 }
 
 type accepted struct {
@@ -20,32 +24,34 @@ type accepted struct {
 	err  error
 }
 
-// shareSocket takes ownership of ln. The caller must call Close exactly once.
+// shareSocket takes ownership of ln. The caller must call Close.
 func shareSocket(ln net.Listener) *sharedSocket {
 	l := &sharedSocket{ln: ln, accepted: make(chan accepted), closed: make(chan struct{})}
-	l.wg.Go(func() {
-		for {
-			conn, err := ln.Accept()
-			select {
-			case l.accepted <- accepted{conn, err}:
-			case <-l.closed:
-				if err == nil {
-					_ = conn.Close() // no server has seen it
-				}
-				return
-			}
-		}
-	})
+	l.Close = sync.OnceValue(l.close)
 	return l
 }
 
-// Next returns a listener for one server. Closing it leaves l open.
-func (l *sharedSocket) Next() net.Listener {
+func (l *sharedSocket) accept() {
+	for {
+		conn, err := l.ln.Accept()
+		select {
+		case l.accepted <- accepted{conn, err}:
+		case <-l.closed:
+			if err == nil {
+				_ = conn.Close() // no server has seen it
+			}
+			return
+		}
+	}
+}
+
+// Next returns a listener for one server. Closing it closes l, unless another server follows.
+func (l *sharedSocket) Next() *serverListener {
 	return &serverListener{parent: l, closed: make(chan struct{})}
 }
 
-// Close closes the underlying listener. All servers must have stopped.
-func (l *sharedSocket) Close() error {
+func (l *sharedSocket) close() error {
+	l.start.Do(func() {})
 	close(l.closed)
 	err := l.ln.Close()
 	l.wg.Wait()
@@ -57,13 +63,15 @@ func (l *sharedSocket) Close() error {
 
 // serverListener is one server's view of a sharedSocket.
 type serverListener struct {
-	parent *sharedSocket
-	once   sync.Once
-	closed chan struct{} // closed by Close
+	parent   *sharedSocket
+	once     sync.Once
+	followed atomic.Bool   // another server takes over the socket
+	closed   chan struct{} // closed by Close
 }
 
 // Accept implements net.Listener.
 func (t *serverListener) Accept() (net.Conn, error) {
+	t.parent.start.Do(func() { t.parent.wg.Go(t.parent.accept) })
 	select {
 	case a := <-t.parent.accepted:
 		return a.conn, a.err
@@ -75,6 +83,9 @@ func (t *serverListener) Accept() (net.Conn, error) {
 // Close implements net.Listener.
 func (t *serverListener) Close() error {
 	t.once.Do(func() { close(t.closed) })
+	if !t.followed.Load() {
+		_ = t.parent.Close() // the owner of the socket gets the error
+	}
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -62,17 +63,19 @@ func (c *configuredStore) AlterConfigured(_ context.Context, r raftmeta.Resource
 }
 
 // readConfigured reads group configs, ACLs, quotas, the offset retention and, if asked to, users.
-// Data that the user may not read, or that leat cannot store, is recorded in leftOut. Any other failure is an error.
+// Data that leat cannot store is recorded in leftOut. Any other failure is an error.
 func (s *Source) readConfigured(ctx context.Context) error {
 	type result struct {
 		set              configuredSet
 		offsetsRetention int64
 		policy           map[string]string
+		protection       protection
 		leftOut          []string
 	}
 	read := func(ctx context.Context) (result, error) {
 		r := result{set: make(configuredSet)}
 		cache := access.NewBook(&configuredStore{set: r.set})
+		var denials []error
 		for _, part := range []struct {
 			what string
 			key  kmsg.Key
@@ -82,6 +85,10 @@ func (s *Source) readConfigured(ctx context.Context) error {
 			{"state of share groups", kmsg.ListGroups, func() error { return s.hiddenQueues(ctx) }},
 			{"ACLs", kmsg.DescribeACLs, func() error { return s.addRules(ctx, cache) }},
 			{"quotas", kmsg.DescribeClientQuotas, func() error { return s.addQuotas(ctx, cache) }},
+			{"authentication and encryption", kmsg.DescribeConfigs, func() (err error) {
+				r.protection, err = s.readProtection(ctx)
+				return err
+			}},
 			{"offsets.retention.minutes, so committed offsets expire only if the restored broker sets it", kmsg.DescribeConfigs, func() (err error) {
 				r.offsetsRetention, err = s.readOffsetsRetention(ctx)
 				if err != nil {
@@ -94,11 +101,16 @@ func (s *Source) readConfigured(ctx context.Context) error {
 		} {
 			switch err := part.add(); {
 			case err == nil:
-			case denied(err), errors.Is(err, errors.ErrUnsupported):
+			case denied(err):
+				denials = append(denials, err)
+			case errors.Is(err, errors.ErrUnsupported):
 				r.leftOut = append(r.leftOut, fmt.Sprintf("%s: %v", part.what, err))
 			case !s.lacks(ctx, part.key, err):
 				return r, fmt.Errorf("%s: %w", part.key.Name(), err)
 			}
+		}
+		if len(denials) > 0 {
+			return r, missingACLs(denials)
 		}
 		if s.o.Users {
 			return r, s.addUsers(ctx, r.set)
@@ -120,7 +132,7 @@ func (s *Source) readConfigured(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.configured = nil
+	s.configured, s.protection = nil, r.protection
 	for resource, configs := range r.set {
 		s.configured = append(s.configured, backup.Configured{Kind: resource.Kind, Name: resource.Name, Configs: configs})
 	}
@@ -129,6 +141,49 @@ func (s *Source) readConfigured(ctx context.Context) error {
 		s.noteUsers(ctx)
 	}
 	return nil
+}
+
+// missingACLs returns an error that names the ACLs for the denied requests of readConfigured.
+func missingACLs(denials []error) error {
+	var on, resources []string
+	all := errors.Join(denials...)
+	if errors.Is(all, kerr.ClusterAuthorizationFailed) {
+		on, resources = append(on, "the cluster"), append(resources, "cluster")
+	}
+	if errors.Is(all, kerr.GroupAuthorizationFailed) {
+		on, resources = append(on, "all groups"), append(resources, "'group:*'")
+	}
+	return fmt.Errorf("backup requires the describe-configs ACL on %s (leat acl allow USER describe-configs %s): %w",
+		strings.Join(on, " and "), strings.Join(resources, " "), denials[0])
+}
+
+// protection is how the source keeps its data private.
+type protection struct {
+	authentication access.Authentication
+	encrypted      bool
+}
+
+// readProtection returns the strongest protection of the brokers.
+func (s *Source) readProtection(ctx context.Context) (p protection, _ error) {
+	for _, node := range s.Brokers() {
+		values, err := admin.OwnProperties(ctx, s.client, node, properties.Authentication, properties.Encrypted, "listeners")
+		if err != nil {
+			return p, fmt.Errorf("broker %d: %w", node, err)
+		}
+		var a access.Authentication
+		if text, ok := values[properties.Authentication]; ok {
+			if err := json.Unmarshal([]byte(text), &a); err != nil {
+				return p, fmt.Errorf("broker %d: %s: %w", node, properties.Authentication, err)
+			}
+		} else if strings.Contains(values["listeners"], "SASL_") { // Kafka, or an earlier release
+			a.Mode = access.AuthAccess
+		}
+		if a.Outranks(p.authentication) || p.authentication.Mode == "" {
+			p.authentication = a
+		}
+		p.encrypted = p.encrypted || values[properties.Encrypted] == "true"
+	}
+	return p, nil
 }
 
 // withQueueTopics returns the configs with the topics that queues remember. DescribeConfigs hides those, so they are
@@ -251,7 +306,7 @@ func (s *Source) groupNames(ctx context.Context) ([]string, error) {
 			}
 		}
 	}
-	if err != nil && !denied(err) && !s.lacks(ctx, kmsg.ListConfigResources, err) {
+	if err != nil && !denied(err) && !s.lacks(ctx, kmsg.ListConfigResources, err) { // readProtection needs the same ACL
 		return nil, err
 	}
 	slices.Sort(names)
@@ -282,8 +337,6 @@ func (s *Source) addGroups(ctx context.Context, set configuredSet) error {
 	var leftOut []error
 	for _, r := range resp.Resources {
 		switch err := admin.Annotate(kerr.ErrorForCode(r.ErrorCode), wire.String(r.ErrorMessage), "group %q", r.ResourceName); {
-		case denied(err):
-			leftOut = append(leftOut, err)
 		case errors.Is(err, kerr.InvalidRequest): // groups have no configs before Kafka 4
 			leftOut = append(leftOut, unsupported([]error{err}))
 		case err != nil:

@@ -52,7 +52,6 @@ type Source struct {
 	o                 Options
 	client            *kgo.Client
 	adm               *kadm.Client
-	marksDenied       atomic.Bool // the user may not read the marks of updates
 	leftOut, warnings []string
 	queues            *backup.Queues
 	queuesHidden      atomic.Bool // a broker does not expose queue state
@@ -62,6 +61,7 @@ type Source struct {
 	configured []backup.Configured
 	groups     []string // the queues that existed then; configs are read again if they change
 	defaults   engine.Defaults
+	protection protection
 
 	mu      sync.Mutex
 	nodes   []int32
@@ -105,6 +105,7 @@ func (s *Source) Contents(ctx context.Context) (*backup.Contents, error) {
 	}
 	s.read = true
 	all.Configured, all.Defaults, all.Queues = s.withQueueTopics(), s.defaults, s.queues
+	all.Authentication, all.Encrypted = s.protection.authentication, s.protection.encrypted
 	return all, nil
 }
 
@@ -175,7 +176,11 @@ func (s *Source) Hold(ctx context.Context, on bool) error {
 			return admin.SetNodeError(node, resp)
 		})
 	}
-	return all.Wait()
+	err := all.Wait()
+	if denied(err) {
+		return fmt.Errorf("%w: %w", backup.ErrHoldDenied, err)
+	}
+	return err
 }
 
 // setLeaders records the partition leaders of a topic.
@@ -423,28 +428,19 @@ func (s *Source) hiddenQueues(ctx context.Context) error {
 	return unsupported([]error{fmt.Errorf("the brokers do not expose which records are acknowledged in %s", strings.Join(names, ", "))})
 }
 
-// marks returns the marks of the leaders. It adds a warning if the user is not authorized to read them.
+// marks returns the marks of the leaders.
 func (s *Source) marks(ctx context.Context, topics []*backup.Topic) backup.Marks {
-	const none = "none" // the mark of a broker that has or reveals no updates outside Kafka transactions
-	warned := s.marksDenied.Load()
-	marks := backup.ReadMarks(ctx, topics, s.leader, func(ctx context.Context, node int32) (string, error) {
+	const none = "none" // the mark of a broker that has no updates outside Kafka transactions
+	return backup.ReadMarks(ctx, topics, s.leader, func(ctx context.Context, node int32) (string, error) {
 		if node < 0 {
 			return "", kerr.LeaderNotAvailable
 		}
 		mark, err := admin.OwnProperty(ctx, s.client, node, properties.LastUpdate)
-		switch {
-		case errors.Is(err, kerr.ClusterAuthorizationFailed):
-			s.marksDenied.Store(true)
-		case !errors.Is(err, errors.ErrUnsupported):
-			return mark, err
+		if errors.Is(err, errors.ErrUnsupported) {
+			return none, nil
 		}
-		return none, nil
+		return mark, err
 	})
-	if s.marksDenied.Load() && !warned {
-		s.warnings = append(s.warnings, "concurrent Log.Update or Log.Process transactions may be backed up partially: a consistent backup "+
-			"requires the describe-configs ACL on the cluster")
-	}
-	return marks
 }
 
 // retry calls try until it succeeds, fails permanently, or Options.Timeout has passed.

@@ -37,6 +37,9 @@ func (l *Listener) Serve(ctx context.Context, opts ...leat.KafkaOption) error {
 	return l.log.ServeKafka(ctx, l, append([]leat.KafkaOption{leat.WithKafkaAdvertised(Addr)}, opts...)...)
 }
 
+// InProcess implements clientauth.InProcess.
+func (*Listener) InProcess() {}
+
 // Sent returns the bytes that the listener has sent to its clients.
 func (l *Listener) Sent() int64 { return l.sent.Load() }
 

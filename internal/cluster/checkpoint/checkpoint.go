@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
@@ -108,6 +109,7 @@ func (s source) Contents(ctx context.Context) (*backup.Contents, error) {
 	}
 	img := s.core.Machine.Image()
 	all.Cluster, all.Queues, all.Defaults = img.ClusterID(), s.queues, s.core.Host.Defaults()
+	all.Authentication = access.ClusterRequirement(img.ConfigSet())
 	// Node configs and the inter-node secret do not belong in the copy.
 	for _, kind := range []raftmeta.ResourceKind{raftmeta.ResourceGroup, raftmeta.ResourceUser, raftmeta.ResourceRules, raftmeta.ResourceQuota} {
 		for r := range img.AllConfigured(kind) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"strconv"
 	"sync"
 	"time"
 
@@ -16,7 +15,7 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// Declarations keeps the Authentication of the cluster's nodes in the metadata.
+// Declarations keeps the access.Authentication of the cluster's nodes in the metadata.
 type Declarations struct {
 	core  *core.Core
 	tasks core.Tasks
@@ -30,87 +29,31 @@ func NewDeclarations(c *core.Core) *Declarations {
 // Wait waits for the goroutines of ds, which end once the core is canceled.
 func (ds *Declarations) Wait() { ds.tasks.Wait() }
 
-// AuthMode is the client authentication that a node's own configuration requires. The values are
-// stored.
-type AuthMode string
-
-// The modes, from the weakest to the strongest.
-const (
-	AuthNone        AuthMode = "none"
-	AuthCertificate AuthMode = "certificate" // TLS requires a client certificate
-	AuthAccess      AuthMode = "access"      // clients authenticate, and ACLs apply
-)
-
-func (m AuthMode) strength() int {
-	switch m {
-	case "", AuthNone:
-		return 0
-	case AuthCertificate:
-		return 1
-	}
-	return 2 // includes modes of later builds
-}
-
-// Authentication is a node's declaration in the metadata. The strongest declaration applies to the
-// whole cluster. Until it is withdrawn, a declaration survives the node's removal and a restart
-// with a weaker configuration.
-//
-// Each is stored as the configs of one ResourceNodes resource, which every build with MetadataV2
-// stores and older builds do not read.
-type Authentication struct {
-	Node base.NodeID
-	// Listener names an additional listener, and limits the declaration to listeners of that name.
-	Listener string
-	Mode     AuthMode
-	// Policy is what other nodes need to enforce the same AuthAccess; empty if they cannot.
-	Policy string
-	// epoch is the node's broker epoch at the declaration; 0 if another node declared on its
-	// behalf.
-	epoch raftmeta.RaftIndex
-}
-
-const authenticationPrefix = "authentication/"
-
-func authenticationResource(node base.NodeID, listener string) raftmeta.Resource {
-	name := authenticationPrefix + strconv.FormatUint(uint64(node), 10)
-	if listener != "" {
-		name += "/" + listener
-	}
-	return raftmeta.Resource{Kind: raftmeta.ResourceNodes, Name: name}
-}
-
-func (a Authentication) configs() map[string]string {
-	return map[string]string{"mode": string(a.Mode), "policy": a.Policy, "epoch": strconv.FormatUint(uint64(a.epoch), 10)}
-}
-
 // declaration returns a node's declaration. Mode is empty if there is none.
-func declaration(img *raftmeta.Image, node base.NodeID, listener string) Authentication {
-	set := img.Configured(authenticationResource(node, listener))
-	if set == nil {
-		return Authentication{Node: node, Listener: listener}
-	}
-	epoch, _ := strconv.ParseUint(set.Configs["epoch"], 10, 64) // written by configs
-	return Authentication{Node: node, Listener: listener, Mode: AuthMode(set.Configs["mode"]), Policy: set.Configs["policy"], epoch: raftmeta.RaftIndex(epoch)}
+func declaration(img *raftmeta.Image, node base.NodeID, listener string) access.Authentication {
+	return access.Declaration(img.ConfigSet(), node, listener)
 }
 
 // Required returns the strongest declaration that applies to a listener; "" is the main
 // one. In a tie, a declaration for the listener itself wins, and then the most recent.
-func (ds *Declarations) Required(listener string) Authentication {
+func (ds *Declarations) Required(listener string) access.Authentication {
 	img := ds.core.Machine.Image()
 	required := strongestDeclaration(img, "")
 	if listener != "" {
-		if own := strongestDeclaration(img, listener); own.Mode.strength() >= required.Mode.strength() {
+		if own := strongestDeclaration(img, listener); own.Mode.Strength() >= required.Mode.Strength() {
 			return own
 		}
 	}
 	return required
 }
 
-func strongestDeclaration(img *raftmeta.Image, listener string) Authentication {
-	best := Authentication{Mode: AuthNone}
+func strongestDeclaration(img *raftmeta.Image, listener string) access.Authentication {
+	best := access.Authentication{Mode: access.AuthNone}
+	if founding := declaration(img, 0, listener); founding.Outranks(best) {
+		best = founding
+	}
 	consider := func(b *raftmeta.Broker) bool {
-		a := declaration(img, b.ID, listener)
-		if by := a.Mode.strength() - best.Mode.strength(); by > 0 || by == 0 && a.Mode.strength() > 0 && a.epoch > best.epoch {
+		if a := declaration(img, b.ID, listener); a.Outranks(best) {
 			best = a
 		}
 		return true
@@ -122,15 +65,22 @@ func strongestDeclaration(img *raftmeta.Image, listener string) Authentication {
 
 // Declare records what this node's configuration requires, and keeps the declarations
 // complete until the node closes. With withdraw, it replaces a stronger declaration of this node
-// and drops those of removed nodes. When it returns nil, Required accounts for every
+// and drops those of removed nodes and of the data that founded the cluster. When it returns nil, Required accounts for every
 // live node. It is called once for each listener, before Listeners.Serve.
-func (ds *Declarations) Declare(ctx context.Context, own Authentication, withdraw bool) error {
+func (ds *Declarations) Declare(ctx context.Context, own access.Authentication, withdraw bool) error {
 	own.Node = ds.core.Self
 	if withdraw {
+		absent := []base.NodeID{0}
 		for b := range ds.core.Machine.Image().RemovedBrokers() {
-			err := ds.core.Configs.AlterConfigured(ctx, authenticationResource(b.ID, own.Listener), func(map[string]string) (map[string]string, error) { return nil, nil })
+			absent = append(absent, b.ID)
+		}
+		for _, id := range absent {
+			if declaration(ds.core.Machine.Image(), id, own.Listener).Mode.Strength() == 0 {
+				continue
+			}
+			err := ds.core.Configs.AlterConfigured(ctx, access.AuthenticationResource(id, own.Listener), func(map[string]string) (map[string]string, error) { return nil, nil })
 			if err != nil {
-				return fmt.Errorf("leat: node %d: withdrawing the authentication of removed node %d: %w", ds.core.Self, b.ID, err)
+				return fmt.Errorf("leat: node %d: withdrawing the authentication of removed node %d: %w", ds.core.Self, id, err)
 			}
 		}
 	}
@@ -149,7 +99,7 @@ func (ds *Declarations) Declare(ctx context.Context, own Authentication, withdra
 type declarer struct {
 	core         *core.Core
 	declarations *Declarations
-	own          Authentication
+	own          access.Authentication
 	withdraw     bool
 	// open holds the broker epochs at which undeclared nodes were found to require no
 	// authentication.
@@ -165,14 +115,14 @@ func (d *declarer) run(ctx context.Context, follow bool) error {
 		err := d.step(ctx)
 		if err != nil {
 			if ctx.Err() == nil {
-				d.core.Faults.Begin(slog.LevelWarn, authenticationPrefix, "", err, "leat: cannot determine yet whether the cluster requires authentication; retrying")
+				d.core.Faults.Begin(slog.LevelWarn, access.AuthenticationPrefix, "", err, "leat: cannot determine yet whether the cluster requires authentication; retrying")
 			}
 			if ended := retry.Wait(ctx, nil); ended != nil {
 				return fmt.Errorf("%w (last attempt: %v)", ended, err)
 			}
 			continue
 		}
-		d.core.Faults.End(authenticationPrefix)
+		d.core.Faults.End(access.AuthenticationPrefix)
 		retry.Reset()
 		if !follow {
 			return nil
@@ -188,12 +138,12 @@ func (d *declarer) step(ctx context.Context) error {
 	// Every build needs the secret for SASL. An open cluster with stored users also has it.
 	secret := access.Secret(d.core.Configs) != ""
 	stored := declaration(img, d.core.Self, d.own.Listener)
-	d.own.epoch = raftmeta.RaftIndex(d.core.Epoch())
-	due := stored.epoch < d.own.epoch && (d.withdraw || d.own.Mode.strength() >= stored.Mode.strength())
+	d.own.Epoch = raftmeta.RaftIndex(d.core.Epoch())
+	due := stored.Epoch < d.own.Epoch && (d.withdraw || d.own.Mode.Strength() >= stored.Mode.Strength())
 	// AuthNone only saves other nodes from probing this node, which may be waiting for them.
-	due = due && (secret || d.own.Mode != AuthNone || stored.Mode != "")
+	due = due && (secret || d.own.Mode != access.AuthNone || stored.Mode != "")
 	if _, tooOld := raftmeta.PlanVersion(img, raftmeta.MetadataV2); due && tooOld == nil {
-		if err := d.core.Configs.AlterConfigured(ctx, authenticationResource(d.core.Self, d.own.Listener), func(map[string]string) (map[string]string, error) { return d.own.configs(), nil }); err != nil {
+		if err := d.core.Configs.AlterConfigured(ctx, access.AuthenticationResource(d.core.Self, d.own.Listener), func(map[string]string) (map[string]string, error) { return d.own.Configs(), nil }); err != nil {
 			return err
 		}
 	}
@@ -201,10 +151,10 @@ func (d *declarer) step(ctx context.Context) error {
 		return nil
 	}
 	for b := range img.Brokers() {
-		if d.declarations.Required("").Mode.strength() >= AuthAccess.strength() {
+		if d.declarations.Required("").Mode.Strength() >= access.AuthAccess.Strength() {
 			break
 		}
-		if b.ID != d.core.Self && !b.Fenced && d.open[b.ID] != b.Epoch && declaration(img, b.ID, "").epoch < b.Epoch {
+		if b.ID != d.core.Self && !b.Fenced && d.open[b.ID] != b.Epoch && declaration(img, b.ID, "").Epoch < b.Epoch {
 			if err := d.probe(ctx, b); err != nil {
 				return fmt.Errorf("node %d at %s: %w", b.ID, b.ClientAddr, err)
 			}
@@ -219,7 +169,7 @@ func (d *declarer) probe(ctx context.Context, b *raftmeta.Broker) error {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	defer cancel()
-	declared := func() bool { return declaration(d.core.Machine.Image(), b.ID, "").epoch >= b.Epoch }
+	declared := func() bool { return declaration(d.core.Machine.Image(), b.ID, "").Epoch >= b.Epoch }
 	watcher.Go(func() { // a starting node declares itself before it responds
 		for changed := d.core.Configs.ConfigsChanged(); !declared(); changed = d.core.Configs.ConfigsChanged() {
 			select {
@@ -246,10 +196,10 @@ func (d *declarer) ask(ctx context.Context, b *raftmeta.Broker, declared func() 
 		d.open[b.ID] = b.Epoch
 		return nil
 	}
-	return d.core.Configs.AlterConfigured(ctx, authenticationResource(b.ID, ""), func(now map[string]string) (map[string]string, error) {
+	return d.core.Configs.AlterConfigured(ctx, access.AuthenticationResource(b.ID, ""), func(now map[string]string) (map[string]string, error) {
 		if declared() {
 			return now, nil
 		}
-		return Authentication{Mode: AuthAccess}.configs(), nil
+		return access.Authentication{Mode: access.AuthAccess}.Configs(), nil
 	})
 }

@@ -3,6 +3,7 @@ package unattended
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"net"
@@ -68,7 +69,7 @@ func (m *machines) configure(id int, cfg *leat.Config) {
 	*cfg = leat.Config{Dir: "/leat", Clock: m.clock, Logger: m.logger(), Machine: machine}
 	m.clients[id-1] = m.bucket.Client()
 	m.clients[id-1].SetFault(m.fault)
-	cfg.Remote = &leat.RemoteConfig{Bucket: m.clients[id-1]}
+	cfg.Remote = &leat.RemoteConfig{Bucket: m.clients[id-1], Name: fmt.Sprint("machine-", id)} // a new disk restores without an operator
 	if len(m.disks) > 1 {
 		cfg.Cluster = new(leat.ClusterConfig)
 	}

@@ -50,6 +50,10 @@ const (
 	Remote = "leat.node.remote"
 	// Policy has the stored deletion policy, as a JSON object.
 	Policy = "leat.node.policy"
+	// Authentication has the stored requirement that clients authenticate, as a JSON object.
+	Authentication = "leat.node.authentication"
+	// Encrypted is true if the node's directory is encrypted.
+	Encrypted = "leat.node.encrypted"
 	// ShardBytes has the ShardInfo.Bytes of the node's data shards, as a JSON object keyed by shard.
 	ShardBytes = "leat.node.shard.bytes"
 	// MetadataVoters has the nodes that vote on the metadata, as a JSON list.
@@ -146,6 +150,8 @@ var nodeDocs = index(append(settingDocs(), []Property{
 	used(RaftAddress, String, "", "The address at which other nodes reach this node."),
 	used(Remote, String, "", "The state of the node's continuous backup and tiered storage. A node without a bucket lacks this property."),
 	used(NodeShards, Int, "", "The number of shards (Raft groups of partitions) with a replica on the node."),
+	used(Authentication, String, "", "The stored requirement that clients authenticate, which backups keep."),
+	used(Encrypted, Boolean, "", "Whether the node's directory is encrypted."),
 	used(ShardBytes, String, "", "The size of each shard with a replica on the node, or -1 if it is unknown."),
 	used(Alerts, String, "", "The node's current faults: losses that are being repaired or that need an operator."),
 	used(Transfers, String, "", "The progress of the replica transfers that the node sends and receives."),

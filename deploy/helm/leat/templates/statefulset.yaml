@@ -102,6 +102,9 @@ spec:
               value: {{ quote .Values.auth.admin }}
             - name: LEAT_ADMIN_PASSWORD_FILE
               value: /etc/leat/auth/password
+            {{- else }}
+            - name: LEAT_NO_AUTHENTICATION
+              value: "true"
             {{- end }}
             {{- if $bucket.url }}
             - name: LEAT_BUCKET

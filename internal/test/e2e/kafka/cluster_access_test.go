@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -215,32 +214,4 @@ func TestClusterAuthenticationCertificatesWithdrawn(t *testing.T) {
 	require.True(t, inherits)
 	require.Eventually(t, func() bool { return count("although other nodes still require one") > 0 }, time.Minute, 10*time.Millisecond)
 	require.Zero(t, count("until this node is restarted"))
-}
-
-func TestUnenforcedAccessIsLoggedOnce(t *testing.T) {
-	t.Parallel()
-	logger, count := fileLogger(t)
-	log, err := leat.Open(kafkatest.Context(t), leat.Config{Dir: t.TempDir(), Logger: logger})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, log.Close()) }()
-	for i, tt := range []struct {
-		option   leat.KafkaOption
-		warnings int
-	}{{nil, 0}, {leat.WithKafkaAccess(rootAccess), 0}, {nil, 1}, {nil, 1}} {
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(t, err)
-		ctx, cancel := context.WithCancel(kafkatest.Context(t))
-		require.NoError(t, log.ServeKafka(ctx, cancelOnAccept{ln, cancel}, tt.option))
-		require.Equal(t, tt.warnings, count("does not enforce them"), i)
-	}
-}
-
-type cancelOnAccept struct {
-	net.Listener
-	cancel context.CancelFunc
-}
-
-func (l cancelOnAccept) Accept() (net.Conn, error) {
-	l.cancel()
-	return l.Listener.Accept()
 }

@@ -74,7 +74,7 @@ func ping(t *testing.T, addr string, m ...kgosasl.Mechanism) error {
 
 func TestAuthenticationWithPassword(t *testing.T) {
 	log := leattest.New(t)
-	open := leattest.ServeKafka(t, log)
+	open := leattest.ServeKafka(t, log, leat.WithKafkaNoAuthentication())
 	addr := leattest.ServeKafka(t, log, withAccess(access.Policy{}))
 	for name, m := range logins("alice", "wonder") {
 		require.ErrorIs(t, ping(t, addr, m), kerr.SaslAuthenticationFailed, "%s, without users", name)
@@ -110,7 +110,7 @@ func TestAuthenticationWithPassword(t *testing.T) {
 // password.
 func TestLastPassword(t *testing.T) {
 	log := leattest.New(t)
-	open := leattest.ServeKafka(t, log)
+	open := leattest.ServeKafka(t, log, leat.WithKafkaNoAuthentication())
 	addr := leattest.ServeKafka(t, log, withAccess(access.Policy{}))
 	last := ""
 	for _, change := range []struct {
@@ -129,7 +129,7 @@ func TestLastPassword(t *testing.T) {
 // Fixed users and application callbacks replace the stored users.
 func TestAuthenticationByCallback(t *testing.T) {
 	log := leattest.New(t)
-	store(t, leattest.ServeKafka(t, log), "alice", "wonder", kadm.ScramSha256)
+	store(t, leattest.ServeKafka(t, log, leat.WithKafkaNoAuthentication()), "alice", "wonder", kadm.ScramSha256)
 	keys := make(access.UserKeys)
 	for _, m := range []string{sasl.ScramSHA256, sasl.ScramSHA512} {
 		k, err := sasl.NewKeys(m, "builder")
@@ -242,7 +242,7 @@ const plainAlice = "\x00alice\x00wonder"
 func served(t *testing.T, p access.Policy, options ...leattest.Option) (addr, open string) {
 	t.Helper()
 	log := leattest.New(t, options...)
-	open = leattest.ServeKafka(t, log)
+	open = leattest.ServeKafka(t, log, leat.WithKafkaNoAuthentication())
 	store(t, open, "alice", "wonder", kadm.ScramSha256)
 	return leattest.ServeKafka(t, log, withAccess(p)), open
 }
@@ -413,7 +413,7 @@ func TestSession(t *testing.T) {
 func TestClientReauthenticates(t *testing.T) {
 	clock := leattest.NewClock(time.Now())
 	log := leattest.New(t, leattest.WithClock(clock))
-	store(t, leattest.ServeKafka(t, log), "alice", "wonder", kadm.ScramSha256)
+	store(t, leattest.ServeKafka(t, log, leat.WithKafkaNoAuthentication()), "alice", "wonder", kadm.ScramSha256)
 	addr := leattest.ServeKafka(t, log, withAccess(access.Policy{Session: time.Second})) // so short that each request re-authenticates
 	var logins atomic.Int32
 	c := kafkatest.Client(t, addr, kgo.SASL(plain.Plain(func(context.Context) (plain.Auth, error) {
@@ -454,7 +454,7 @@ func TestChangedUserIsDisconnected(t *testing.T) {
 
 func TestAuthenticationWithCertificate(t *testing.T) {
 	log := leattest.New(t)
-	store(t, leattest.ServeKafka(t, log), "alice", "wonder", kadm.ScramSha256)
+	store(t, leattest.ServeKafka(t, log, leat.WithKafkaNoAuthentication()), "alice", "wonder", kadm.ScramSha256)
 	authority, untrustedCA := certtest.New(t), certtest.New(t)
 	cert, _, _ := authority.Sign(t)
 	serve := func(auth tls.ClientAuthType, p access.Policy) string {

@@ -32,7 +32,7 @@ func allow(t *testing.T, admin *kadm.Client, b *kadm.ACLBuilder) {
 // consumer group work, and can access nothing else.
 func TestACLsForProducerAndConsumer(t *testing.T) {
 	log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) { c.AutoCreateTopics = true }))
-	open := leattest.ServeKafka(t, log)
+	open := leattest.ServeKafka(t, log, leat.WithKafkaNoAuthentication())
 	for _, user := range []string{"ann", "bob", "root"} {
 		store(t, open, user, user, kadm.ScramSha256)
 	}
@@ -89,7 +89,7 @@ func TestPatternSubscriptionMatchesInternalTopics(t *testing.T) {
 	_, err := log.CreateTopic(ctx, "orders", leat.TopicConfig{})
 	require.NoError(t, err)
 	// Looking up a coordinator creates the internal topic.
-	admin := kadm.NewClient(kafkatest.Client(t, leattest.ServeKafka(t, log)))
+	admin := kadm.NewClient(kafkatest.Client(t, leattest.ServeKafka(t, log, leat.WithKafkaNoAuthentication())))
 	require.NoError(t, admin.FindGroupCoordinators(ctx, "g").Error())
 	topics, err := admin.ListTopicsWithInternal(ctx)
 	require.NoError(t, err)
@@ -109,7 +109,7 @@ func TestPatternSubscriptionMatchesInternalTopics(t *testing.T) {
 		option leat.KafkaOption
 		want   []string
 	}{
-		"open": {nil, both}, "wildcard": {allowing("topic:*"), both}, "prefix": {allowing("topic:o*"), regular}, "callback": {callback, regular},
+		"open": {leat.WithKafkaNoAuthentication(), both}, "wildcard": {allowing("topic:*"), both}, "prefix": {allowing("topic:o*"), regular}, "callback": {callback, regular},
 	} {
 		client := kafkatest.Client(t, leattest.ServeKafka(t, log, tt.option))
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()

@@ -131,7 +131,7 @@ func newThrottled(t *testing.T, key string, limit float64, opts ...leat.KafkaOpt
 	log := leattest.New(t, leattest.WithClock(clock))
 	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
 	require.NoError(t, err)
-	require.NoError(t, setQuota(t, kadm.NewClient(kafkatest.Client(t, leattest.ServeKafka(t, log))), quotaEntity("client-id", "*"), key, limit))
+	require.NoError(t, setQuota(t, kadm.NewClient(kafkatest.Client(t, leattest.ServeKafka(t, log, leat.WithKafkaNoAuthentication()))), quotaEntity("client-id", "*"), key, limit))
 	c := &throttled{t: t, clock: clock, log: log, addr: leattest.ServeKafka(t, log, opts...)}
 	if opts == nil {
 		c.Conn = kafkatest.Dial(t, c.addr)
