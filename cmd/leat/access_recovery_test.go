@@ -84,6 +84,7 @@ func TestClusterBackupIncludesUsers(t *testing.T) {
 	}
 	mustLeat(t, "b0b", as("root", "r00t", "user", "set", "bob")...)
 	mustLeat(t, "", as("root", "r00t", "acl", "allow", "bob", "describe", "cluster")...)
+	mustLeat(t, "", as("root", "r00t", "acl", "allow", "bob", "describe-configs", "cluster")...)
 	require.Contains(t, failLeat(t, exitFailed, as("bob", "b0b", "cluster", "backup", dir, "--users")...), "requires the alter ACL on the cluster")
 	require.Empty(t, parse[backupResult](t, mustLeat(t, "", as("root", "r00t", "cluster", "backup", dir, "--users", "--json")...)).LeftOut)
 	requirePrivate := func() {

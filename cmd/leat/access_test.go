@@ -76,7 +76,7 @@ func TestAccess(t *testing.T) {
 func TestACLCommandsWithoutAuthorizer(t *testing.T) {
 	t.Parallel()
 	log := newLog(t)
-	open := []string{"--brokers", leattest.ServeKafka(t, log)}
+	open := []string{"--brokers", leattest.ServeKafka(t, log, leat.WithKafkaNoAuthentication())}
 	secured := []string{"--brokers", leattest.ServeKafka(t, log, leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "r00t"}})),
 		"--user", "root", "--password-file", passwordFile(t, "r00t")}
 	for _, line := range []string{"acl allow shop read topic:a", "acl deny shop write topic:a", "acl list", "acl explain shop read topic:a", "acl delete shop write topic:a"} {

@@ -102,7 +102,7 @@ func TestClusterBackupWithFaultyResponses(t *testing.T) {
 	_, err = backUpTo(t, fsys, clean.Addr(), time.Minute)
 	require.NoError(t, err)
 	want := backupContents(t, fsys)
-	require.Len(t, want, 1+6+3+5) // defaults, configured resources, topics, partitions
+	require.Len(t, want, 1+7+3+5) // defaults, configured resources, topics, partitions
 
 	faults := clean.Faults()
 	for _, f := range clean.Faults() {

@@ -323,6 +323,9 @@ func TestClusterBackupOfQueuesRequiresACLs(t *testing.T) {
 	allow("read", "topic:*")
 	require.Contains(t, failLeat(t, exitFailed, args...), "leat acl allow USER read 'group:*'")
 	allow("read", "group:q")
+	allow("describe-configs", "cluster")
+	require.Contains(t, failLeat(t, exitFailed, args...), "leat acl allow USER describe-configs 'group:*'")
+	allow("describe-configs", "group:q")
 	require.Contains(t, mustLeat(t, "", args...), "queues: 1\n")
 }
 

@@ -47,9 +47,7 @@ func TestClusterBackupRequiresACLs(t *testing.T) {
 	for _, operation := range []string{"read", "describe-configs"} {
 		run("", "acl", "allow", "bob", operation, "topic:*")
 	}
-	warnings := parse[backupResult](t, mustLeat(t, "", append(backup, "--json")...)).Warnings
-	require.Len(t, warnings, 1)
-	require.Contains(t, warnings[0], "describe-configs ACL on the cluster")
+	require.Contains(t, failLeat(t, exitFailed, backup...), "describe-configs ACL on the cluster")
 	run("", "acl", "allow", "bob", "describe-configs", "cluster")
 	require.Empty(t, parse[backupResult](t, mustLeat(t, "", append(backup, "--json")...)).Warnings)
 

@@ -164,7 +164,7 @@ func TestClusterBackupHasSchedulesOrFails(t *testing.T) {
 	root := target{addr, []string{"--user", "root", "--password-file", passwordFile(t, "r00t")}}
 	root.must(t, "", "topic create t")
 	root.must(t, "", "queue schedule set s -t t --every 1000h")
-	for _, acl := range []string{"read topic:*", "describe-configs topic:*", "describe cluster"} {
+	for _, acl := range []string{"read topic:*", "describe-configs topic:*", "describe cluster", "describe-configs cluster"} {
 		root.must(t, "", "acl allow ANONYMOUS "+acl)
 	}
 	dir := filepath.Join(t.TempDir(), "copy")

@@ -57,7 +57,7 @@ listener.name.outside.ssl.keystore.location=replaced.pem
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p, r := startServe(t, append(args(), "--in-memory")...)
+			p, r := startServe(t, append(args(), "--in-memory", "--no-authentication")...)
 			require.Len(t, r.Listeners, 1)
 			outside := r.Listeners[0]
 			require.Equal(t, readyListener{"outside", outside.Listen, "outside.invalid:19092"}, outside)
@@ -195,7 +195,7 @@ func TestPropertiesOfEarlierReleaseKeepTheirListener(t *testing.T) {
 		require.Contains(t, strings.Join(c.notes, "\n"), tt.note, tt)
 		require.Equal(t, tt.note == "", len(c.notes) == 0, "%v: %v", tt, c.notes)
 	}
-	r := leatIn(t, testContext(t), "", "serve", "--check", "--in-memory", "--config", tempFile(t, "server.properties", ssl))
+	r := leatIn(t, testContext(t), "", "serve", "--check", "--in-memory", "--no-authentication", "--config", tempFile(t, "server.properties", ssl))
 	require.Zero(t, r.status, r.stderr)
 	require.Contains(t, r.stderr, weaker)
 }
