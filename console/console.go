@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/inprocess"
+	"github.com/leatlog/leat/internal/base/statelog"
 )
 
 const (
@@ -54,7 +55,7 @@ func Login(listener ...leat.KafkaOption) Option {
 	return func(c *Console) { c.logins, c.listener = newLogins(), listener }
 }
 
-// WithLogger sets the logger. By default nothing is logged.
+// WithLogger sets the logger. By default, warnings and errors go to [slog.Default].
 func WithLogger(l *slog.Logger) Option {
 	return func(c *Console) {
 		if l != nil {
@@ -127,7 +128,7 @@ func Connect(client []kgo.Opt, opts ...Option) (*Console, error) {
 }
 
 func newConsole(log *leat.Log, memory *inprocess.Listener, client []kgo.Opt, opts []Option) (*Console, error) {
-	c := &Console{log: log, memory: memory, options: slices.Clone(client), logger: slog.New(slog.DiscardHandler), secret: []byte(rand.Text()), readers: make(chan struct{}, readersMax), large: make(chan struct{}, largeBatchesMax), pages: new(pages), servers: new(shutdowns)}
+	c := &Console{log: log, memory: memory, options: slices.Clone(client), logger: statelog.OrDefault(nil), secret: []byte(rand.Text()), readers: make(chan struct{}, readersMax), large: make(chan struct{}, largeBatchesMax), pages: new(pages), servers: new(shutdowns)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	for _, o := range opts {
 		if o != nil {
