@@ -29,7 +29,24 @@ func (c *conn) authorizeShareSubscription(ctx context.Context, group string, top
 	if err := c.authorizeSubscription(ctx, group, topics); err != nil || len(topics) == 0 || c.server.shares == nil {
 		return err
 	}
-	return cmp.Or(c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(topics), func(i int) string { return topics[i] })...)
+	if err := cmp.Or(c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(topics), func(i int) string { return topics[i] })...); err != nil {
+		return err
+	}
+	return c.authorizeNewQueue(ctx, group)
+}
+
+// authorizeNewQueue requires Write on a new queue's default dead letter topic, if that topic already exists. A client
+// that may only read could otherwise reject records into a topic that has other readers.
+func (c *conn) authorizeNewQueue(ctx context.Context, group string) error {
+	backend, ok := c.server.backend.(redriver)
+	if !ok || c.server.opts.Access == nil || !c.server.hasShareGroups() {
+		return nil
+	}
+	topic, err := backend.AdoptedDeadLetterTopic(ctx, group)
+	if err != nil || topic == "" {
+		return err
+	}
+	return c.authorize(ctx, access.OnTopic(kmsg.ACLOperationWrite, topic))
 }
 
 func shareGroupDescribe(ctx context.Context, c *conn, req *kmsg.ShareGroupDescribeRequest) kmsg.Response {
@@ -112,7 +129,11 @@ func describeShareGroupOffsets(ctx context.Context, c *conn, req *kmsg.DescribeS
 }
 
 func alterShareGroupOffsets(ctx context.Context, c *conn, req *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {
-	if err := c.authorize(ctx, access.OnGroup(kmsg.ACLOperationRead, req.GroupID)); err != nil {
+	err := c.authorize(ctx, access.OnGroup(kmsg.ACLOperationRead, req.GroupID))
+	if err == nil && len(req.Topics) > 0 {
+		err = c.authorizeNewQueue(ctx, req.GroupID)
+	}
+	if err != nil {
 		resp := kmsg.NewPtrAlterShareGroupOffsetsResponse()
 		resp.ErrorCode, resp.ErrorMessage = c.describe(err)
 		return resp

@@ -77,6 +77,14 @@ func (b *backend) CreatesDeadLetterTopic(group, topic string) bool {
 	return b.o.DeadLetters.CreatesTopic(group, topic)
 }
 
+func (b *backend) AdoptedDeadLetterTopic(ctx context.Context, group string) (string, error) {
+	if b.o.Admin.Catalog.Topic(queueadmin.DefaultDeadLetterTopic(group)) == nil {
+		return "", nil
+	}
+	_, defaults, err := b.o.Queues.Settings(ctx, group)
+	return defaults[properties.DeadLetterTopic], err
+}
+
 // deadLetters implements coordapi.Server.DeadLetters.
 func (b *backend) deadLetters(ctx context.Context, group string) (wire.DeadLetters, error) {
 	if err := queueadmin.Begin(ctx, b.o.Calls, b.o.Engine, group); err != nil {

@@ -54,6 +54,8 @@ type Redriver interface {
 	Redrive(ctx context.Context, group string, authorize func(from string, to []string) error) (int, error)
 	// CreatesDeadLetterTopic reports whether the group's first dead letter would create the topic.
 	CreatesDeadLetterTopic(group, topic string) bool
+	// AdoptedDeadLetterTopic returns the existing topic that the group would get by default if it were created now, or "".
+	AdoptedDeadLetterTopic(ctx context.Context, group string) (string, error)
 }
 
 // QueueOperator is a Backend that serves the requests of package queueapi. It calls authorize before it reads or changes

@@ -52,6 +52,18 @@ func TestShareGroupACLsOnTopics(t *testing.T) {
 		require.Zero(x, join("g"))
 		require.Zero(x, join("plain"))
 
+		// A new group must not adopt a topic that the client cannot write. A group that already has that topic stays open.
+		for _, name := range []string{"dlq.foreign", "dlq.plain"} {
+			_, err := x.log.CreateTopic(x.Context(), name, leat.TopicConfig{})
+			require.NoError(x, err)
+		}
+		deny(kmsg.ACLOperationWrite, "dlq.plain")
+		require.EqualValues(x, kafka.TopicAuthorizationFailed, join("foreign"))
+		reset := m.RoundTrip(&kmsg.AlterShareGroupOffsetsRequest{GroupID: "foreign", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+			{Topic: "t", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{}}}}})
+		require.EqualValues(x, kafka.TopicAuthorizationFailed, reset.(*kmsg.AlterShareGroupOffsetsResponse).ErrorCode)
+		require.Zero(x, join("plain"))
+
 		deny(kmsg.ACLOperationRead, "t")
 		require.EqualValues(x, kafka.TopicAuthorizationFailed, join("g"), "the group stops retention")
 		require.EqualValues(x, kafka.TopicAuthorizationFailed, join("new"), "so would a new group")
