@@ -69,6 +69,7 @@ func (s *Source) readConfigured(ctx context.Context) error {
 		set              configuredSet
 		offsetsRetention int64
 		policy           map[string]string
+		retentionChosen  bool
 		protection       protection
 		leftOut          []string
 	}
@@ -87,6 +88,10 @@ func (s *Source) readConfigured(ctx context.Context) error {
 			{"quotas", kmsg.DescribeClientQuotas, func() error { return s.addQuotas(ctx, cache) }},
 			{"authentication and encryption", kmsg.DescribeConfigs, func() (err error) {
 				r.protection, err = s.readProtection(ctx)
+				return err
+			}},
+			{"whether the default retention was chosen", kmsg.DescribeConfigs, func() (err error) {
+				r.retentionChosen, err = s.readRetentionChosen(ctx)
 				return err
 			}},
 			{"offsets.retention.minutes, so committed offsets expire only if the restored broker sets it", kmsg.DescribeConfigs, func() (err error) {
@@ -132,7 +137,7 @@ func (s *Source) readConfigured(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.configured, s.protection = nil, r.protection
+	s.configured, s.protection, s.defaults.RetentionChosen = nil, r.protection, r.retentionChosen
 	for resource, configs := range r.set {
 		s.configured = append(s.configured, backup.Configured{Kind: resource.Kind, Name: resource.Name, Configs: configs})
 	}

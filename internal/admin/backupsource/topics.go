@@ -1,6 +1,7 @@
 package backupsource
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -182,10 +183,7 @@ func (l *topicListing) backupTopics() (all []*backup.Topic) {
 var keepAll = map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
 
 // topicConfigs are the properties that a topic sets and those that it inherits from the broker.
-type topicConfigs struct {
-	own, inherited  map[string]string
-	retentionChosen bool // the broker's config sets the inherited retention.ms
-}
+type topicConfigs struct{ own, inherited map[string]string }
 
 // describe adds the configs to topics. It requests those of each topic once per backup.
 func (s *Source) describe(ctx context.Context, topics []*backup.Topic) error {
@@ -228,9 +226,6 @@ func (s *Source) readTopicConfigs(ctx context.Context, names []string) (map[stri
 				c.own[entry.Key] = entry.MaybeValue()
 			case backup.Inheritable(entry.Key) && entry.Value != nil:
 				c.inherited[entry.Key] = *entry.Value
-				if entry.Key == "retention.ms" {
-					c.retentionChosen = entry.Source != kmsg.ConfigSourceDefaultConfig
-				}
 			}
 		}
 		all[rc.Name] = c
@@ -262,7 +257,6 @@ func (c topicConfigs) value(name string) (string, bool) {
 // setConfigs sets t's own properties, and adds the inherited ones to the backup's defaults.
 func (s *Source) setConfigs(t *backup.Topic, c topicConfigs) {
 	t.Properties = c.own
-	s.defaults.RetentionChosen = s.defaults.RetentionChosen || c.retentionChosen
 	for name, value := range c.inherited {
 		if shared, ok := s.defaults.Topics[name]; !ok {
 			s.defaults.Topics[name] = value
@@ -286,6 +280,27 @@ func (s *Source) setConfigs(t *backup.Topic, c topicConfigs) {
 			return
 		}
 	}
+}
+
+// readRetentionChosen reports whether a broker's config sets the default retention. A topic's description does not tell:
+// Kafka shows retention.ms as a default even if log.retention.hours is set.
+func (s *Source) readRetentionChosen(ctx context.Context) (bool, error) {
+	for _, node := range s.Brokers() {
+		req := admin.DescribeNodesRequest([]string{"log.retention.ms", "log.retention.minutes", "log.retention.hours"}, node)
+		resp, err := req.RequestWith(ctx, s.client.Broker(int(node)))
+		if err != nil || len(resp.Resources) == 0 {
+			return false, fmt.Errorf("broker %d: %w", node, cmp.Or(err, admin.ErrNoResult))
+		}
+		if err := kerr.ErrorForCode(resp.Resources[0].ErrorCode); err != nil {
+			return false, fmt.Errorf("broker %d: %w", node, err)
+		}
+		for _, c := range resp.Resources[0].Configs {
+			if c.Value != nil && c.Source != kmsg.ConfigSourceDefaultConfig {
+				return true, nil
+			}
+		}
+	}
+	return false, nil
 }
 
 // readOffsetsRetention returns the largest offsets.retention.minutes of the brokers. It returns
