@@ -75,8 +75,9 @@ func compactionStamp(st *layout.PartitionState) []byte {
 }
 
 // loadTombstonesTo sets TombstonesFrom. Without a valid stored offset, compaction may have removed any
-// tombstone that it has seen.
-func (p *Partition) loadTombstonesTo(db pebble.Reader) error {
+// tombstone that it has seen. A partition from a cluster's backup was compacted elsewhere, so any of its
+// gaps may have been a tombstone.
+func (p *Partition) loadTombstonesTo(db pebble.Reader) (err error) {
 	st := &p.app.PartitionState
 	to := st.CompactedTo
 	if to > st.LogStart {
@@ -89,9 +90,11 @@ func (p *Partition) loadTombstonesTo(db pebble.Reader) error {
 		if stored := d.Offset(); valid && !d.Failed() {
 			to = stored
 		}
+	} else if records := st.RecordsTotal - st.RecordsRemoved; base.Offset(records) < st.Next-st.LogStart {
+		to, err = p.removedTo(db, st.LogStart, st.Next)
 	}
 	p.tombstonesTo.Store(int64(to))
-	return nil
+	return err
 }
 
 // readExisting reads the existing row for each candidate.

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -149,8 +150,9 @@ func (m *Member) CommitOffsets(ctx context.Context, offsets map[base.TopicPartit
 			m.mu.Unlock()
 			return consume.NotAssigned(tp)
 		}
-		list = append(list, coordinator.OffsetCommit{Topic: tp.Topic, ID: o.topicID, Partition: tp.Partition,
-			Offset: at.Offset, LeaderEpoch: at.LeaderEpoch, Metadata: at.Metadata})
+		commit := o.offsetCommit(Mark{at.Offset, at.LeaderEpoch})
+		commit.Metadata = cmp.Or(at.Metadata, commit.Metadata)
+		list = append(list, commit)
 	}
 	m.mu.Unlock()
 	ctx, done := m.whileOpen(ctx)

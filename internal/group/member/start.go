@@ -40,14 +40,13 @@ func (m *Member) takeOne(ctx context.Context, o *Partition, committed coordhost.
 	o.pinned = committed.Metadata != "" && !isOurs
 	if !cfg.CleanupPolicy.Compacts() || m.opts.Consumer.Reset != consume.ResetNone {
 		tombstonesFrom = consume.Unchecked
-	} else if !resumes || at <= logStart || committed.LeaderEpoch < 0 { // a reset has no epoch, and logStart may be stale
-		low, end, err := part.Bounds(ctx)
+	} else if !resumes || at <= logStart || committed.LeaderEpoch < 0 && !isOurs {
+		// The group starts here. An offset without an epoch comes from a reset, which accepts what is missing, as Seek does.
+		_, end, err := part.Bounds(ctx)
 		if err != nil {
 			return err
 		}
-		if !resumes || at <= low {
-			tombstonesFrom = compactedTo(part, end)
-		}
+		tombstonesFrom = compactedTo(part, end)
 	}
 	o.cursor, err = m.consumer.Assign(part, at)
 	if err != nil {
@@ -73,7 +72,7 @@ func (m *Member) startOf(o *Partition) consume.Start {
 // value left that the group could read. Only a local replica tells that offset, so the end stands in for it otherwise.
 func compactedTo(part *catalog.Partition, end base.Offset) base.Offset {
 	if local, err := part.Local(); err == nil {
-		return local.CompactedTo()
+		return max(local.CompactedTo(), local.TombstonesFrom())
 	}
 	return end
 }

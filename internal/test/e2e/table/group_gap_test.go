@@ -11,7 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // processKeys runs Process for topic t until it is idle, or has seen limit records.
@@ -197,5 +201,53 @@ func TestGroupSeekResolvesMissedTombstone(t *testing.T) {
 		require.NoError(t, g.Seek(leat.TopicPartition{Topic: "t"}, 0))
 		require.Equal(t, "b", string(fixture.Collect(t, g, 1)[0].Key))
 		require.NoError(t, g.Close())
+	})
+}
+
+// A reset, and a manual commit during the first pass, need no tombstone that was already gone.
+func TestChosenOffsetNeedsNoEarlierTombstone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newTableFixture(t, false)
+		x.create("t", 1)
+		x.produceKeys("a", "b", "old", "-old", "c")
+		x.compact(2)
+		_, err := x.log.ResetGroupOffsets(x.ctx, "reset", leat.AtOffset(1), "t")
+		require.NoError(t, err)
+		x.requireKeys(0, "reset", -1, "b", "c")
+
+		g := fixture.JoinGroup(t, x.log, "manual", []string{"t"})
+		fixture.Collect(t, g, 1)
+		require.NoError(t, g.CommitOffsets(x.ctx, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {Offset: 1}}))
+		require.NoError(t, g.Close())
+		x.requireKeys(0, "manual", -1, "b", "c")
+	})
+}
+
+func TestMissedTombstoneIsNoticedAfterRestoringACluster(t *testing.T) {
+	testenv.NeedsCluster(t)
+	synctest.Test(t, func(t *testing.T) {
+		disk := faultdisk.NewMem()
+		open := func(dir string, cluster *leat.ClusterConfig) *leat.Log {
+			machine := seam.Machine{FS: disk, Network: faultnet.New(1).Node("127.0.0.1").Process()}
+			l, err := leat.Open(t.Context(), leat.Config{Dir: dir, Machine: machine, Cluster: cluster})
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, l.Close()) })
+			return l
+		}
+		x := &tableFixture{t: t, ctx: t.Context(), log: open("source", nil)}
+		x.createTopic(leat.TopicConfig{CleanupPolicy: leat.Compact, DeleteRetention: leat.AtOnce})
+		x.produceKeys("a", "old")
+		x.requireKeys(0, "stopped", -1, "a", "old")
+		x.produceKeys("-old", "b")
+		x.compact(3)
+		require.NoError(t, x.log.Close())
+		const raft = "127.0.0.1:7001"
+		node := open("source", &leat.ClusterConfig{NodeID: 1, RaftAddr: raft, ClientAddr: "127.0.0.1:9001", Seeds: map[uint64]string{1: raft}})
+		require.NoError(t, node.Checkpoint(x.ctx, "copy"))
+
+		x.log = open("copy", nil)
+		_, err := x.processKeys(0, "stopped", -1)
+		require.ErrorIs(t, err, leat.ErrOffsetOutOfRange)
+		x.requireKeys(0, "new", -1, "a", "b")
 	})
 }
