@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
+	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -40,6 +41,9 @@ func compare(a *catalog.Admin, t *catalog.Topic, cfg topicconfig.Config) map[str
 	declared, own := cfg.Given(), t.Given().Given()
 	if t.Config().Table {
 		delete(own, "cleanup.policy") // leat has set it
+	}
+	if strings.HasPrefix(t.Name, properties.DeadLetterPrefix) {
+		own = nil // likewise
 	}
 	for name, want := range fresh.Properties() {
 		_, set := declared[name]

@@ -208,7 +208,13 @@ func (k *Keeper) next(now record) (record, error) {
 	return k.own.merge(r), nil
 }
 
-func show(value string) string { return cmp.Or(value, "the default") }
+// show formats a stored value for people.
+func show(value string) string {
+	if value == topicconfig.Forever.String() {
+		return "forever"
+	}
+	return cmp.Or(value, "the default")
+}
 
 // Alerts describes where the settings in effect are not those that this process would expect. Declare must have been called.
 func (k *Keeper) Alerts() []string { return append(k.policyAlerts(), k.ignoredAlerts()...) }

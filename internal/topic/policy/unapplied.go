@@ -26,7 +26,7 @@ func (k *Keeper) unsetAlerts(stored record) []string {
 		if k.own.values.Has(s.name) || value == "" || value == s.builtin || hasOwnAlert {
 			continue
 		}
-		parts = append(parts, fmt.Sprintf("%s is %s instead of %s (%s)", s.name, value, show(s.builtin), s.field))
+		parts = append(parts, fmt.Sprintf("%s is %s instead of %s (%s)", s.name, show(value), show(s.builtin), s.field))
 	}
 	if len(parts) == 0 || k.o.ReadOnly {
 		return nil

@@ -63,3 +63,10 @@ func TestNilLoggerPassesWarningsToDefault(t *testing.T) {
 		})
 	}
 }
+
+func TestOpenDeadLetterTopicRaisesNoAlert(t *testing.T) {
+	l := fixture.Open(t, leat.Config{TopicDefaults: leat.TopicConfig{Retention: time.Hour}})
+	fixture.CreateTopic(t, l, "dlq.mailer", leat.TopicConfig{MaxMessageBytes: 4 << 20})
+	require.NoError(t, fixture.OnlyError(leat.OpenTopic(t.Context(), l, "dlq.mailer", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})))
+	require.Empty(t, l.Alerts())
+}
