@@ -247,7 +247,8 @@ func (r *recovery) report() {
 	for _, queue := range r.queues {
 		fmt.Fprintf(r.out, "queue %s is paused: cancel the jobs that must not run again, and then resume it\n", queue)
 	}
-	if r.config.CleanupPolicy != leat.Compact {
+	limited := r.config.Retention != leat.Forever || r.config.RetentionBytes != leat.Unlimited
+	if limited && r.config.CleanupPolicy != leat.Compact {
 		p := r.config.Properties()
 		fmt.Fprintf(r.out, "once the clients have caught up, set retention.ms=%s and retention.bytes=%s\n", p["retention.ms"], p["retention.bytes"])
 	}

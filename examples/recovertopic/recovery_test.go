@@ -175,7 +175,7 @@ func TestDemonstration(t *testing.T) {
 }
 
 func TestRecoveryKeepsRecordsAndConfig(t *testing.T) {
-	s := newScene(t, leat.TopicConfig{Partitions: 3, TimestampType: leat.LogAppendTime})
+	s := newScene(t, leat.TopicConfig{Partitions: 3, TimestampType: leat.LogAppendTime, Retention: 7 * 24 * time.Hour})
 	s.produce("orders", record("ada", "lamp", leat.Header{Key: "\xff"}), record("bob", "desk"), record("eve", "sofa"), record("ada", "rug"),
 		leat.Record{Value: bytes.Repeat([]byte{0xff}, 800_000)})
 	want, config := s.records("orders"), s.orders().Config()
@@ -214,7 +214,7 @@ func TestRecoveryFromAnEncryptedDirectory(t *testing.T) {
 }
 
 func TestRecoveryKeepsJobsWhoseRecordsExpired(t *testing.T) {
-	s := newScene(t, leat.TopicConfig{})
+	s := newScene(t, leat.TopicConfig{Retention: 7 * 24 * time.Hour})
 	require.NoError(t, s.log.AlterQueue(s.ctx, "mailer", func(c *leat.QueueConfig) { c.Start = "latest" }))
 	s.work("mailer", 0)
 	s.produce("orders", aged(record("a", "delayed", leat.NotBefore(time.Now().Add(time.Hour)))), aged(record("b", "expired")),
