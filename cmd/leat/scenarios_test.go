@@ -35,7 +35,7 @@ type scenario struct {
 }
 
 var scenarios = []scenario{
-	{on: withData, line: "topic list"},
+	{on: withData, line: "topic list", marksUnknown: `(?m) -( |$)`},
 	{on: withData, line: "topic describe orders other", marksUnknown: `(?m) -( |$)`},
 	{on: withData, line: "topic create NAME NAME-2", write: kmsg.CreateTopics},
 	{on: withData, prepare: []string{"topic create NAME NAME-2"}, line: "topic delete NAME NAME-2", write: kmsg.DeleteTopics},
