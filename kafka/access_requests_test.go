@@ -134,8 +134,8 @@ var guardedAPIs = map[kmsg.Key][]guarded{
 		{name: "its topics", with: "read on group:g", permissions: describesT, code: TopicAuthorizationFailed, req: heartbeat},
 	},
 	kmsg.ShareGroupHeartbeat: {
-		{name: "the group", with: "describe on topic:t", permissions: "read on group:g", code: GroupAuthorizationFailed, req: shareHeartbeat},
-		{name: "its topics", with: "read on group:g", permissions: describesT, code: TopicAuthorizationFailed, req: shareHeartbeat},
+		{name: "the group", with: "read on topic:t", permissions: "read on group:g", code: GroupAuthorizationFailed, req: shareHeartbeat},
+		{name: "its topics", with: "read on group:g", permissions: "read on topic:t", code: TopicAuthorizationFailed, req: shareHeartbeat},
 	},
 	kmsg.ShareGroupDescribe: {
 		{name: "the group", with: "describe on topic:t", permissions: describesG, code: GroupAuthorizationFailed, req: describeShareGroup},

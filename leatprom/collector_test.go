@@ -254,7 +254,7 @@ leat_storage_failed 0
 func fillQueue(t *testing.T, l *leat.Log, group string) {
 	t.Helper()
 	ctx := t.Context()
-	_, err := l.CreateTopic(ctx, "jobs", leat.TopicConfig{})
+	_, err := l.CreateTopic(ctx, "jobs", leat.TopicConfig{Retention: time.Hour})
 	require.NoError(t, err)
 	p, err := l.NewProducer()
 	require.NoError(t, err)

@@ -165,6 +165,7 @@ type site struct {
 func newSite(t *testing.T) *site {
 	s := &site{t: t, disk: faultdisk.New(1), link: &link{net: faultnet.New(testenv.Seed())}}
 	s.cfg = leat.Config{Dir: "data", Logger: slog.New(slog.DiscardHandler), MemTableBytes: 1 << 20, CacheBytes: 1 << 20, TailCacheBytes: 1 << 20}
+	s.cfg.TopicDefaults.Retention, s.cfg.Groups.OffsetsRetention = 7*day, 7*day // as in Kafka
 	s.open()
 	t.Cleanup(s.close)
 	return s

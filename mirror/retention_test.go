@@ -105,7 +105,7 @@ func TestCreatedTopicKeepsWhatItsSourceKeeps(t *testing.T) {
 		"target keeps more": {own: leat.TopicConfig{Retention: time.Hour, RetentionBytes: 1 << 20}, targetDefaults: forever, want: forever},
 		"table": {inherited: leat.TopicConfig{DeleteRetention: 30 * day}, targetDefaults: leat.TopicConfig{MaxCompactionLag: time.Hour},
 			own:  leat.TopicConfig{Table: true, CleanupPolicy: leat.Compact, MinCompactionLag: day, RowTTL: day},
-			want: leat.TopicConfig{Table: true, CleanupPolicy: leat.Compact, MinCompactionLag: day, RowTTL: day, DeleteRetention: 30 * day}},
+			want: leat.TopicConfig{Table: true, CleanupPolicy: leat.Compact, MinCompactionLag: day, RowTTL: day, DeleteRetention: 30 * day, Retention: 7 * day}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, false, func(t *testing.T, w *world) {

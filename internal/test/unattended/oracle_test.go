@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// policy has the settings by which the owner lets leat delete. All exceed leat's defaults.
+// policy has the settings by which the owner lets leat delete. All exceed the 7 days of Kafka and of earlier releases.
 type policy struct{ records, offsets, backups time.Duration }
 
 const (

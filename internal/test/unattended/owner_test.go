@@ -176,7 +176,7 @@ func (o *owner) newPolicy() {
 	o.setPolicy(policy{pick(o.rng, 15*day, 60*day, leat.Forever), pick(o.rng, 15*day, 60*day), pick(o.rng, 12*day, 30*day)})
 }
 
-// missingSettings runs without the policy for longer than leat's defaults keep anything, in the end on a new disk.
+// missingSettings runs without the policy for longer than 7 days, in the end on a new disk.
 // The settings stay lost until the next policy.
 func (o *owner) missingSettings() {
 	o.halt()

@@ -83,12 +83,12 @@ func newProgram(m *machines) *program {
 		p.copies[i].keys = make(map[string]bool)
 	}
 	for name, cfg := range map[string]leat.TopicConfig{
-		events:   tiered(leat.TopicConfig{Partitions: 2}),
+		events:   tiered(leat.TopicConfig{Partitions: 2, Retention: 7 * day}),
 		deposits: tiered(leat.TopicConfig{Partitions: 2, Retention: leat.Forever}),
 		archive:  tiered(leat.TopicConfig{Partitions: 1, Retention: leat.Forever}),
 		counts:   {CleanupPolicy: leat.Compact, Table: true},
 		sessions: {Partitions: 2, CleanupPolicy: leat.Compact, Table: true, RowTTL: sessionTTL},
-		jobs:     tiered(leat.TopicConfig{Partitions: 2}),
+		jobs:     tiered(leat.TopicConfig{Partitions: 2, Retention: 7 * day}),
 	} {
 		_, err := m.log(0).CreateTopic(m.t.Context(), name, cfg)
 		require.NoError(m.t, err)

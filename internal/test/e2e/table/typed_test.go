@@ -169,7 +169,7 @@ func TestOpenTable(t *testing.T) {
 		require.Equal(t, 2, table.Untyped().Topic().Config().Partitions, "an existing table keeps its config")
 	}
 	_, err := leat.OpenTable(ctx, l, "t", text, text, leat.TopicConfig{RowTTL: time.Hour})
-	require.ErrorContains(t, err, "whose rows never expire")
+	require.ErrorContains(t, err, "differs from the existing topic's 0s")
 	plain, err := leat.OpenTopic(ctx, l, "plain", text, text, leat.TopicConfig{})
 	require.NoError(t, err)
 	_, err = leat.OpenTable(ctx, l, "plain", text, text, leat.TopicConfig{})
