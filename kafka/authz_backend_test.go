@@ -71,8 +71,9 @@ func (k *externalKafka) askAll(match func(name string) bool) {
 	}
 }
 
-// skippedOnKafka lists requests that need a transaction or a leat-specific feature.
-var skippedOnKafka = []string{"Produce in a transaction", "DescribeTransactions its topics", "ListTransactions ", "AddPartitionsToTxn by a node", "IncrementalAlterConfigs node's replicas"}
+// skippedOnKafka lists requests that need a transaction or a leat-specific feature, or for which leat demands more than Kafka.
+var skippedOnKafka = []string{"Produce in a transaction", "DescribeTransactions its topics", "ListTransactions ", "AddPartitionsToTxn by a node",
+	"IncrementalAlterConfigs node's replicas", "ShareGroupHeartbeat its topics"}
 
 // needShareGroup lists the requests for which g must be a share group: with offsets, and for the last
 // with a member.

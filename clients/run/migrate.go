@@ -30,7 +30,7 @@ func migrateByBackup(t *trial) string {
 
 	began := time.Now()
 	t.leat("cluster", "backup", dir, "--brokers", old)
-	leat := t.serve("data").addr
+	leat := t.serve("data", "--no-authentication").addr // Kafka also has a SASL listener
 	t.leat("group", "reset", "leat-mirror.back", "--topic", topic, "--to-latest", "--execute", "--brokers", leat)
 	cutover := time.Since(began)
 

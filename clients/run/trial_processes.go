@@ -46,8 +46,8 @@ func (t *trial) start(n *node) *node {
 }
 
 // serve starts a standalone leat on a directory of the trial. It keeps its address across restarts.
-func (t *trial) serve(name string) *node {
-	return t.start(newNode(t.w, 1, filepath.Join(t.dir, name), "--listen", t.freeAddrs(1)[0]))
+func (t *trial) serve(name string, flags ...string) *node {
+	return t.start(newNode(t.w, 1, filepath.Join(t.dir, name), append(flags, "--listen", t.freeAddrs(1)[0])...))
 }
 
 // startMirror starts `leat mirror run`.

@@ -2,10 +2,13 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.ListShareGroupOffsetsSpec;
 import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
 /** The scenario share, as in the Go package scenario. It also renews a lock, and acknowledges implicitly. */
@@ -22,6 +25,9 @@ final class Share {
         var partition = new TopicPartition(topic, 0);
         for (String mode : List.of("explicit", "implicit")) {
             String group = topic + "-" + mode;
+            // In a cluster, a dead letter's transaction would add a marker to the topic, and so move the offsets that are checked below.
+            var noDeadLetters = new AlterConfigOp(new ConfigEntry("errors.deadletterqueue.topic.name", ""), AlterConfigOp.OpType.SET);
+            admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, group), List.of(noDeadLetters))).all().get();
             admin.alterShareGroupOffsets(group, Map.of(partition, (long) START)).all().get();
             var config = Env.client(Map.of("group.id", group, "share.acknowledgement.mode", mode, "max.poll.records", 10));
             try (var consumer = new KafkaShareConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
