@@ -331,7 +331,7 @@ func (r *torture) join(id int, rng *rand.Rand) {
 		r.members = append(r.members, m.name)
 		r.mu.Unlock()
 		ctx, cancel := context.WithTimeout(r.ctx, callTimeout)
-		g, err := l.JoinGroup(ctx, tortureGroup, []string{tortureTopic}, leat.WithAutoCommit(0),
+		g, err := l.JoinGroup(ctx, tortureGroup, []string{tortureTopic}, leat.WithAutoCommit(0), leat.WithResetPolicy(leat.ResetEarliest), // trims can overtake the group
 			leat.OnAssigned(m.assigned), leat.OnRevoked(m.revoked), leat.OnLost(m.revoked))
 		cancel()
 		if err != nil {
