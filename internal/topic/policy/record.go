@@ -117,7 +117,7 @@ func (r record) setOffsetsMinutes(minutes int64) {
 // Restored returns the record of a Log that is restored from a backup, whose store has the record stored, if any.
 // It updates source where the store is newer, as after a restore from a bucket's snapshot and log.
 func Restored(stored map[string]string, source *engine.Defaults) map[string]string {
-	// A source that has this retention without a sign of a choice has it as its built-in default.
+	// Kafka and earlier releases have 7 days built in, so that value is a choice only if the backup says so.
 	builtin := topicconfig.Config{Retention: topicconfig.KafkaRetention}.Properties()
 	switch {
 	case stored == nil && source.Policy != nil: // a cluster's backup
