@@ -1,16 +1,11 @@
 package leat
 
 import (
-	"bytes"
 	"encoding"
-	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"reflect"
-	"slices"
 	"time"
-	"unicode/utf8"
 
 	"github.com/leatlog/leat/internal/table/keyshape"
 )
@@ -19,8 +14,8 @@ import (
 // for concurrent use. The zero Codec is invalid.
 //
 // A codec is a stored format: a topic must be read with the codecs that wrote it. A key codec must
-// encode equal keys to equal bytes, and a table's rows are sorted by those bytes. [StringCodec],
-// [BytesCodec], [IntCodec] and [TupleCodec] preserve the order of their keys.
+// encode equal keys to equal bytes, and a table's rows are sorted by those bytes. All built-in codecs
+// except [JSONCodec] preserve the order of their keys.
 type Codec[T any] struct {
 	encode func(T) ([]byte, error)
 	decode func([]byte) (T, error)
@@ -40,7 +35,8 @@ func NewCodec[T any](encode func(T) ([]byte, error), decode func([]byte) (T, err
 	return Codec[T]{encode: encode, decode: decode}
 }
 
-// JSONCodec returns a codec that uses [encoding/json]. It preserves neither order nor prefixes.
+// JSONCodec returns a codec that uses [encoding/json]. It preserves neither order nor prefixes, so a range of its
+// keys or index values rejects Prefix, From, To and Reverse.
 //
 // The codec is invalid if T is or contains a struct that has no exported fields and does not encode itself,
 // because its value would be stored as {}.
@@ -140,6 +136,29 @@ func IntCodec[T ~int | ~int8 | ~int16 | ~int32 | ~int64 | ~uint | ~uint8 | ~uint
 	return c
 }
 
+// FloatCodec returns a codec that stores the IEEE 754 bits of a number in big-endian order, with the sign bit of a positive
+// number set and all bits of a negative one inverted. It stores -0 as 0, and rejects NaN.
+func FloatCodec[T ~float32 | ~float64]() Codec[T] { return fieldCodec[T]() }
+
+// TimeCodec returns a codec that stores Unix seconds, as by IntCodec[int64], and then nanoseconds as a uint32. It decodes in UTC.
+func TimeCodec() Codec[time.Time] { return fieldCodec[time.Time]() }
+
+// fieldCodec returns the codec that stores a T as a tuple does.
+func fieldCodec[T any]() Codec[T] {
+	f := tupleFieldOf(reflect.TypeFor[T]())
+	c := NewCodec(
+		func(v T) ([]byte, error) { return f.append(nil, reflect.ValueOf(v)) },
+		func(b []byte) (v T, err error) {
+			rest, err := f.cut(b, reflect.ValueOf(&v).Elem())
+			if len(rest) > 0 {
+				err = fmt.Errorf("got %d bytes, want %d", len(b), len(b)-len(rest))
+			}
+			return v, err
+		})
+	c.shape = f.shape
+	return c
+}
+
 // Encode returns the encoding of v.
 func (c Codec[T]) Encode(v T) ([]byte, error) {
 	if err := c.validate(); err != nil {
@@ -159,52 +178,6 @@ func (c Codec[T]) Decode(b []byte) (zero T, err error) {
 		return zero, err
 	}
 	return v, nil
-}
-
-// prefix encodes the arguments of a Prefix method. what is "key" or "value", and encode is c.Encode with the caller's errors.
-func (c Codec[T]) prefix(topic, what string, leading []any, encode func(T) ([]byte, error)) ([]byte, error) {
-	if c.tuple != nil {
-		return c.tuple.prefix(what, leading)
-	}
-	var v T
-	if len(leading) != 1 || !assign(reflect.ValueOf(&v).Elem(), leading[0]) {
-		return nil, &ConfigError{Property: "Prefix", Value: fmt.Sprint(leading), Rule: fmt.Sprintf("must be one %v, like the %s", reflect.TypeFor[T](), what)}
-	}
-	prefix, err := encode(v)
-	if err == nil && c.breaksPrefix(v, prefix) {
-		return nil, topicError(topic, &ConfigError{Property: "Prefix", Value: fmt.Sprint(v),
-			Rule: "needs a " + what + " codec that preserves prefixes, such as StringCodec, BytesCodec or TupleCodec"})
-	}
-	return prefix, err
-}
-
-// breaksPrefix reports whether the longer keys that start with key are known not to start with its
-// encoding, as after a length, a closing quote or a hash. A codec may preserve only the prefixes that end
-// at a separator, so it tries each ASCII character. A codec that rejects such a key may preserve others.
-func (c Codec[T]) breaksPrefix(key T, encoded []byte) (breaks bool) {
-	if c.shape == keyshape.JSON {
-		return true
-	}
-	defer func() { _ = recover() }() // a panic also rejects the key, which the caller did not choose
-	v := reflect.ValueOf(&key).Elem()
-	var extend func(suffix string)
-	switch {
-	case v.Kind() == reflect.String:
-		start := v.String()
-		extend = func(suffix string) { v.SetString(start + suffix) }
-	case v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
-		start := slices.Clip(v.Bytes())
-		extend = func(suffix string) { v.SetBytes(append(start, suffix...)) }
-	default:
-		return false
-	}
-	for next := range byte(utf8.RuneSelf) {
-		extend(string([]byte{next, next})) // a separator may be doubled, as in "::"
-		if longer, err := c.encode(key); err != nil || bytes.HasPrefix(longer, encoded) {
-			return false
-		}
-	}
-	return true
 }
 
 func (c Codec[T]) validate() error {
@@ -256,11 +229,11 @@ func (f intFormat) parse(b []byte) (n uint64, err error) {
 	return n, nil
 }
 
-func (f intFormat) appendValue(b []byte, v reflect.Value) []byte {
+func (f intFormat) appendValue(b []byte, v reflect.Value) ([]byte, error) {
 	if v.CanInt() {
-		return f.append(b, uint64(v.Int()))
+		return f.append(b, uint64(v.Int())), nil
 	}
-	return f.append(b, v.Uint())
+	return f.append(b, v.Uint()), nil
 }
 
 func (f intFormat) parseValue(b []byte, v reflect.Value) error {
@@ -271,196 +244,4 @@ func (f intFormat) parseValue(b []byte, v reflect.Value) error {
 		v.SetUint(n)
 	}
 	return err
-}
-
-// TupleCodec returns a codec for composite keys. T is a struct, and keys sort by its first field,
-// then by its second, and so on. [TypedTable.Prefix] selects the keys with given leading fields.
-//
-// The fields are stored one after another, without their names. Renaming a field is therefore safe,
-// but adding, removing or reordering fields, or changing a type, changes the format, which [OpenTable]
-// rejects. Every field must be exported and have one of these types, or the codec
-// returns a [*ConfigError]:
-//
-//	string     its bytes, with 00 written as 00 ff, and then 00 01
-//	integer    as by IntCodec
-//	time.Time  Unix seconds as an int64 and nanoseconds as a uint32; decoded in UTC
-//	[N]byte    its bytes, as for a UUID
-func TupleCodec[T any]() Codec[T] {
-	fields, err := tupleOf(reflect.TypeFor[T]())
-	c := NewCodec(
-		func(v T) ([]byte, error) { return fields.encode(reflect.ValueOf(&v).Elem()), nil },
-		func(b []byte) (v T, err error) {
-			err = fields.decode(b, reflect.ValueOf(&v).Elem())
-			return v, err
-		})
-	c.tuple, c.shape, c.err = fields, fields.shape(), err
-	return c
-}
-
-// tuple is the format of a struct. No encoding of a field is a prefix of another, so comparing two
-// encoded tuples compares their fields in turn.
-type tuple []tupleField
-
-type tupleField struct {
-	name   string
-	typ    reflect.Type
-	shape  string // the type in a key shape
-	append func(b []byte, v reflect.Value) []byte
-	// cut decodes the start of b into v.
-	cut func(b []byte, v reflect.Value) (rest []byte, err error)
-}
-
-func tupleOf(t reflect.Type) (tuple, error) {
-	if t.Kind() != reflect.Struct || t.NumField() == 0 {
-		return nil, &ConfigError{Property: "TupleCodec", Value: t.String(), Rule: "must be a struct with at least one field"}
-	}
-	var fields tuple
-	for s := range t.Fields() {
-		f, zero := tupleField{name: s.Name, typ: s.Type}, reflect.Zero(s.Type)
-		switch {
-		case s.Type.Kind() == reflect.String:
-			f.append, f.cut = appendTupleString, cutTupleString
-			f.shape = keyshape.String
-		case zero.CanInt() || zero.CanUint():
-			format := intFormatOf(s.Type)
-			f.append, f.cut = format.appendValue, fixedSize(format.size, format.parseValue)
-			f.shape = format.shape()
-		case s.Type == reflect.TypeFor[time.Time]():
-			f.append, f.cut = appendTupleTime, fixedSize(12, parseTupleTime)
-			f.shape = keyshape.Time
-		case s.Type.Kind() == reflect.Array && s.Type.Elem().Kind() == reflect.Uint8:
-			f.append = func(b []byte, v reflect.Value) []byte { return append(b, v.Bytes()...) }
-			f.cut = fixedSize(s.Type.Len(), func(b []byte, v reflect.Value) error { copy(v.Bytes(), b); return nil })
-			f.shape = keyshape.Array(s.Type.Len())
-		}
-		if f.append == nil || !s.IsExported() {
-			return nil, &ConfigError{Property: "TupleCodec", Value: t.String() + "." + s.Name,
-				Rule: "must be an exported field that is a string, an integer, a time.Time or a byte array"}
-		}
-		fields = append(fields, f)
-	}
-	return fields, nil
-}
-
-func (t tuple) shape() string {
-	var fields []string
-	for _, f := range t {
-		fields = append(fields, f.name+" "+f.shape)
-	}
-	return keyshape.Tuple(fields)
-}
-
-// encode encodes the fields of v, which is addressable.
-func (t tuple) encode(v reflect.Value) []byte {
-	b := make([]byte, 0, 32)
-	for i, f := range t {
-		b = f.append(b, v.Field(i))
-	}
-	return b
-}
-
-func (t tuple) decode(b []byte, v reflect.Value) (err error) {
-	for i, f := range t {
-		b, err = f.cut(b, v.Field(i))
-		if err != nil {
-			return fmt.Errorf("field %s: %w", f.name, err)
-		}
-	}
-	if len(b) > 0 {
-		return fmt.Errorf("%d bytes after the last field", len(b))
-	}
-	return nil
-}
-
-// prefix encodes the leading fields of a tuple.
-func (t tuple) prefix(what string, leading []any) (b []byte, err error) {
-	if len(leading) > len(t) {
-		return nil, &ConfigError{Property: "Prefix", Value: fmt.Sprint(leading), Rule: fmt.Sprintf("must have at most %d fields, like the %s", len(t), what)}
-	}
-	for i, x := range leading {
-		v := reflect.New(t[i].typ).Elem()
-		if !assign(v, x) {
-			return nil, &ConfigError{Property: "Prefix", Value: fmt.Sprintf("%T(%[1]v)", x), Rule: fmt.Sprintf("must be a %v, like the %s's field %s", t[i].typ, what, t[i].name)}
-		}
-		b = t[i].append(b, v)
-	}
-	return b, nil
-}
-
-// assign sets v to x if Go would allow that, taking a string or an int for an untyped constant.
-func assign(v reflect.Value, x any) bool {
-	s, isString := x.(string)
-	n, isInt := x.(int)
-	switch {
-	case x != nil && reflect.TypeOf(x).AssignableTo(v.Type()):
-		v.Set(reflect.ValueOf(x))
-	case isString && v.Kind() == reflect.String:
-		v.SetString(s)
-	case isInt && v.CanInt() && !v.OverflowInt(int64(n)):
-		v.SetInt(int64(n))
-	case isInt && v.CanUint() && n >= 0 && !v.OverflowUint(uint64(n)):
-		v.SetUint(uint64(n))
-	default:
-		return false
-	}
-	return true
-}
-
-// fixedSize returns the cut function of a field that always takes size bytes.
-func fixedSize(size int, parse func([]byte, reflect.Value) error) func([]byte, reflect.Value) ([]byte, error) {
-	return func(b []byte, v reflect.Value) ([]byte, error) {
-		if len(b) < size {
-			return nil, fmt.Errorf("got %d bytes, want %d", len(b), size)
-		}
-		return b[size:], parse(b[:size], v)
-	}
-}
-
-// The bytes that may follow a zero byte in a tuple's string.
-const (
-	tupleStringEnd  = 0x01
-	tupleStringZero = 0xff
-)
-
-func appendTupleString(b []byte, v reflect.Value) []byte {
-	for _, c := range []byte(v.String()) {
-		b = append(b, c)
-		if c == 0 {
-			b = append(b, tupleStringZero)
-		}
-	}
-	return append(b, 0, tupleStringEnd)
-}
-
-func cutTupleString(b []byte, v reflect.Value) ([]byte, error) {
-	var s []byte
-	for {
-		part, rest, _ := bytes.Cut(b, []byte{0})
-		s = append(s, part...)
-		switch {
-		case len(rest) == 0:
-			return nil, errors.New("string is not terminated")
-		case rest[0] == tupleStringEnd:
-			v.SetString(string(s))
-			return rest[1:], nil
-		case rest[0] != tupleStringZero:
-			return nil, fmt.Errorf("string has the invalid escape sequence 00 %02x", rest[0])
-		}
-		s, b = append(s, 0), rest[1:]
-	}
-}
-
-func appendTupleTime(b []byte, v reflect.Value) []byte {
-	t, _ := reflect.TypeAssert[time.Time](v)
-	b = binary.BigEndian.AppendUint64(b, uint64(t.Unix())^1<<63)
-	return binary.BigEndian.AppendUint32(b, uint32(t.Nanosecond()))
-}
-
-func parseTupleTime(b []byte, v reflect.Value) error {
-	seconds, nanos := int64(binary.BigEndian.Uint64(b)^1<<63), binary.BigEndian.Uint32(b[8:])
-	if nanos >= 1e9 {
-		return fmt.Errorf("time has %d nanoseconds", nanos)
-	}
-	v.Set(reflect.ValueOf(time.Unix(seconds, int64(nanos)).UTC()))
-	return nil
 }

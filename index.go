@@ -1,6 +1,7 @@
 package leat
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -94,12 +95,14 @@ func (x *Index[K, V, I]) public(err error) error {
 var ErrIndexTooLarge = index.ErrTooLarge
 
 // IndexRange selects rows of an [Index]. It starts from [Index.All], [Index.Equal] or [Index.Prefix]; its other methods return
-// modified copies. If a bound is invalid, a query returns its error and no rows.
+// modified copies. If a bound is invalid, as in a [TypedRange], a query returns its error and no rows.
 //
 //	rows, err := byCustomer.Equal("ann").Reverse().After(cursor).Page(ctx, 20)
 type IndexRange[K, V, I any] struct {
-	index *Index[K, V, I]
-	inner index.Range
+	index  *Index[K, V, I]
+	inner  index.Range
+	prefix []byte // the encoded argument of Prefix or Equal
+	equal  bool
 }
 
 // IndexRow is a row that a query has found. A row is found once for each of its values in the range.
@@ -112,17 +115,19 @@ type IndexRow[K, V any] struct {
 
 // All selects all rows that have a value, in ascending order.
 func (x *Index[K, V, I]) All() IndexRange[K, V, I] {
-	return IndexRange[K, V, I]{x, x.inner.Prefix(nil, nil)}
+	return IndexRange[K, V, I]{index: x, inner: x.inner.Prefix(nil, nil)}
 }
 
 // Equal selects the rows that have a value.
 func (x *Index[K, V, I]) Equal(value I) IndexRange[K, V, I] {
-	return IndexRange[K, V, I]{x, x.inner.Equal(x.encode(value))}
+	encoded, err := x.encode(value)
+	return IndexRange[K, V, I]{x, x.inner.Equal(encoded, err), bytes.Clone(encoded), true}
 }
 
 // Prefix selects the rows with a value that starts with the arguments, which are as in [TypedTable.Prefix].
 func (x *Index[K, V, I]) Prefix(leading ...any) IndexRange[K, V, I] {
-	return IndexRange[K, V, I]{x, x.inner.Prefix(x.values.prefix(x.topic, "value", leading, x.encode))}
+	prefix, err := x.values.prefix(x.topic, "value", leading, x.encode)
+	return IndexRange[K, V, I]{x, x.inner.Prefix(prefix, err), bytes.Clone(prefix), false}
 }
 
 func (x *Index[K, V, I]) encode(value I) ([]byte, error) {
@@ -135,19 +140,22 @@ func (x *Index[K, V, I]) encode(value I) ([]byte, error) {
 
 // From removes the values below value from the range.
 func (r IndexRange[K, V, I]) From(value I) IndexRange[K, V, I] {
-	r.inner = r.inner.From(r.index.encode(value))
+	r.inner = r.inner.From(r.index.values.bound(r.index.topic, "From", value, r.prefix, r.index.encode))
 	return r
 }
 
 // To removes value and the values above it from the range.
 func (r IndexRange[K, V, I]) To(value I) IndexRange[K, V, I] {
-	r.inner = r.inner.To(r.index.encode(value))
+	r.inner = r.inner.To(r.index.values.bound(r.index.topic, "To", value, r.prefix, r.index.encode))
 	return r
 }
 
 // Reverse selects descending order. It does not change the meaning of From and To.
 func (r IndexRange[K, V, I]) Reverse() IndexRange[K, V, I] {
 	r.inner = r.inner.Reverse()
+	if !r.equal { // rows with one value are ordered by their keys
+		r.inner = r.inner.Fail(r.index.values.checkOrdered(r.index.topic, "Reverse"))
+	}
 	return r
 }
 

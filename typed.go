@@ -421,15 +421,17 @@ func (t *TypedTable[K, V]) ExpectRowTx(tx *Tx, key K, offset Offset) error {
 
 // TypedRange selects rows of a [TypedTable], as a [KeyRange] does for a Table. It starts from
 // [TypedTable.All] or [TypedTable.Prefix]; From, To and Reverse return modified copies. If a bound
-// is invalid, iteration yields its error and no rows.
+// is invalid, iteration yields its error and no rows. The error is a [*ConfigError] if the bound lacks the range's
+// prefix, or if From, To or Reverse is used with [JSONCodec].
 //
 //	for row, err := range counts.Prefix("/home").Reverse().Scan(ctx) {
 //		...
 //	}
 type TypedRange[K, V any] struct {
-	table *TypedTable[K, V]
-	keys  KeyRange
-	err   error
+	table  *TypedTable[K, V]
+	keys   KeyRange
+	prefix []byte
+	err    error
 }
 
 // All selects all rows, in ascending order of their encoded keys.
@@ -446,12 +448,12 @@ func (t *TypedTable[K, V]) All() TypedRange[K, V] { return TypedRange[K, V]{tabl
 // longer keys. It cannot check your own codec for another type.
 func (t *TypedTable[K, V]) Prefix(leading ...any) TypedRange[K, V] {
 	prefix, err := t.topic.keys.prefix(t.table.topic.entry.Name, "key", leading, t.encodeKey)
-	return TypedRange[K, V]{t, Prefix(prefix), err}
+	return TypedRange[K, V]{t, Prefix(prefix), bytes.Clone(prefix), err}
 }
 
-// From removes the keys below key from the range.
+// From removes the keys below key from the range. After Prefix, key must have that prefix or be the zero value.
 func (r TypedRange[K, V]) From(key K) TypedRange[K, V] {
-	from, err := r.table.encodeKey(key)
+	from, err := r.bound("From", key)
 	r.err = cmp.Or(r.err, err)
 	if bytes.Compare(from, r.keys.From) > 0 {
 		r.keys.From = bytes.Clone(from)
@@ -459,9 +461,9 @@ func (r TypedRange[K, V]) From(key K) TypedRange[K, V] {
 	return r
 }
 
-// To removes key and the keys above it from the range.
+// To removes key and the keys above it from the range. After Prefix, key must have that prefix.
 func (r TypedRange[K, V]) To(key K) TypedRange[K, V] {
-	to, err := r.table.encodeKey(key)
+	to, err := r.bound("To", key)
 	r.err = cmp.Or(r.err, err)
 	if r.keys.To == nil || bytes.Compare(to, r.keys.To) < 0 {
 		r.keys.To = bytes.Clone(to)
@@ -469,9 +471,14 @@ func (r TypedRange[K, V]) To(key K) TypedRange[K, V] {
 	return r
 }
 
+func (r TypedRange[K, V]) bound(method string, key K) ([]byte, error) {
+	return r.table.topic.keys.bound(r.table.table.topic.entry.Name, method, key, r.prefix, r.table.encodeKey)
+}
+
 // Reverse selects descending order. It does not change the meaning of From and To.
 func (r TypedRange[K, V]) Reverse() TypedRange[K, V] {
 	r.keys.Reverse = true
+	r.err = cmp.Or(r.err, r.table.topic.keys.checkOrdered(r.table.table.topic.entry.Name, "Reverse"))
 	return r
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
 
@@ -32,7 +33,7 @@ func (a *app) tableCommand() *cobra.Command {
 }
 
 // keyHelp documents the encoding admin.AutoKeys.
-const keyHelp = "If a program has opened the table with IntCodec or TupleCodec, a key is its fields with commas between them,\n" +
+const keyHelp = "If a program has opened the table with a codec for numbers, times or tuples, a key is its fields with commas between them,\n" +
 	"such as 42 or alice,2026-01-31T12:00:00Z. Other keys are text. Put -- before a key that starts with a minus sign."
 
 // keyFlags holds the flag that all table commands share.
@@ -290,6 +291,12 @@ func (c *scanConfig) keyRange(syntax admin.Keys) (tableapi.Range, error) {
 	}
 	if len(to) > 0 && bytes.Compare(from, to) > 0 {
 		return tableapi.Range{}, usagef("--from must not be above --to, even with --reverse")
+	}
+	if syntax.Shape.String() == keyshape.JSON && (c.from != "" || c.to != "" || c.reverse) {
+		return tableapi.Range{}, usagef("--from, --to and --reverse need ordered keys, but the table's are JSON; to compare their text, set --key-encoding text")
+	}
+	if len(from) > 0 && !bytes.HasPrefix(from, prefix) || len(to) > 0 && !bytes.HasPrefix(to, prefix) {
+		return tableapi.Range{}, usagef("--from and --to must start with --prefix")
 	}
 	keys := leat.Prefix(prefix)
 	if bytes.Compare(from, keys.From) > 0 {

@@ -158,6 +158,11 @@ func checkTableModel(t *testing.T, log *leat.Log, run func(args ...string) resul
 		} else if to != "" && from > to {
 			from, to = to, from
 		}
+		for _, bound := range []*string{&from, &to} {
+			if *bound != "" {
+				*bound = prefix + *bound
+			}
+		}
 		var want []string
 		for _, key := range slices.Sorted(maps.Keys(model)) {
 			if strings.HasPrefix(key, prefix) && key >= from && (to == "" || key < to) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -66,4 +67,33 @@ func TestTablePutWithoutShape(t *testing.T) {
 	fail(exitNoRow, "table", "get", "accounts", "")
 	require.Contains(t, fail(exitNoRow, "table", "delete", "accounts", "nobody"), `no row with the key "nobody"`)
 	require.Contains(t, fail(exitFailed, "table", "delete", "orders", "61", "--key-encoding", "hex"), "the topic is not a table")
+}
+
+func TestTableScanBounds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, log := t.Context(), leattest.New(t)
+		_, err := leat.OpenTable(ctx, log, "json", leat.JSONCodec[int](), leat.StringCodec(), leat.TopicConfig{})
+		require.NoError(t, err)
+		_, err = leat.OpenTable(ctx, log, "floats", leat.FloatCodec[float64](), leat.StringCodec(), leat.TopicConfig{})
+		require.NoError(t, err)
+		_, err = leat.OpenTable(ctx, log, "names", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})
+		require.NoError(t, err)
+		run := inMemory(t, log)
+		for _, key := range []string{"120", "19.99", "7.5"} {
+			require.Equal(t, exitOK, run("table", "put", "floats", key, "v").status)
+		}
+		require.Equal(t, result{exitOK, "19.99\tv\n", ""}, run("table", "scan", "floats", "--from", "10", "--to", "20"))
+		for args, want := range map[string]string{
+			"json --from 10":              "need ordered keys",
+			"json --to 20":                "need ordered keys",
+			"json --reverse":              "need ordered keys",
+			"names --prefix ann --from b": "must start with --prefix",
+			"names --prefix ann --to a":   "must start with --prefix",
+			"floats --from NaN":           "must be a decimal number",
+		} {
+			got := run(strings.Fields("table scan " + args)...)
+			require.Equal(t, exitUsage, got.status, args)
+			require.Contains(t, got.stderr, want, args)
+		}
+	})
 }

@@ -76,13 +76,13 @@ func (x *Index) Equal(value []byte, err error) Range {
 // From removes the values below the given one.
 func (r Range) From(value []byte, err error) Range {
 	r.from = max(r.from, r.index.start(value)+valueEnd)
-	return r.fail(err)
+	return r.Fail(err)
 }
 
 // To removes the given value and those above it.
 func (r Range) To(value []byte, err error) Range {
 	r.to = min(r.to, r.index.start(value)+valueEnd)
-	return r.fail(err)
+	return r.Fail(err)
 }
 
 // Reverse selects descending order.
@@ -99,7 +99,7 @@ func (r Range) After(cursor string) Range {
 	valid := err == nil && own && strings.Contains(entry, valueEnd)
 	if cursor != "" && !valid {
 		const shownMax = 64
-		return r.fail(&engine.ConfigError{Property: "cursor", Value: cursor[:min(len(cursor), shownMax)],
+		return r.Fail(&engine.ConfigError{Property: "cursor", Value: cursor[:min(len(cursor), shownMax)],
 			Rule: fmt.Sprintf("must be empty, or the Cursor of a row of index %q as it is now declared: start again from the first page", r.index.name)})
 	}
 	r.after = ""
@@ -115,7 +115,8 @@ func (x *Index) Cursor(m Match) string {
 	return base64.RawURLEncoding.EncodeToString([]byte(x.id + m.entry[1:]))
 }
 
-func (r Range) fail(err error) Range {
+// Fail makes a query of the range return err, unless that is nil or the range is already invalid.
+func (r Range) Fail(err error) Range {
 	if r.err == nil {
 		r.err = err
 	}

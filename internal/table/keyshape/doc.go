@@ -5,7 +5,8 @@
 //
 //	string, json                          keys that are not converted
 //	int8 to int64, uint8 to uint64        IntCodec
-//	(User string, At time, ID [16]byte)   TupleCodec; a field can also have an integer type
+//	float32, float64, time                FloatCodec and TimeCodec
+//	(User string, At time, ID [16]byte)   TupleCodec; a field can also be a number
 //
 // The text of a key is its fields, separated by commas:
 //

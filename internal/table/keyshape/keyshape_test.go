@@ -38,8 +38,8 @@ func TestCompatible(t *testing.T) {
 		{route, "(From string, To string, At time)", false},
 		{route, "(From string, To int8)", false},
 		{"(A [4]byte)", "(A [5]byte)", false},
-		{"float64", String, false},
-		{"float64", "float64", true},
+		{"decimal", String, false},
+		{"decimal", "decimal", true},
 	} {
 		require.Equal(t, c.want, Compatible(c.a, c.b), "%s and %s", c.a, c.b)
 		require.Equal(t, c.want, Compatible(c.b, c.a), "%s and %s", c.b, c.a)

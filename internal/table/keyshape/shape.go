@@ -14,7 +14,7 @@ const (
 	JSON   = "json"
 )
 
-// Time is the type of a tuple's field that is a time.Time. A field that is a string has the type String.
+// Time is the shape of a time.Time, which is also its type in a tuple. A field that is a string has the type String.
 const Time = "time"
 
 // Int returns the shape of an integer of size bytes, which is also its type in a tuple.
@@ -25,6 +25,9 @@ func Int(size int, signed bool) string {
 	return fmt.Sprintf("uint%d", 8*size)
 }
 
+// Float returns the shape of a floating-point number of size bytes, which is also its type in a tuple.
+func Float(size int) string { return fmt.Sprintf("float%d", 8*size) }
+
 // Array returns the type of a tuple's field that is an array of size bytes.
 func Array(size int) string { return fmt.Sprintf("[%d]byte", size) }
 
@@ -34,7 +37,7 @@ func Tuple(fields []string) string { return "(" + strings.Join(fields, ", ") + "
 // Shape is a parsed shape. The zero Shape does not convert keys.
 type Shape struct {
 	text   string
-	fields []field // nil for String and JSON; one without a name for an integer
+	fields []field // nil for String and JSON; one without a name for a number or a time
 }
 
 type field struct {
@@ -50,6 +53,7 @@ const (
 	kindString kind = iota
 	kindSigned
 	kindUnsigned
+	kindFloat
 	kindTime
 	kindArray
 )
@@ -59,9 +63,9 @@ func Parse(text string) (Shape, bool) {
 	if text == String || text == JSON {
 		return Shape{text: text}, true
 	}
-	integer, ok := parseType(text)
-	if ok && (integer.kind == kindSigned || integer.kind == kindUnsigned) {
-		return Shape{text, []field{integer}}, true
+	single, ok := parseType(text)
+	if ok && single.kind != kindArray {
+		return Shape{text, []field{single}}, true
 	}
 	list, opens := strings.CutPrefix(text, "(")
 	list, closes := strings.CutSuffix(list, ")")
@@ -90,6 +94,10 @@ func parseType(typ string) (field, bool) {
 	switch typ {
 	case String:
 		return field{typ: typ, kind: kindString}, true
+	case Float(4):
+		return field{typ: typ, kind: kindFloat, size: 4}, true
+	case Float(8):
+		return field{typ: typ, kind: kindFloat, size: 8}, true
 	case Time:
 		return field{typ: typ, kind: kindTime, size: 12}, true
 	}

@@ -57,6 +57,8 @@ func (f field) format(b []byte) (text string, rest []byte) {
 		return strconv.FormatInt(int64(bigEndian(b)-signBit(f.size)), 10), rest
 	case kindUnsigned:
 		return strconv.FormatUint(bigEndian(b), 10), rest
+	case kindFloat:
+		return strconv.FormatFloat(DecodeFloat(b), 'g', -1, 8*f.size), rest
 	case kindTime:
 		seconds, nanos := int64(bigEndian(b[:8])-signBit(8)), int64(bigEndian(b[8:]))
 		return time.Unix(seconds, nanos).UTC().Format(time.RFC3339Nano), rest
@@ -150,6 +152,10 @@ func (f field) append(key []byte, value string) (_ []byte, ok bool) {
 	case kindUnsigned:
 		n, err := strconv.ParseUint(value, 10, 8*f.size)
 		return appendBigEndian(key, n, f.size), err == nil
+	case kindFloat:
+		n, err := strconv.ParseFloat(value, 8*f.size)
+		key, invalid := AppendFloat(key, n, f.size)
+		return key, err == nil && invalid == nil
 	case kindTime:
 		t, err := time.Parse(time.RFC3339Nano, value)
 		if err != nil {
@@ -165,6 +171,8 @@ func (f field) append(key []byte, value string) (_ []byte, ok bool) {
 // syntax describes the values that append accepts. It accepts any string.
 func (f field) syntax() string {
 	switch f.kind {
+	case kindFloat:
+		return "a decimal number in the range of " + f.typ
 	case kindTime:
 		return "a time such as 2026-01-31T12:00:00Z, or a date"
 	case kindArray:

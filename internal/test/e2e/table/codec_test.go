@@ -160,13 +160,13 @@ func checkInvalidCodec[T any](t *testing.T, c leat.Codec[T], want string) {
 }
 
 func TestInvalidCodec(t *testing.T) {
-	type float struct{ Price float64 }
+	type flag struct{ Paid bool }
 	type hidden struct{ _ string }
 	checkInvalidCodec(t, leat.Codec[int]{}, "must have an encode and a decode function")
 	checkInvalidCodec(t, leat.NewCodec(leat.StringCodec().Encode, nil), "must have an encode and a decode function")
 	checkInvalidCodec(t, leat.TupleCodec[*everyField](), "must be a struct")
 	checkInvalidCodec(t, leat.TupleCodec[struct{}](), "at least one field")
-	checkInvalidCodec(t, leat.TupleCodec[float](), "float.Price")
+	checkInvalidCodec(t, leat.TupleCodec[flag](), "flag.Paid")
 	checkInvalidCodec(t, leat.TupleCodec[hidden](), "hidden._")
 }
 

@@ -124,13 +124,19 @@ func TestTypedTableModel(t *testing.T) {
 			}
 
 			rows, want := table.All(), slices.SortedFunc(maps.Keys(model), modelKey.compare)
+			randomBound := randomKey
 			if k := randomKey(); rnd.IntN(2) == 0 {
+				randomBound = func() modelKey {
+					bound := randomKey()
+					bound.Name = k.Name
+					return bound
+				}
 				rows, want = table.Prefix(k.Name), slices.DeleteFunc(want, func(o modelKey) bool { return o.Name != k.Name })
 			}
-			if k := randomKey(); rnd.IntN(3) == 0 {
+			if k := randomBound(); rnd.IntN(3) == 0 {
 				rows, want = rows.From(k), slices.DeleteFunc(want, func(o modelKey) bool { return o.compare(k) < 0 })
 			}
-			if k := randomKey(); rnd.IntN(3) == 0 {
+			if k := randomBound(); rnd.IntN(3) == 0 {
 				rows, want = rows.To(k), slices.DeleteFunc(want, func(o modelKey) bool { return o.compare(k) >= 0 })
 			}
 			if rnd.IntN(2) == 0 {
