@@ -24,8 +24,8 @@ type SalvageReport struct {
 	Files []string
 	// Records are the unreadable records, ordered by topic, partition and offset.
 	Records []LostRecords
-	// Groups are the consumer groups whose committed offsets may go back, because their partition of __consumer_offsets
-	// has lost records. A group that has lost all its records cannot be named, and starts like a new group.
+	// Groups are the consumer groups and queues whose partition of __consumer_offsets has lost records. A consumer group's
+	// committed offsets may go back, or be gone. A queue keeps its jobs, but may not show them until a worker has started.
 	Groups []string
 	// Queues are the queues and share groups that have lost their state in a partition.
 	Queues []LostQueue
@@ -34,8 +34,8 @@ type SalvageReport struct {
 }
 
 // LostRecords is a run of unreadable records. Once the loss is accepted, consumers skip their offsets, as after a compaction.
-// A table keeps the rows that they have written. If those are damaged too, their keys get the previous values that the
-// log still has.
+// A table keeps its rows, and those records that still are rows are restored from them. If the rows are damaged too, their keys
+// get the previous values that the log still has.
 //
 // The records of an internal topic are the Log's own state:
 //   - __consumer_offsets: see SalvageReport.Groups.
@@ -48,7 +48,7 @@ type LostRecords struct {
 	Partition int32
 	// The offsets are [Offset, Next).
 	Offset, Next Offset
-	// Count is the number of records. It includes aborted ones, but no transaction markers.
+	// Count is the number of records that are lost. It includes aborted ones, but neither transaction markers nor restored records.
 	Count int64
 }
 

@@ -147,7 +147,7 @@ func (r *salvaged) write(w io.Writer, dir string) {
 	}
 	r.writeRecords(w)
 	if len(r.Groups) > 0 {
-		fmt.Fprintln(w, "Groups whose committed offsets may go back, so that they read records again:")
+		fmt.Fprintln(w, "Groups whose committed offsets may go back, and queues that may show no jobs until a worker starts:")
 		for _, group := range r.Groups {
 			row(w, group)
 		}
@@ -181,7 +181,7 @@ func (r *salvaged) write(w io.Writer, dir string) {
 
 // internalLosses explains the lost records of internal topics.
 var internalLosses = [][2]string{
-	{engine.OffsetsTopic, "committed offsets. A group that has lost all its commits is not listed, and starts like a new group"},
+	{engine.OffsetsTopic, "committed offsets. A group that has lost all its commits starts like a new group"},
 	{engine.TransactionsTopic, "the state of Kafka transactions. A transaction in progress may be aborted in some partitions only"},
 	{access.SchedulesTopic, "the schedules. Check them with \"leat queue schedule list\""},
 }
@@ -194,6 +194,9 @@ func (r *salvaged) writeRecords(w io.Writer) {
 	row(w, "TOPIC", "PARTITION", "FIRST OFFSET", "LAST OFFSET", "RECORDS")
 	for _, x := range r.Records {
 		row(w, x.Topic, x.Partition, x.Offset, x.Next-1, x.Count)
+	}
+	if slices.ContainsFunc(r.Records, func(x lostRecords) bool { return x.Count < int64(x.Next-x.Offset) }) {
+		fmt.Fprintln(w, "The other offsets are markers, were removed earlier, or are restored from the rows of a table.")
 	}
 	for _, note := range internalLosses {
 		if slices.ContainsFunc(r.Records, func(x lostRecords) bool { return x.Topic == note[0] }) {

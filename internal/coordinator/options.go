@@ -87,7 +87,10 @@ type Options struct {
 	Assignor string
 	// GroupMaxSize limits the members of a group; default 1,000 (group.consumer.max.size).
 	GroupMaxSize int
-	// MaxGroups limits the groups per partition of __consumer_offsets; default 100,000.
+	// KeepNames, if not nil, gets the ids of a partition's groups, in a fixed order, at each check for expired offsets, and when the
+	// partition is unloaded. It is called concurrently for different partitions, which wait for it.
+	KeepNames func(partition int32, groups []string)
+	// MaxGroups limits the groups per partition of __consumer_offsets. It defaults to an equal share of GroupsMax.
 	MaxGroups int
 	// OffsetMetadataMaxBytes limits a committed offset's metadata; default 4096
 	// (offset.metadata.max.bytes).
@@ -143,6 +146,9 @@ type ShareOptions struct {
 	GroupMaxSize int
 }
 
+// GroupsMax limits the consumer groups and share groups of all partitions together.
+const GroupsMax = 200_000
+
 // The defaults of Options.GroupMaxSize and Options.Classic.InitialRebalanceDelay.
 const (
 	DefaultGroupMaxSize          = 1000
@@ -173,7 +179,7 @@ func (o Options) withDefaults() Options {
 	o.HeartbeatInterval = cmp.Or(o.HeartbeatInterval, 5*time.Second)
 	o.Assignor = cmp.Or(o.Assignor, assignor.NameUniform)
 	o.GroupMaxSize = cmp.Or(o.GroupMaxSize, DefaultGroupMaxSize)
-	o.MaxGroups = cmp.Or(o.MaxGroups, 100_000)
+	o.MaxGroups = cmp.Or(o.MaxGroups, GroupsMax/int(o.Partitions))
 	o.OffsetMetadataMaxBytes = cmp.Or(o.OffsetMetadataMaxBytes, 4096)
 	o.OffsetsRetentionCheckInterval = cmp.Or(o.OffsetsRetentionCheckInterval, 10*time.Minute)
 	o.MaxBatchBytes = cmp.Or(o.MaxBatchBytes, 512<<10)

@@ -12,6 +12,7 @@ import (
 // partition is the state machine of one partition of __consumer_offsets.
 type partition struct {
 	c         *Coordinator
+	number    int32
 	log       Log
 	state     *state
 	unwatch   func()    // ends the reports of topic changes
@@ -27,7 +28,7 @@ func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (
 	if err != nil {
 		return nil, err
 	}
-	p := &partition{c: c, log: log, state: newState()}
+	p := &partition{c: c, number: number, log: log, state: newState()}
 	p.state.since = log.Since()
 	if ended.After(p.state.since) {
 		p.state.since = ended
@@ -92,6 +93,13 @@ func (p *partition) Empty() bool { return false }
 func (p *partition) Close() {
 	p.unwatch()
 	p.c.indexes.Delete(p.state.index)
+	p.keepNames()
+}
+
+func (p *partition) keepNames() {
+	if keep := p.c.opts.KeepNames; keep != nil {
+		keep(p.number, slices.Concat(sortedKeys(p.state.groups), sortedKeys(p.state.shares)))
+	}
 }
 
 func (p *partition) newTx() *tx {
@@ -120,6 +128,8 @@ func (p *partition) maintain(t *tx) {
 		p.nextCheck = t.now.Add(t.opts.OffsetsRetentionCheckInterval)
 		if more := t.expireOffsets(); more {
 			p.nextCheck = t.now
+		} else {
+			p.keepNames()
 		}
 	}
 }

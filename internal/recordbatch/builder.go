@@ -266,6 +266,21 @@ func (b *Builder) Finish(o FinishOptions) ([]byte, error) {
 	return b.finish(h, o.Codec, o.Level, o.Compressor, o.Dst)
 }
 
+// Refill returns a copy of an empty batch from BuildEmpty that has the Builder's records, which must lie within its offsets.
+// It is compressed if it would otherwise exceed size bytes. The Builder is then empty.
+func (b *Builder) Refill(empty []byte, size int) ([]byte, error) {
+	h, err := ParseHeader(empty)
+	if err != nil || b.n == 0 {
+		return empty, err
+	}
+	codec := None
+	if b.Size() > size {
+		codec = Gzip // which every Kafka client reads
+	}
+	h.MaxTimestamp = b.max
+	return b.finish(h, codec, 0, nil, nil)
+}
+
 // finish fills in the fields of h that derive from the records, and seals the batch with it.
 func (b *Builder) finish(h Header, codec Codec, level int, c *Compressor, dst []byte) ([]byte, error) {
 	if !codec.Valid() {

@@ -30,7 +30,11 @@ type Hole struct {
 	Records      int64
 
 	first base.Offset // of the first batch, which may begin below the log start offset
+	rows  []holeRow   // by offset
 }
+
+// Lost returns the number of records that FillHole cannot restore.
+func (h *Hole) Lost() int64 { return max(0, h.Records-int64(len(h.rows))) }
 
 // positions holds the ends of data keys, by partition.
 type positions map[base.PartitionID][]base.Offset
@@ -225,7 +229,7 @@ func (s *Store) appendHoles(holes []Hole, id base.PartitionID, at []base.Offset)
 	if st.Shard != 0 {
 		from = 0 // a position tells nothing about the offset
 	}
-	adjacent := false
+	adjacent, known := false, len(holes)
 	err = (&Partition{id: id, store: s}).scanIndex(from, math.MaxInt64, func(offset base.Offset, e *layout.IndexEntry) bool {
 		e.ImplyPosition(offset)
 		_, isHole := slices.BinarySearch(at, base.Offset(e.Position))
@@ -242,7 +246,10 @@ func (s *Store) appendHoles(holes []Hole, id base.PartitionID, at []base.Offset)
 		}
 		return base.Offset(e.Position) < at[len(at)-1]
 	})
-	return holes, err
+	if err != nil {
+		return nil, err
+	}
+	return holes, s.findHoleRows(id, holes[known:])
 }
 
 // WidenHole returns a hole that also has all earlier batches of its partition.
@@ -257,54 +264,4 @@ func (s *Store) WidenHole(h Hole) (Hole, error) {
 		return true
 	})
 	return h, err
-}
-
-// fillBatches is the number of batches that one commit of FillHole replaces.
-const fillBatches = 4096
-
-// FillHole accepts the loss of a hole's records. It replaces each batch with an empty one, as compaction leaves them, and
-// each transaction marker with an equal one. Rows stay. In a replica, ResetReplica must come first, because a Raft log
-// needs its batches as they were proposed.
-func (s *Store) FillHole(h Hole) error {
-	p, err := s.Partition(h.Partition)
-	for from := h.first; err == nil && from < h.Next; {
-		entries := make(map[base.Offset]layout.IndexEntry)
-		lo := from
-		from = h.Next
-		err = p.scanIndex(lo, h.Next, func(at base.Offset, e *layout.IndexEntry) bool {
-			if len(entries) == fillBatches {
-				from = at
-				return false
-			}
-			entries[at] = *e
-			return true
-		})
-		if err == nil {
-			err = p.change(func(b *pebble.Batch, st *layout.PartitionState) (err error) {
-				for at, e := range entries {
-					err = errors.Join(err, p.fill(b, st, at, e))
-				}
-				return err
-			}, nil)
-		}
-	}
-	return err
-}
-
-func (p *Partition) fill(b *pebble.Batch, st *layout.PartitionState, at base.Offset, e layout.IndexEntry) error {
-	var batch []byte
-	records := int32(0)
-	if e.Txn.IsMarker() && e.Records > 0 {
-		marker := recordbatch.Marker{Commit: e.Txn == layout.TxnCommit, CoordinatorEpoch: e.CoordinatorEpoch}
-		batch, records = recordbatch.BuildMarker(marker, e.ProducerID, e.ProducerEpoch, e.MaxTimestamp), 1
-		recordbatch.SetBaseOffset(batch, at)
-		recordbatch.SetLeaderEpoch(batch, e.Epoch)
-	} else {
-		batch = recordbatch.BuildEmpty(&recordbatch.Header{BaseOffset: at, LastOffsetDelta: e.LastOffsetDelta, LeaderEpoch: e.Epoch, MaxTimestamp: e.MaxTimestamp,
-			ProducerID: e.ProducerID, ProducerEpoch: e.ProducerEpoch, BaseSequence: e.BaseSequence}, e.Txn != layout.TxnNone && !e.Txn.IsMarker())
-	}
-	st.RecordRewrite(int64(e.Size)-int64(len(batch)), int64(e.Records-records))
-	e.Size, e.Records = int32(len(batch)), records
-	position := cmp.Or(base.Offset(e.Position), at)
-	return errors.Join(b.Set(keys.Entry(keys.KindData, p.id, position), batch, nil), p.setIndex(b, at, &e))
 }

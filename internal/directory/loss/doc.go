@@ -5,7 +5,7 @@
 //
 //	loss                     acceptance
 //	a shard's only replica   gets a new Raft state, which has its applied entries
-//	a hole                   becomes empty batches
+//	a hole                   becomes batches that have only the records of a table's rows
 //	a replica's table rows   are built from the batches
 //	transaction state        ends the open transactions of a standalone Log
 //	a queue's state          starts at the log start offset
@@ -13,6 +13,8 @@
 // Each step needs those above it. A dry run takes the same steps and discards the copy, so it reports and fails alike.
 //
 // A replica whose shard has another voter is only reported. The cluster replaces it.
+//
+// A group whose records are all lost is named by the coordinator's copy of the names, or by its stored config.
 //
 // The state of a queue leaves no trace when it is lost. The queues that should have state are those that the stored group
 // configs or __consumer_offsets name. A node can therefore miss a Kafka share group whose coordinator partition it lacks.

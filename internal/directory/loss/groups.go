@@ -9,6 +9,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/coordhost"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/queue"
@@ -17,14 +19,15 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// acceptGroups reports the consumer groups that have lost records, and restarts the queues that have lost state.
+// acceptGroups reports the groups and queues that may have lost records, and restarts the queues that have lost state.
 func (a *acceptance) acceptGroups(ctx context.Context) error {
 	doubts, err := a.takeLostShares()
 	if err != nil {
 		return err
 	}
 	var expected []coordinator.ShareState
-	for number, p := range a.topics[engine.OffsetsTopic].partitions {
+	offsets := a.topics[engine.OffsetsTopic].partitions
+	for number, p := range offsets {
 		hasHole := slices.ContainsFunc(a.report.Records, func(r Records) bool { return r.Topic == engine.OffsetsTopic && int(r.Partition) == number })
 		if !hasHole && len(doubts) == 0 {
 			continue
@@ -34,11 +37,19 @@ func (a *acceptance) acceptGroups(ctx context.Context) error {
 			return fmt.Errorf("reading the groups of %s partition %d: %w", engine.OffsetsTopic, number, err)
 		}
 		if hasHole {
-			a.report.Groups = append(a.report.Groups, found.Groups...)
+			kept, err := coordhost.KeptNames(a.store, int32(number))
+			if err != nil {
+				return fmt.Errorf("reading the names of the groups of %s partition %d: %w", engine.OffsetsTopic, number, err)
+			}
+			configured := slices.DeleteFunc(a.configs.Names(raftmeta.ResourceGroup), func(group string) bool {
+				return int(eventloop.PartitionFor(group, int32(len(offsets)))) != number
+			})
+			a.report.Groups = slices.Concat(a.report.Groups, found.Groups, kept, configured)
 		}
 		expected = append(expected, found.Shares...)
 	}
 	slices.Sort(a.report.Groups)
+	a.report.Groups = slices.Compact(a.report.Groups)
 	if len(doubts) == 0 {
 		return nil
 	}

@@ -177,7 +177,7 @@ func (a *acceptance) fillHoles(ctx context.Context, holes []store.Hole) (err err
 		a.changed = true
 		// A replica may still have the partition of a deleted topic.
 		if name, exists := a.names[h.Partition]; exists && h.Records > 0 {
-			a.report.Records = append(a.report.Records, Records{name.Topic, name.Partition, h.Offset, h.Next, h.Records})
+			a.report.Records = append(a.report.Records, Records{name.Topic, name.Partition, h.Offset, h.Next, h.Lost()})
 		}
 	}
 	slices.SortFunc(a.report.Records, func(x, y Records) int {

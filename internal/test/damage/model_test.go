@@ -117,7 +117,7 @@ func (m *model) accept(report leat.SalvageReport) error {
 		}
 		var required int64
 		for offset := range t.required() {
-			if lost.Offset <= offset && offset < lost.Next {
+			if lost.Offset <= offset && offset < lost.Next && lost.Topic != accounts { // whose rows may restore these records
 				required++
 			}
 		}

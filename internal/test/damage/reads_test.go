@@ -37,7 +37,7 @@ func (m *model) readTopic(ctx context.Context, l *leat.Log, name string, readCom
 			return err
 		}
 		want := t.Records[r.Offset]
-		if want != nil && want.lost {
+		if want != nil && want.lost && name != accounts { // whose rows restore their records
 			return violated("a record that is reported as lost is returned", "%s: offset %d", name, r.Offset)
 		}
 		if want != nil && want.State == committed {
@@ -125,6 +125,7 @@ func (m *model) readTable(ctx context.Context, l *leat.Log) error {
 		return err
 	}
 	latest := t.latest()
+	logged, unreadable := consume(ctx, l, accounts, false)
 	for r, err := range table.Scan(ctx, leat.KeyRange{}) {
 		if err != nil {
 			return fmt.Errorf("scanning the table: %w", err)
@@ -134,6 +135,9 @@ func (m *model) readTable(ctx context.Context, l *leat.Log) error {
 		}
 		if offset, ok := latest[string(r.Key)]; ok && r.Offset < offset && !t.Records[offset].lost {
 			return violated("an overwritten or deleted row is returned", "%s at offset %d instead of %d", r.Key, r.Offset, offset)
+		}
+		if unreadable == nil && !slices.ContainsFunc(logged, func(record leat.Record) bool { return record.Offset == r.Offset }) {
+			return violated("a row has no record", "%s at offset %d", r.Key, r.Offset)
 		}
 		delete(latest, string(r.Key))
 	}

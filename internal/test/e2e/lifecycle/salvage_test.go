@@ -1,11 +1,13 @@
 package lifecycle
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -206,6 +208,89 @@ func TestSalvageNamesGroupsWhoseOffsetsGoBack(t *testing.T) {
 		require.Equal(x, "__consumer_offsets", report.Records[0].Topic)
 		require.EqualValues(x, 1, prepared(x.l.GroupOffsets(x.Context(), "billing"))[tp].Offset)
 		commit("billing", 3, "")
+	})
+}
+
+func TestSalvageNamesGroupsThatLostAllRecords(t *testing.T) {
+	for name, create := range map[string]func(x *owned, group string){
+		"consumer group": func(x *owned, group string) {
+			require.NoError(x, x.l.SetGroupOffsets(x.Context(), group, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}}))
+		},
+		"queue": func(x *owned, group string) {
+			require.NoError(x, prepared(x.l.NewWorker(x.Context(), group, []string{"t"})).Close())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onOnlyCopy(t, func(x *owned) {
+				fixture.CreateTopic(x, x.l, "t", leat.TopicConfig{})
+				create(x, "needle")
+				create(x, "elsewhere")
+				x.stop()
+				for _, file := range prepared(x.disk.Files(simcluster.Dir, ".values")) {
+					f := prepared(x.disk.FS().Open(file))
+					content := prepared(io.ReadAll(f))
+					require.NoError(x, f.Close())
+					for at := range content {
+						if bytes.HasPrefix(content[at:], []byte("\x00\x06needle")) { // as in the key of a group's record
+							require.NoError(x, x.disk.FlipAt(file, int64(at)))
+						}
+					}
+				}
+				require.Equal(x, []string{"needle"}, x.accept().Groups)
+				groups := prepared(x.l.Groups(x.Context()))
+				require.NotContains(x, fmt.Sprint(groups), "needle", "no record has survived")
+			})
+		})
+	}
+}
+
+// The lost batch has a put, an overwritten put and a tombstone. Without the tombstone, the log would bring its row back.
+func TestTableLogAndIndexAgreeAfterSalvage(t *testing.T) {
+	onOnlyCopy(t, func(x *owned) {
+		open := func() *leat.TypedTable[string, string] {
+			return prepared(leat.OpenTable(x.Context(), x.l, "t", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{}))
+		}
+		table := open()
+		require.NoError(x, table.Put(x.Context(), "deleted", "old"))
+		kept := prepared(table.Topic().Encode("kept", "value"))
+		kept.Headers = []leat.Header{{Key: "header", Value: []byte("of the row")}}
+		require.NoError(x, x.l.Update(x.Context(), func(tx *leat.Tx) error {
+			return errors.Join(tx.Produce(kept), table.PutTx(tx, "empty", ""), table.DeleteTx(tx, "deleted"), table.PutTx(tx, "overwritten", "the needle"))
+		}))
+		require.NoError(x, table.Put(x.Context(), "overwritten", "new"))
+		rows := func() (all []leat.Record) {
+			for r, err := range open().All().Scan(x.Context()) {
+				require.NoError(x, err)
+				all = append(all, r.Record)
+			}
+			return all
+		}
+		before := rows()
+		require.Len(x, before, 3)
+		x.stop()
+		x.rot("the needle", ".sst", ".blob")
+		require.Equal(x, []leat.LostRecords{{Topic: "t", Offset: 1, Next: 5, Count: 1}}, x.accept().Records)
+
+		for range 2 { // on a node, the second round reads a new replica
+			require.Equal(x, before, rows())
+			var indexed []leat.Record
+			byKey := leat.NewIndex(open(), fmt.Sprint("key", time.Now()), leat.StringCodec(), func(key, _ string) []string { return []string{key} })
+			for _, r := range prepared(byKey.All().Page(x.Context(), 10)) {
+				indexed = append(indexed, r.Record)
+			}
+			require.Equal(x, before, indexed)
+
+			logged := make(map[string]leat.Record)
+			for r, err := range fixture.NewConsumer(x, x.l, leat.Assign("t"), leat.StartAt(leat.Earliest)).RecordsToEnd(x.Context()) {
+				require.NoError(x, err)
+				r.LeaderEpoch = before[0].LeaderEpoch // a row has none
+				logged[string(r.Key)] = r
+			}
+			maps.DeleteFunc(logged, func(_ string, r leat.Record) bool { return r.Value == nil })
+			require.ElementsMatch(x, before, slices.Collect(maps.Values(logged)))
+			x.drain()
+			time.Sleep(time.Second)
+		}
 	})
 }
 
