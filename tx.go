@@ -112,9 +112,11 @@ func (tx *Tx) GetRecord(t *Table, key []byte) (r Record, ok bool, err error) {
 // again. A loop that stops early has read the range only up to its last row.
 //
 // A write to any key of the table's partitions may be a conflict after a transaction's first 10,000
-// scans, and if the Log has changed more than about 100,000 rows since the transaction's first read. In a
-// cluster, that also holds if the bounds of the table's ranges exceed 1 MiB in total, and while a node
+// scans, if its ranges exceed the [limit], and if the Log has changed more
+// than about 100,000 rows since its first read. In a cluster, that also holds if the bounds exceed 1 MiB, and while a node
 // runs a version that does not validate ranges.
+//
+// [limit]: https://github.com/leatlog/leat/blob/main/docs/reference/guarantees.md#limits
 func (tx *Tx) Scan(t *Table, keys KeyRange) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		for r, err := range tx.inner.Scan(t.inner(), keys.internal()) {

@@ -140,6 +140,13 @@ func (a *Admin) create(ctx context.Context, name string, cfg topicconfig.Config,
 		return nil, engine.WithTopic(name, err)
 	}
 	effective := a.Catalog.Effective(cfg)
+	if a.Sync == nil && a.Catalog.Topic(name) == nil { // otherwise the server checks, or the error is ErrTopicExists
+		release, err := a.Catalog.reserve(name, effective.Partitions)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+	}
 	n := engine.NewTopic{Name: name, Internal: IsInternal(name), Number: effective.Partitions, Settings: cfg.Settings()}
 	n.Factor, n.Placement = effective.ReplicationFactor, engine.PlacementOf(name, cfg.Spread || a.Catalog.Defaults().Spread)
 	_, _ = rand.Read(n.ID[:]) // documented never to fail
@@ -252,9 +259,15 @@ func (a *Admin) AddPartitions(ctx context.Context, name string, total int, valid
 	}
 	defer a.Calls.End()
 	if a.Sync == nil { // the server of a dialed Log checks it
-		if err := t.checkKeysCanMove(ctx, total); err != nil {
+		has := len(t.Partitions())
+		if err := cmp.Or(t.checkKeysCanMove(ctx, total), t.checkGrowth(has, total)); err != nil {
 			return err
 		}
+		release, err := a.Catalog.reserve(name, total-has)
+		if err != nil {
+			return err
+		}
+		defer release()
 	}
 	if validateOnly {
 		return t.checkGrowth(len(t.Partitions()), total)

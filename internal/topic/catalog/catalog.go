@@ -25,6 +25,8 @@ type Catalog struct {
 	defaults atomic.Pointer[topicconfig.Config]
 	logger   *slog.Logger
 	version  atomic.Uint64
+	// partitions counts those of all topics, and those that reserve has set aside.
+	partitions atomic.Int64
 
 	mu     sync.RWMutex
 	topics map[string]*Topic
@@ -232,6 +234,7 @@ func (c *Catalog) update(t *Topic, r *engine.Topic) {
 
 func (c *Catalog) drop(t *Topic) {
 	t.deleted.Store(true)
+	c.partitions.Add(-int64(len(t.Partitions())))
 	t.producerView.Set(nil)
 	t.changed.Fire()
 	c.mu.Lock()

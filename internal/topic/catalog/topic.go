@@ -47,6 +47,7 @@ func (c *Catalog) set(t *Topic, r *engine.Topic) {
 		c.logger.Warn("retention has no effect on a table; to expire rows, set TopicConfig.RowTTL ("+topicconfig.RowTTLProperty+")", "topic", t.Name)
 	}
 	if had := len(s.partitions); len(r.Parts) > had {
+		c.partitions.Add(int64(len(r.Parts) - had))
 		s.partitions = append(make([]*Partition, 0, len(r.Parts)), s.partitions...)
 		added := make([]Partition, len(r.Parts)-had) // one allocation; there may be many
 		for i := range added {

@@ -29,6 +29,7 @@ type (
 		Topic        string
 		Partition    int32
 		Bytes, Limit int
+		Records      int
 	}
 )
 
@@ -43,6 +44,9 @@ func (e *RecordTooLargeError) As(target any) bool { return base.AsPublic(e, targ
 func (e *RecordTooLargeError) Is(target error) bool { return target == ErrRecordTooLarge }
 
 func (e *TxTooLargeError) Error() string {
+	if e.Records > 0 {
+		return fmt.Sprintf("leat: transaction exceeds the limit of %d records: split it into smaller transactions", e.Records-1)
+	}
 	if e.Topic == "" {
 		return fmt.Sprintf("leat: transaction exceeds the limit of %d bytes (it has %d): split it into smaller transactions", e.Limit, e.Bytes)
 	}

@@ -59,7 +59,7 @@ func (p *Call) hold(ctx context.Context, h heldRecord) error {
 	switch {
 	case p.member.ReconcilePending() || len(h.jobs) > 0 || p.partial || p.rejected != nil:
 		return p.flush(ctx)
-	case p.buf.Bytes() >= chunkBytes && p.buf.NearSizeLimit(p.largest), p.buf.NearReadLimit(),
+	case p.buf.Bytes() >= chunkBytes && p.buf.NearSizeLimit(p.largest), p.buf.NearCountLimit(),
 		p.storing.stored() && p.env.Member.Clock.Now().Sub(p.since) >= chunkTime:
 		return p.startCommit(ctx)
 	}

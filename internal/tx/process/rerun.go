@@ -37,7 +37,7 @@ func (p *Call) redo(ctx context.Context, held []heldRecord) error {
 		mayShare := !failed && err == nil && len(h.jobs) == 0 && p.buf.Fits()
 		if mayShare {
 			p.held = append(p.held, h)
-			if p.rerun.due() || p.buf.NearReadLimit() {
+			if p.rerun.due() || p.buf.NearCountLimit() {
 				if err := p.storeAgain(ctx); err != nil {
 					return err
 				}

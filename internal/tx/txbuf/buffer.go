@@ -12,8 +12,9 @@ import (
 	"github.com/leatlog/leat/internal/topic/produce"
 )
 
-// BytesMax limits the total size of the records in a Buffer.
-const BytesMax = 4 << 20
+// BytesMax limits the total size of the records in a Buffer. RecordsMax limits their number, because each takes about 200
+// bytes of memory however small it is.
+const BytesMax, RecordsMax = 4 << 20, 100_000
 
 // The initial capacities of a Buffer, which suffice for a typical Update.
 const arenaBytesMin, recordsMin = 1 << 10, 4
@@ -148,9 +149,12 @@ func (u *Buffer) AddTo(ctx context.Context, r *engine.Record, number int32) erro
 	if bytes := u.bytes + size - produce.RecordSizeSlack; bytes > BytesMax {
 		return &produce.TxTooLargeError{Bytes: bytes, Limit: BytesMax}
 	}
+	if len(u.records) == RecordsMax {
+		return &produce.TxTooLargeError{Bytes: u.bytes, Limit: BytesMax, Records: RecordsMax + 1}
+	}
 	u.parts[p.to] = p
-	if u.records == nil {
-		u.records = make([]placed, 0, recordsMin)
+	if n := len(u.records); n == cap(u.records) { // append grows a large slice in many small steps
+		u.records = slices.Grow(u.records, max(n, recordsMin))
 	}
 	u.records = append(u.records, placed{Record: u.copy(r), ms: ms, size: size, exact: exact, part: p, nth: p.records, row: -1})
 	if t.State.Table {

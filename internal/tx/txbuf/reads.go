@@ -12,9 +12,9 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// rowsReadMax is the number of row reads that a Buffer tracks individually. Beyond that, it
-// depends on the whole partition of each further row.
-const rowsReadMax = 10_000
+// A Buffer tracks up to rowsReadMax row reads individually, whose keys have up to readBytesMax. Beyond that, it depends on
+// the whole partition of each further row. So a transaction can read any amount, and its commit stays small.
+const rowsReadMax, readBytesMax = 10_000, 4 << 20
 
 // errBehind is returned for a range read while Buffer.Behind is set, because the end offsets of
 // that transaction are not known yet. The transaction's function must be run again.
@@ -84,6 +84,7 @@ func (t *touchedRows) reset() {
 type reads struct {
 	view          engine.Rows                      // nil before the first read
 	single        int                              // number of rows tracked individually
+	keyBytes      int                              // size of their keys
 	ranges        map[engine.Partition]base.Offset // partitions that are tracked as a whole
 	rangeRejected bool                             // errBehind was returned
 	changed       bool                             // two reads of a row have differed
@@ -93,27 +94,33 @@ type reads struct {
 }
 
 // noteRow adds a row to the read set. A view that reads from a leader is no snapshot, so the row may
-// differ from an earlier read, and may be older than a later result of Newest.
-func (u *Buffer) noteRow(p engine.Partition, key []byte, at base.Offset) error {
+// differ from an earlier read.
+func (u *Buffer) noteRow(p engine.Partition, key []byte, at base.Offset) {
 	r := u.rows.find(p, key)
 	if r != nil && r.read != unread {
 		u.reads.changed = u.reads.changed || r.read != at
-		return nil
+		return
 	}
 	if _, all := u.reads.ranges[p]; all {
-		return nil
-	}
-	if u.reads.single >= rowsReadMax {
-		if err := u.noteRange(p); err != nil {
-			return err
-		}
+		return
 	}
 	if r == nil {
 		r = u.rows.add(p, key)
 	}
 	r.read = at
 	u.reads.single++
-	return nil
+	u.reads.keyBytes += len(key)
+}
+
+// beforeRow adds a row's partition to the read set if the row cannot be tracked individually. It must precede the read.
+func (u *Buffer) beforeRow(p engine.Partition, key []byte) error {
+	if u.reads.single < rowsReadMax && u.reads.keyBytes+len(key) <= readBytesMax {
+		return nil
+	}
+	if r := u.rows.find(p, key); r != nil && r.read != unread {
+		return nil
+	}
+	return u.noteRange(p)
 }
 
 // noteRange adds a whole partition to the read set, so that any further write to it is a conflict. It
@@ -205,7 +212,7 @@ func (u *Buffer) appendReadSet(seen engine.Seen) engine.Seen {
 // HasRead reports whether the transaction has read any rows.
 func (u *Buffer) HasRead() bool { return u.reads.view != nil || u.reads.single > 0 }
 
-// WantsRange reports whether a range read, or a read beyond rowsReadMax, failed because Behind is
+// WantsRange reports whether a range read, or a read beyond the limits of beforeRow, failed because Behind is
 // set.
 func (u *Buffer) WantsRange() bool { return u.reads.rangeRejected }
 
@@ -264,14 +271,21 @@ func (u *Buffer) GetBefore(n int, p engine.Partition, key []byte) (row store.Row
 	}
 	if u.Behind != nil {
 		if r := u.Behind.latestWrite(p, key); r > 0 {
+			if err := u.beforeRow(p, key); err != nil {
+				return row, false, err
+			}
 			row, at := u.Behind.records[r-1].asRow(), behind(r-1)
 			if row.Value == nil {
 				at = -1
 			}
-			return row.Clone(), row.Value != nil, u.noteRow(p, key, at)
+			u.noteRow(p, key, at)
+			return row.Clone(), row.Value != nil, nil
 		}
 	}
 	v, err := u.readView(p)
+	if err == nil {
+		err = u.beforeRow(p, key)
+	}
 	if err != nil {
 		return row, false, err
 	}
@@ -283,7 +297,8 @@ func (u *Buffer) GetBefore(n int, p engine.Partition, key []byte) (row store.Row
 	if !ok {
 		at = -1
 	}
-	return row, ok, u.noteRow(p, key, at)
+	u.noteRow(p, key, at)
+	return row, ok, nil
 }
 
 // WroteSince reports whether a record with index n or higher writes a row. Expire does not count.

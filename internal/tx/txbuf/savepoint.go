@@ -63,5 +63,7 @@ func (u *Buffer) NearSizeLimit(bytes int) bool {
 	return near(u.bytes, BytesMax)
 }
 
-// NearReadLimit reports whether u has read half of the rows that it can track individually.
-func (u *Buffer) NearReadLimit() bool { return u.reads.single >= rowsReadMax/2 }
+// NearCountLimit reports whether u has half of the records that it can hold, or has read half of the rows that it can track individually.
+func (u *Buffer) NearCountLimit() bool {
+	return len(u.records) >= RecordsMax/2 || u.reads.single >= rowsReadMax/2 || u.reads.keyBytes >= readBytesMax/2
+}

@@ -10,6 +10,9 @@ import (
 // whole table of each further scan.
 const scansMax = 10_000
 
+// rangeBytes is the memory of a key range without its bounds.
+const rangeBytes = 64
+
 // tableScans is the key ranges that a Buffer has read in one table.
 type tableScans struct {
 	parts  []engine.Partition
@@ -104,16 +107,20 @@ func (u *Buffer) rangesRead() map[engine.Partition]store.RangeCondition {
 	for p, newest := range u.reads.ranges {
 		read[p] = store.RangeCondition{Newest: newest}
 	}
+	size := 0 // of the ranges in the commit, which repeats them for each partition
 	for _, t := range u.reads.tables {
 		keys := t.keys()
 		if len(keys) == 0 {
 			continue
 		}
+		for _, k := range keys {
+			size += (rangeBytes + len(k.From) + len(k.To)) * len(t.parts)
+		}
 		for n, p := range t.parts {
 			c := store.RangeCondition{Newest: t.newest[n], Keys: keys}
 			if whole, ok := read[p]; ok {
 				c = store.RangeCondition{Newest: min(c.Newest, whole.Newest)}
-			} else if len(keys[0].From) == 0 && keys[0].To == nil {
+			} else if size > readBytesMax || len(keys[0].From) == 0 && keys[0].To == nil {
 				c.Keys = nil
 			}
 			read[p] = c
