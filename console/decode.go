@@ -27,10 +27,11 @@ type recordFunc func(partition int32, r *recordbatch.Record) bool
 
 // decoder decodes Fetch responses one batch and one record at a time.
 type decoder struct {
-	buffer *recordbatch.Decompressor
-	large  chan struct{} // the slots, shared by all readers
-	each   recordFunc
-	ended  bool // each has returned false
+	buffer  *recordbatch.Decompressor
+	large   chan struct{} // the slots, shared by all readers
+	each    recordFunc
+	ended   bool            // each has returned false
+	waiting map[int32]int64 // if not nil, fetch updates it; see scan
 }
 
 func (c *Console) newDecoder(each recordFunc) *decoder {

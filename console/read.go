@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -168,7 +169,14 @@ func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leade
 		if end < 0 {
 			end = rp.HighWatermark
 		}
+		if d.waiting != nil {
+			d.waiting[rp.Partition] = rp.HighWatermark - end
+		}
 		if end >= 0 && s.from >= end {
+			if s.to < forever && s.from < min(s.to, rp.HighWatermark) {
+				return &pageError{status: http.StatusConflict, text: fmt.Sprintf("Offset %d of partition %d of %s waits behind an open transaction.", s.from, rp.Partition, t.Name),
+					todo: fmt.Sprintf("The transaction began at offset %d. Reload this page after its producer commits or aborts it, or it times out.", end)}
+			}
 			finished++
 			if s.to < forever { // the partition ends before the span does
 				s.from = s.to

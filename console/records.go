@@ -260,6 +260,9 @@ func (c *Console) records(w http.ResponseWriter, r *http.Request) error {
 		if unread := s.unread(); unread != "" {
 			d.Unread = append(d.Unread, unread)
 		}
+		if waiting := s.behindTransaction(); waiting != "" {
+			d.Unread = append(d.Unread, waiting)
+		}
 		d.Unordered = s.unordered
 	}
 	p.Gaps = d.Unread
@@ -324,7 +327,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	reported := time.Time{}
 	report := func(rows []row, indexes []int) error {
 		e.Rows, e.Indexes, e.Scanned, e.Total = "", indexes, s.scanned, s.total
-		e.Unread = strings.TrimSpace(s.unread() + " " + s.searchedAsBytes())
+		e.Unread = strings.TrimSpace(s.unread() + " " + s.searchedAsBytes() + " " + s.behindTransaction())
 		if len(rows) > 0 {
 			var b bytes.Buffer
 			if err := tmpl.ExecuteTemplate(&b, "rows", &recordsData{Query: q, Topic: t, Rows: rows}); err != nil {
@@ -373,11 +376,14 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 		e.End = s.unread()
 	case matches.next() != "": // only after a complete scan, or the next page would skip records
 		e.End, e.Next = "More records match.", q.Link("records", matches.next())
+	case s.behindTransaction() != "":
+		e.End = "The search is incomplete."
 	case e.Found == 0:
 		e.End = "No record matches. The search is case-sensitive."
 	default:
 		e.End = "Search complete."
 	}
+	e.End = strings.TrimSpace(e.End + " " + s.behindTransaction())
 	e.End = strings.TrimSpace(e.End + " " + s.searchedAsBytes())
 	if err := report(matches.news()); err != nil {
 		c.logger.Debug("console: writing end of search failed", "err", err)
@@ -414,6 +420,7 @@ func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) er
 		}
 		return len(rows) < foundMax
 	})
+	d.waiting = s.waiting
 	for {
 		// Query each leader once, so that records are shown as soon as they arrive.
 		failed, err := c.fetchOnce(ctx, s.topic, spans, d)
@@ -595,7 +602,7 @@ func (c *Console) withRecord(ctx context.Context, q url.Values, use func(t *topi
 	})
 	if !found && (err == nil || errors.Is(err, kerr.OffsetOutOfRange)) {
 		return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("The record at offset %d of partition %d of %s does not exist.", at, n, t.Name),
-			todo: "Retention or compaction may have removed it, or the offset was never written. See the topic's records."}
+			todo: "Retention or compaction may have removed it, its transaction may have been aborted, or no record had that offset. See the topic's records."}
 	}
 	return err
 }

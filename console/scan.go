@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -68,6 +69,8 @@ type scan struct {
 	scanned   int64 // offsets scanned so far
 	total     int64 // estimated offsets to scan
 	unordered bool  // it is unknown whether the cursors cover the partitions with the newest records
+	// waiting has, by partition, the number of wanted offsets from the last stable offset on.
+	waiting map[int32]int64
 
 	undecoded int    // records that the filter could search only as bytes
 	reason    string // of the first of them
@@ -92,6 +95,7 @@ func (p *cursor) guess() int64 { return max(min(p.high, p.partition.End)-p.low, 
 // add adds partitions to the scan, bounded by starts and ends, or else by each partition's own
 // range.
 func (s *scan) add(partitions []*partition, starts, ends map[int32]int64) {
+	s.waiting = make(map[int32]int64)
 	for _, p := range partitions {
 		at := &cursor{partition: p, low: max(p.Start, starts[p.Number]), high: forever, step: rowsMax}
 		if to, ok := ends[p.Number]; ok {
@@ -119,6 +123,7 @@ func (s *scan) locate(ctx context.Context, places []*cursor) error {
 	asked := s.topicOf(places)
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+	written := listOffsets(ctx, client, asked, admin.Latest, false) // first, or new records would seem to wait
 	stable := listOffsets(ctx, client, asked, admin.Latest, true)
 	var began admin.Offsets
 	if !s.since.IsZero() {
@@ -131,16 +136,18 @@ func (s *scan) locate(ctx context.Context, places []*cursor) error {
 		if began != nil {
 			from = began.Of(s.topic.Name, p.partition.Number)
 		}
-		p.located, p.err = true, cmp.Or(end.Err, from.Err)
+		last := written.Of(s.topic.Name, p.partition.Number)
+		p.located, p.err = true, cmp.Or(end.Err, from.Err, last.Err)
 		if p.err != nil {
 			continue
 		}
-		p.high = min(p.high, end.At)
 		if from.At >= 0 {
 			p.low = max(p.low, from.At)
 		} else {
 			p.low = forever // no record at or after that time
 		}
+		s.waiting[p.partition.Number] = min(p.high, last.At) - max(p.low, end.At)
+		p.high = min(p.high, end.At)
 		s.total += max(p.high-p.low, 0)
 	}
 	return context.Cause(ctx)
@@ -168,6 +175,20 @@ func (s *scan) unread() string {
 		return ""
 	}
 	return oneLine(fmt.Sprintf("The result is incomplete. These partitions were not read, because their offsets are unknown: %s (%v)", abbreviateList(numbers), errortext.Wrap(err, "")))
+}
+
+// behindTransaction returns a message about the records that an open transaction keeps from being read, or "".
+func (s *scan) behindTransaction() string {
+	var partitions []string
+	for _, number := range slices.Sorted(maps.Keys(s.waiting)) {
+		if s.waiting[number] > 0 {
+			partitions = append(partitions, fmt.Sprint("partition ", number))
+		}
+	}
+	if len(partitions) == 0 {
+		return ""
+	}
+	return "Records of " + abbreviateList(partitions) + " wait behind an open transaction, and cannot be read until it commits or aborts."
 }
 
 // match returns the row of a record that passes the filter.
