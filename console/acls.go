@@ -239,6 +239,9 @@ func (c *Console) changeACLs(ctx context.Context, client *kgo.Client, w http.Res
 				rule.Resource = old.Resource
 			}
 		}
+		if !isConfirmed(r) {
+			return c.askACL(w, r, old, &rule)
+		}
 		errs, err := accessadmin.AddRules(ctx, client, rule)
 		if err = c.explainDenied(errors.Join(append(errs, err)...), alter); err != nil {
 			return changeError("Adding the ACL", err, "")
@@ -252,6 +255,8 @@ func (c *Console) changeACLs(ctx context.Context, client *kgo.Client, w http.Res
 		}
 	} else if old == nil {
 		return badRequest("No valid ACL was specified.")
+	} else if !isConfirmed(r) {
+		return c.askACL(w, r, old, nil)
 	}
 	if old != nil {
 		_, err := accessadmin.DeleteRules(ctx, client, accessadmin.OneRule(old))
@@ -260,4 +265,28 @@ func (c *Console) changeACLs(ctx context.Context, client *kgo.Client, w http.Res
 		}
 	}
 	return redirect(w, r, "rights", "did", did, "search", f.Get("search"))
+}
+
+// askACL names who gains or loses access if one ACL is deleted and another is added. Either may be nil.
+func (c *Console) askACL(w http.ResponseWriter, r *http.Request, deleted, added *access.Rule) error {
+	q := question{Title: "Change this ACL?", Button: "Change the ACL", Back: link("rights", "search", r.PostForm.Get("search"))}
+	say := func(rule *access.Rule, verb, ifAllow, ifDeny string) {
+		effect := ifAllow
+		if rule.Deny {
+			effect = ifDeny
+		}
+		q.Effects = append(q.Effects, verb+" “"+accessadmin.FormatRule(rule)+"” "+effect)
+	}
+	if deleted == nil {
+		q.Title, q.Button = "Add this ACL?", "Add the ACL"
+	} else {
+		say(deleted, "Deleting", "rejects the clients that depend on it. If it is the resource's last ACL, brokers that allow access without an ACL open the resource to everybody.",
+			"widens access: what it denies is allowed wherever another ACL allows it, or the brokers allow access without an ACL.")
+	}
+	if added == nil {
+		q.Title, q.Button = "Delete this ACL?", "Delete the ACL"
+	} else {
+		say(added, "Adding", "grants that access at once, unless another ACL denies it.", "rejects those requests at once, even if another ACL allows them. Only superusers are exempt.")
+	}
+	return c.ask(w, r, "rights", q)
 }

@@ -224,6 +224,7 @@ func TestBrowser(t *testing.T) {
 			form.requestSubmit();
 		})()`)
 	})
+	b.follow("#question button")
 	require.Contains(t, b.text(".done"), "The ACL was stored.")
 	b.open(base + "rights?do=read&kind=topic&name=orders")
 	require.Contains(t, b.text(".answer"), "billing may read topic:orders")
@@ -249,6 +250,10 @@ func TestBrowser(t *testing.T) {
 	require.Contains(t, b.text("h1"), "Log in")
 	fine("the login")
 
+	scratch := t.ArtifactDir() // for the pictures that the manual lacks; go test -artifacts keeps them
+	browseQuestions(t, b, pictures, scratch)
+	browseRepetitions(t, b, scratch)
+	browseTransaction(t, b, scratch)
 	browseRows(t, b, pictures)
 	browseJobs(t, b, pictures)
 }

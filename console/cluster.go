@@ -149,7 +149,12 @@ func (c *Console) drain(ctx context.Context, w http.ResponseWriter, r *http.Requ
 	if !n.Drains {
 		return badRequest("These brokers do not support draining. Only leat nodes do.")
 	}
-	req := admin.SetNodeRequest(n.ID, properties.Draining, r.PostForm.Get("action") == "drain")
+	draining := r.PostForm.Get("action") == "drain"
+	if draining && !isConfirmed(r) {
+		return c.ask(w, r, "cluster", question{Title: fmt.Sprintf("Drain node %d?", n.ID), Button: "Drain the node", Back: "cluster",
+			Effects: []string{"Its replicas will be copied to the other nodes, and then deleted from this node. Canceling the drain does not move them back."}})
+	}
+	req := admin.SetNodeRequest(n.ID, properties.Draining, draining)
 	result, err := askNodes(ctx, client, s.Nodes, req)
 	if err != nil || len(result.(*kmsg.IncrementalAlterConfigsResponse).Resources) == 0 {
 		return changeError(fmt.Sprintf("Draining node %d", n.ID), cmp.Or(err, errIncomplete), "")

@@ -1,9 +1,11 @@
 package console
 
 import (
+	"cmp"
 	"math"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/leatlog/leat/internal/admin/bytesize"
 )
@@ -31,4 +33,25 @@ func plainValue(name, value string) string {
 		return "about " + text
 	}
 	return text
+}
+
+// describeValue returns a config's value with its meaning, such as "3 days (259200000)".
+func describeValue(name, value string) string {
+	if plain := plainValue(name, value); plain != "" {
+		return plain + " (" + value + ")"
+	}
+	if n, err := strconv.Atoi(value); err == nil && n > 0 && strings.HasSuffix(name, ".ms") {
+		return plural(n, "millisecond", "milliseconds")
+	}
+	return cmp.Or(value, "empty")
+}
+
+// exactValue converts a typed duration, such as 30d, to milliseconds. It only trims other values, which the brokers check.
+func exactValue(name, text string) string {
+	text = strings.TrimSpace(text)
+	d, err := parseDuration(text)
+	if err != nil || !strings.HasSuffix(name, ".ms") || d < 0 || d%time.Millisecond != 0 {
+		return text
+	}
+	return strconv.FormatInt(d.Milliseconds(), 10)
 }

@@ -101,7 +101,8 @@ type Console struct {
 	// produced has, by name, the version of up to producedTopicsMax topics when client first produced to them.
 	produced map[string]topicVersion
 
-	state state
+	state       state
+	submissions submissions
 }
 
 // handler serves one page. A returned error is rendered as an error page.
@@ -281,7 +282,11 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
-	ctx, cancel := context.WithCancel(r.Context())
+	ctx := r.Context()
+	if r.Method == http.MethodPost { // a second click disconnects the first request, which must not stop halfway
+		ctx = context.WithoutCancel(ctx)
+	}
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
 	r = r.WithContext(ctx)

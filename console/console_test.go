@@ -90,23 +90,59 @@ func (v *visitor) see(page string) string {
 	return body
 }
 
-var tokenField = regexp.MustCompile(`name="token" value="([^"]+)"`)
+var (
+	tokenField = regexp.MustCompile(`name="token" value="([^"]+)"`)
+	onceField  = regexp.MustCompile(`name="once" value="([^"]+)"`)
+)
 
-// send submits a page's form, and returns the resulting page.
+var questionForm = regexp.MustCompile(`(?s)id="question".*?<form method="post" action="([^"]*)".*?</form>`)
+
+// post submits fields to an address.
+func (v *visitor) post(address string, fields url.Values) (status int, body string) {
+	v.t.Helper()
+	resp, err := v.client.PostForm(v.base+address, fields)
+	require.NoError(v.t, err)
+	status, body, _ = v.read(resp)
+	return status, body
+}
+
+// agree answers the question with which a page has responded.
+func (v *visitor) agree(page, question string) (status int, body string) {
+	v.t.Helper()
+	form := questionForm.FindStringSubmatch(question)
+	require.NotNil(v.t, form, "no question in %s", words(question))
+	path, _, _ := strings.Cut(page, "?")
+	return v.post(path+html.UnescapeString(form[1]), inputOf(form[0]))
+}
+
+// send submits a page's form, agrees if there is a question, and returns the resulting page.
 func (v *visitor) send(page string, fields ...string) (status int, body string) {
+	v.t.Helper()
+	status, body = v.submit(page, fields...)
+	if questionForm.MatchString(body) {
+		return v.agree(page, body)
+	}
+	return status, body
+}
+
+// submit submits a page's form, and returns the response.
+func (v *visitor) submit(page string, fields ...string) (status int, body string) {
+	v.t.Helper()
+	path, _, _ := strings.Cut(page, "?")
+	return v.post(path, v.fill(page, fields...))
+}
+
+// fill returns fields with the hidden ones that every form of a page has.
+func (v *visitor) fill(page string, fields ...string) url.Values {
 	v.t.Helper()
 	_, from, _ := v.open(page)
 	token := tokenField.FindStringSubmatch(from)
 	require.NotNil(v.t, token, "%s has no form", page)
-	f := url.Values{"token": {token[1]}}
+	f := url.Values{"token": {token[1]}, "once": {onceField.FindStringSubmatch(from)[1]}}
 	for i := 0; i < len(fields); i += 2 {
 		f.Set(fields[i], fields[i+1])
 	}
-	path, _, _ := strings.Cut(page, "?")
-	resp, err := v.client.PostForm(v.base+path, f)
-	require.NoError(v.t, err)
-	status, body, _ = v.read(resp)
-	return status, body
+	return f
 }
 
 // find returns the rows of a search, arranged as script.js does, and its last event.

@@ -52,6 +52,9 @@
 // A form that fails is shown again with its input, except passwords. The HTTP status is 4xx for a
 // rejected change, and 502 or 503 for a broker error or an unknown outcome.
 //
+// A submitted form runs to its end even if the browser disconnects. The console remembers a few thousand
+// recent forms in memory, and responds to a repeated one with its first result.
+//
 // Control characters in names are shown as \x1b or \u{202e}; type them that way to confirm a deletion.
 // Copyable commands quote every name, and write invisible characters in the shell's $'...' notation.
 //

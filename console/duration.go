@@ -1,6 +1,7 @@
 package console
 
 import (
+	"strconv"
 	"strings"
 	"time"
 )
@@ -29,6 +30,18 @@ func formatMillis(millis int64) (text string, exact bool) {
 		millis %= unit.millis
 	}
 	return strings.Join(parts, " "), millis == 0
+}
+
+// parseDuration is time.ParseDuration with a leading number of days, as in 30d or 1d12h.
+func parseDuration(text string) (time.Duration, error) {
+	if days, rest, ok := strings.Cut(text, "d"); ok {
+		n, err := strconv.ParseUint(days, 10, 32)
+		if err != nil {
+			return 0, err
+		}
+		text = strconv.FormatUint(24*n, 10) + "h" + rest
+	}
+	return time.ParseDuration(text)
 }
 
 // formatSpan formats the time between now and an event, to the second.

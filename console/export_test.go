@@ -20,7 +20,7 @@ func WithSearchedJobsMax(n int) Option { return func(c *Console) { c.searchedJob
 func (c *Console) PinSnapshot(ctx context.Context) error {
 	s, err := c.loadSnapshot(ctx)
 	if err == nil {
-		s.At = s.At.Add(time.Hour)
+		s.At, s.slow = s.At.Add(time.Hour), s.slow.Add(time.Hour)
 	}
 	return err
 }

@@ -1,6 +1,8 @@
 package console_test
 
 import (
+	"context"
+	"crypto/rand"
 	"fmt"
 	"html"
 	"net/http"
@@ -26,18 +28,28 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// request is a page, with a form if it is posted.
+// request is a page, with a form if it is posted. The form needs no confirmation.
 type request struct{ page, form string }
 
 func (r request) String() string { return strings.TrimSpace(r.page + " " + r.form) }
 
 func (r request) to(t *testing.T, c *console.Console) *httptest.ResponseRecorder {
-	req := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/"+r.page, nil)
-	const cookie = "the-cookie-of-the-test-browser"
 	if r.form != "" {
-		req = httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/"+r.page, strings.NewReader(r.form+"&token="+c.Token(cookie)))
-		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		return postWith(t.Context(), c, r.page, r.form+"&confirmed=&once="+rand.Text())
 	}
+	return serveWithCookie(c, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/"+r.page, nil))
+}
+
+const cookie = "the-cookie-of-the-test-browser"
+
+// postWith submits a form with a valid CSRF token.
+func postWith(ctx context.Context, c *console.Console, page, form string) *httptest.ResponseRecorder {
+	req := httptest.NewRequestWithContext(ctx, http.MethodPost, "/"+page, strings.NewReader(form+"&token="+c.Token(cookie)))
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	return serveWithCookie(c, req)
+}
+
+func serveWithCookie(c *console.Console, req *http.Request) *httptest.ResponseRecorder {
 	req.AddCookie(&http.Cookie{Name: "leat_console", Value: cookie})
 	w := httptest.NewRecorder()
 	c.ServeHTTP(w, req)
@@ -116,8 +128,8 @@ func (b *faultyBroker) faults() (all []kafkatest.Fault) {
 }
 
 var (
-	marked    = regexp.MustCompile(`(?i)unknown|cannot be read|aborted:|unreachable|^none$|^in sync`)
-	explained = regexp.MustCompile(`(is|are|be) unknown|unknown number|Aborted:`) // matches no correct page
+	marked    = regexp.MustCompile(`(?i)unknown|cannot be read|aborted:|unreachable|^none$|^in sync|^up to \d`)
+	explained = regexp.MustCompile(`(is|are|be) unknown|unknown number|Aborted:|up to \d+ record`) // matches no correct page
 	// alarms may say anything, because they cannot be mistaken for health. variable matches text
 	// that changes with time.
 	alarms   = regexp.MustCompile(`(?s)<ul class="troubles">.*?</ul>|<div id="gaps".*?</div>|"(end|unread)":"(The result is incomplete|Aborted:)[^\n]*`)

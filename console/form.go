@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 )
@@ -130,14 +131,18 @@ func postedForm(page string, r *http.Request) (name string, query url.Values) {
 // submit handles a posted form. If that fails, it responds with the form's page, which shows the
 // error and the input.
 func (c *Console) submit(w http.ResponseWriter, r *http.Request, page string, serve handler) error {
-	err := serve(w, r)
+	if err := unpackConfirmed(r); err != nil {
+		return err
+	}
+	c.invalidateUpTo(time.Now()) // previews and checks need current offsets
+	err := c.submissions.runOnce(w, r, page, serve)
 	name, query := postedForm(page, r)
 	if err == nil || name == "" || errors.Is(err, kerr.SaslAuthenticationFailed) {
 		return err
 	}
 	f := &form{name: name, err: asPageError(err), input: make(url.Values), exact: r.URL.Query()}
 	for field, values := range r.PostForm {
-		if field != "password" && field != "again" && field != tokenField {
+		if !slices.Contains([]string{"password", "again", tokenField, onceField, confirmedField}, field) {
 			f.input[field] = values
 		}
 	}

@@ -104,9 +104,10 @@ func TestUnchangedFormChangesNothing(t *testing.T) {
 		for _, link := range links {
 			form := regexp.MustCompile(`(?s) open><summary>Change.*?<form method="post" action="([^"]*)".*?</form>`).FindStringSubmatch(v.see(html.UnescapeString(link[1])))
 			require.NotNil(t, form, link[1])
-			resp, err := v.client.PostForm(v.base+html.UnescapeString(form[1]), inputOf(form[0]))
-			require.NoError(t, err)
-			status, body, _ := v.read(resp)
+			status, body := v.post(html.UnescapeString(form[1]), inputOf(form[0]))
+			if list != "schedules" {
+				status, body = v.agree(list, body)
+			}
 			require.Equal(t, http.StatusOK, status, words(body))
 			require.Equal(t, before, state(), link[1])
 		}

@@ -168,20 +168,22 @@ type move struct {
 	To        int64  `json:"o"`
 	From      int64  `json:"-"` // -1 if nothing is committed
 	Left      int64  `json:"-"` // the lag after the reset
+
+	records tally // between the group's position and To
+	back    bool  // To is before the position
 }
 
 // Change describes the effect of the move.
 func (m *move) Change() string {
-	switch d := m.To - m.From; {
+	switch {
+	case m.records.N > 0 && m.back:
+		return m.records.String() + " reprocessed"
+	case m.records.N > 0:
+		return m.records.String() + " skipped"
 	case m.From < 0:
 		return "first commit"
-	case d == 0:
-		return "unchanged"
-	case d < 0:
-		return plural(-d, "record", "records") + " reprocessed"
-	default:
-		return plural(d, "record", "records") + " skipped"
 	}
+	return "no records affected"
 }
 
 // resetData is the data of the reset preview page.
@@ -190,8 +192,8 @@ type resetData struct {
 	Moves []move
 	Shown []move
 	Plan  string // the offsets that the form commits, as JSON
-	Again int64
-	Skips int64
+	Again tally
+	Skips tally
 }
 
 func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *http.Request, s *snapshot, g *group) error {
@@ -291,7 +293,10 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 		}
 	}
 	d := resetData{Group: g, Moves: []move{}}
+	counting, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
 	for _, t := range topics {
+		planned := make(map[int32]move)
 		for _, p := range t.Partitions {
 			tp := base.TopicPartition{Topic: t.Name, Partition: p.Number}
 			m := move{Topic: t.Name, Partition: p.Number, From: -1}
@@ -303,10 +308,21 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 			if !ok {
 				continue
 			}
-			m.Left = p.End - m.To
-			if m.From >= 0 {
-				d.Again += max(m.From-m.To, 0)
-				d.Skips += max(m.To-m.From, 0)
+			m.Left, m.back = p.End-m.To, m.To < m.From
+			planned[p.Number] = m
+		}
+		// As for its lag, a group is at the log start if it has no commit, or one that was trimmed.
+		counts, _ := c.countRecords(counting, t, func(p *partition) (from, to int64) {
+			m := planned[p.Number]
+			return min(m.From, m.To), max(m.From, m.To)
+		})
+		for _, number := range slices.Sorted(maps.Keys(planned)) {
+			m := planned[number]
+			m.records = counts[number]
+			if m.back {
+				d.Again = d.Again.plus(m.records)
+			} else {
+				d.Skips = d.Skips.plus(m.records)
 			}
 			d.Moves = append(d.Moves, m)
 		}

@@ -85,7 +85,7 @@ func (c *Console) changeJob(r *http.Request) (id queueapi.JobID, was queue.State
 }
 
 func parseTimeOrDelay(text string) (time.Time, error) {
-	delay, err := time.ParseDuration(strings.TrimSpace(text))
+	delay, err := parseDuration(strings.TrimSpace(text))
 	if err != nil {
 		return parseTime(text)
 	}

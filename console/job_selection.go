@@ -3,9 +3,9 @@ package console
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/leatlog/leat/internal/admin"
@@ -33,7 +33,7 @@ type selectionResult struct {
 	Resume map[string]typed
 }
 
-// changeSelection responds with the jobs page itself, because totals in an address could be made up.
+// changeSelection keeps its result for the jobs page, because totals in an address could be made up.
 func (c *Console) changeSelection(w http.ResponseWriter, r *http.Request) error {
 	f := r.PostForm
 	action := selectionActions[f.Get("action")]
@@ -44,6 +44,17 @@ func (c *Console) changeSelection(w http.ResponseWriter, r *http.Request) error 
 	req.All = req.State == "" && req.Key == nil
 	if name := f.Get("confirm"); name != req.Group && name != oneLine(req.Group) {
 		return invalid("confirm", "Nothing was changed: the confirmation does not match %s.", req.Group)
+	}
+	if req.Op == queueapi.CancelJobs && req.Page == "" && !isConfirmed(r) {
+		jobs := "all jobs and dead letters"
+		if req.State != "" {
+			jobs = "all " + stateLabel(req.State) + " jobs"
+		}
+		if req.Key != nil {
+			jobs += " with the key " + string(req.Key)
+		}
+		return c.ask(w, r, "queues", question{Title: "Cancel " + jobs + " of queue " + req.Group + "?", Button: "Cancel the jobs", Back: link("jobs", "name", req.Group, "state", f.Get("state")),
+			Effects: []string{"The queue will never run these jobs again. This cannot be undone."}})
 	}
 	var totals queueapi.Totals
 	if f.Has("totals") && json.Unmarshal([]byte(f.Get("totals")), &totals) != nil {
@@ -65,6 +76,7 @@ func (c *Console) changeSelection(w http.ResponseWriter, r *http.Request) error 
 	if req.State == queue.Dead {
 		action.done = action.dead
 	}
+	id := rand.Text()
 	result := &selectionResult{Done: action.done + " " + totals.String() + ".", Failed: f.Get("failed")}
 	if err != nil {
 		result.Failed = errortext.Reword(err.Error())
@@ -72,10 +84,11 @@ func (c *Console) changeSelection(w http.ResponseWriter, r *http.Request) error 
 	if req.Page != "" {
 		b, _ := json.Marshal(totals) // this type cannot fail
 		result.Done = action.done + " " + totals.String() + " so far."
-		result.Resume = map[string]typed{"from": typed(req.Page), "totals": typed(b), "failed": typed(result.Failed)}
+		result.Resume = map[string]typed{"from": typed(req.Page), "totals": typed(b), "failed": typed(result.Failed), "result": typed(id)}
 		for _, field := range []string{"action", "name", "selected", "key", "confirm"} {
 			result.Resume[field] = typed(f.Get(field))
 		}
 	}
-	return c.showJobs(w, r, url.Values{"name": {req.Group}, "state": {string(req.State)}}, result)
+	c.submissions.keepSelection(id, result, f.Get("result"))
+	return redirect(w, r, "jobs", "name", req.Group, "state", string(req.State), "result", id)
 }

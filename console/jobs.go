@@ -84,7 +84,7 @@ func stateLabel(s queue.State) string { return strings.ReplaceAll(string(s), "_"
 
 func (c *Console) jobs(w http.ResponseWriter, r *http.Request) error {
 	if r.Method != http.MethodPost {
-		return c.showJobs(w, r, r.URL.Query(), nil)
+		return c.showJobs(w, r, r.URL.Query(), c.submissions.selection(r.URL.Query().Get("result")))
 	}
 	_, isSelection := selectionActions[r.PostForm.Get("action")]
 	if isSelection {

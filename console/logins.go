@@ -212,9 +212,11 @@ func (c *Console) serveVisitor(w http.ResponseWriter, r *http.Request, name stri
 	}
 	one := c.logins.find(r)
 	switch {
+	case one == nil && name == "logout":
+		return redirect(w, r, "login")
 	case one == nil && r.Method == http.MethodPost:
 		return &pageError{status: http.StatusForbidden, text: "Your session has expired, and nothing was changed.", todo: "Log in, and submit the form again."}
-	case one == nil && c.handlers[name] == nil && name != "logout":
+	case one == nil && c.handlers[name] == nil:
 		return errNoPage
 	case one == nil:
 		if r.URL.RawQuery != "" {

@@ -2,6 +2,7 @@ package console
 
 import (
 	"bytes"
+	"crypto/rand"
 	"embed"
 	"errors"
 	"fmt"
@@ -37,9 +38,9 @@ type page struct {
 	Title    string
 	Section  string // the current menu item
 	ReadOnly bool
-	Token    string
-	User     string // the logged-in user
-	Closed   bool   // login is required, and there is no session
+	Token    struct{ CSRF, Once string } // the hidden fields of every form
+	User     string                      // the logged-in user
+	Closed   bool                        // login is required, and there is no session
 	Access   accessAPIs
 	Live     int      // refresh interval in seconds; 0 disables refreshing
 	Done     string   // confirmation of the previous form
@@ -111,7 +112,10 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, name string, st
 	if p.failed != nil { // a refresh would request the form's address, which may not be the page's
 		status, p.Title, p.Live = p.failed.err.status, "Error: "+p.Title, 0
 	}
-	p.Token, p.Gaps = c.token(w, r), reworded(p.Gaps)
+	if r.URL.Query().Has("repeated") { // set by runOnce
+		p.Done = strings.TrimSpace(p.Done + " The form was submitted again, but ran only the first time.")
+	}
+	p.Token.CSRF, p.Token.Once, p.Gaps = c.token(w, r), rand.Text(), reworded(p.Gaps)
 	var b bytes.Buffer
 	if err := t.ExecuteTemplate(&b, "layout", &p); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/wire/errortext"
+	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -32,7 +34,12 @@ func (c *Console) changeQueue(ctx context.Context, w http.ResponseWriter, r *htt
 	case "pause", "resume":
 		err = queueChangeError("Changing the queue", admin.PauseQueue(ctx, client, q.Name, action == "pause"))
 	case "set":
-		change := map[string]*string{f.Get("property"): new(strings.TrimSpace(f.Get("value")))}
+		name := f.Get("property")
+		value := exactValue(name, f.Get("value"))
+		if !isConfirmed(r) {
+			return c.askQueueSetting(ctx, w, r, q, name, value)
+		}
+		change := map[string]*string{name: &value}
 		err = queueChangeError("Changing the setting", admin.AlterQueue(ctx, client, q.Name, change))
 	case "detach":
 		_, err = c.operate(r, "Detaching the topic", &queueapi.Request{Op: queueapi.DetachTopic, Group: q.Name, Topic: strings.TrimSpace(f.Get("topic"))})
@@ -50,6 +57,38 @@ func (c *Console) changeQueue(ctx context.Context, w http.ResponseWriter, r *htt
 		return err
 	}
 	return redirect(w, r, "queue", "name", q.Name, "did", action)
+}
+
+// askQueueSetting shows the new value of a setting, and the jobs that it can cost.
+func (c *Console) askQueueSetting(ctx context.Context, w http.ResponseWriter, r *http.Request, q *admin.Queue, name, value string) error {
+	d := queueData{Queue: q}
+	c.readSettings(ctx, &d)
+	now := make(map[string]string)
+	for _, s := range d.Settings {
+		now[s.Name] = s.Value
+	}
+	from, known := now[name]
+	if !known {
+		from = "unknown"
+	}
+	jobs := " The queue has " + plural(q.Depth, "unfinished job", "unfinished jobs") + "."
+	loss, off := "", strings.EqualFold(value, "false")
+	switch {
+	case name == properties.ShareKeep && off:
+		loss = "The retention of the queue's topics will delete records whose jobs have not run yet." + jobs
+	case name == properties.DeadLetterTopic && value == "":
+		loss = "Jobs that fail their last attempt will be dropped, and cannot be redriven." + jobs
+	case name == properties.DeadLetterTopic && value != from && q.DeadLetters != 0:
+		loss = "The queue will no longer list or redrive " + plural(q.DeadLetters, "dead letter", "dead letters") + " in its current dead letter topic."
+	case name == properties.DeadLetterCopy && off:
+		loss = "New dead letters will lack their job's key, value and headers, which are lost once the topic deletes the record."
+	case name == properties.ShareDeliveryLimit && now[properties.DeadLetterTopic] == "":
+		loss = "Without a dead letter topic, a job that fails this many attempts is dropped." + jobs
+	case name == properties.ShareOffsetReset && value != "earliest":
+		loss = "In a topic that it has not read yet, the queue will skip the records before that position."
+	}
+	return c.ask(w, r, "queues", question{Title: "Change " + name + " of queue " + q.Name + "?", From: describeValue(name, from), To: describeValue(name, value),
+		Effects: []string{cmp.Or(loss, "This change deletes no jobs.")}, Harmless: loss == "", Button: "Change the setting", Back: link("queue", "name", q.Name)})
 }
 
 // readSettings adds the queue's settings to its page, or why they are unknown.

@@ -126,7 +126,13 @@ func (c *Console) changeQuotas(ctx context.Context, client *kgo.Client, w http.R
 		return err
 	}
 	alter := access.OnCluster(kmsg.ACLOperationAlterConfigs)
+	entity := accessadmin.FormatEntity(e)
+	const unlimited = "a default quota applies, or else there is no limit"
 	if f.Get("action") == "delete" {
+		if !isConfirmed(r) {
+			return c.ask(w, r, "quotas", question{Title: "Delete the quota of " + entity + "?", Button: "Delete the quota", Back: "quotas",
+				Effects: []string{"Its limits will no longer throttle these clients: " + unlimited + "."}})
+		}
 		if _, err := accessadmin.DeleteQuotas(ctx, client, e); err != nil {
 			return changeError("Deleting the quota", c.explainDenied(err, alter), "")
 		}
@@ -137,6 +143,7 @@ func (c *Console) changeQuotas(ctx context.Context, client *kgo.Client, w http.R
 	// before.
 	had := strings.Fields(f.Get("had"))
 	var ops []kadm.AlterClientQuotaOp
+	effects := []string{"These limits take precedence over a more general quota. Clients that exceed one are throttled."}
 	for _, l := range quotaLimits {
 		text := strings.TrimSpace(f.Get(l.Key))
 		if text == "" {
@@ -149,10 +156,16 @@ func (c *Console) changeQuotas(ctx context.Context, client *kgo.Client, w http.R
 		if err != nil {
 			return invalid(l.Key, "%s: %v.", l.Label, err)
 		}
-		ops = append(ops, op)
+		if op.Remove {
+			text = "removed; " + unlimited
+		}
+		ops, effects = append(ops, op), append(effects, l.Label+": "+text)
 	}
 	if len(ops) == 0 {
 		return invalid(quotaLimits[0].Key, "Enter at least one limit.")
+	}
+	if !isConfirmed(r) {
+		return c.ask(w, r, "quotas", question{Title: "Set the quota of " + entity + "?", Effects: effects, Button: "Set the quota", Back: "quotas"})
 	}
 	if err := accessadmin.AlterQuotas(ctx, client, e, ops); err != nil {
 		return changeError("Setting the quota", c.explainDenied(err, alter), "")

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/leatlog/leat/internal/admin"
@@ -90,9 +89,12 @@ func (c *Console) changeSchedule(w http.ResponseWriter, r *http.Request) (err er
 		}
 		if every := text("every"); (every == "") == (s.Cron == "") {
 			return invalid("every", "Enter either an interval or a cron expression.")
-		} else if s.Every, err = time.ParseDuration(cmp.Or(every, "0")); err != nil {
-			return invalid("every", "%q is not an interval, such as 5m or 24h.", every)
+		} else if s.Every, err = parseDuration(cmp.Or(every, "0")); err != nil {
+			return invalid("every", "%q is not an interval, such as 5m or 7d.", every)
 		}
+	} else if !isConfirmed(r) {
+		return c.ask(w, r, "queues", question{Title: "Delete schedule " + req.Schedule.Name + "?", Button: "Delete the schedule", Back: "schedules",
+			Effects: []string{"It will produce no more records, and its timing, key and value are lost. A program that declares the schedule sets it again when it starts."}})
 	}
 	if _, err := c.operate(r, what, &req); err != nil {
 		return err

@@ -246,6 +246,15 @@ func (c *Console) invalidate() {
 	c.state.now = nil
 }
 
+// invalidateUpTo drops the cached snapshot, unless all its values were fetched after a time.
+func (c *Console) invalidateUpTo(at time.Time) {
+	c.state.mu.Lock()
+	defer c.state.mu.Unlock()
+	if now := c.state.now; now != nil && !now.slow.After(at) {
+		c.state.now = nil
+	}
+}
+
 // await polls until applied reports that a change is visible, because metadata may propagate after the
 // response. It gives up after changeTimeout; the next page then shows the current state.
 func (c *Console) await(ctx context.Context, applied func(s *snapshot) bool) {

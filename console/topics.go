@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -151,6 +150,8 @@ type setting struct {
 	Name, Value string
 	Set         bool   // overridden for this topic, not inherited
 	From        string // source of an inherited value
+
+	inherited *string // see inheritedValue
 }
 
 // topicData is the data of the topic page.
@@ -236,7 +237,7 @@ func (c *Console) settings(ctx context.Context, name string) (out []setting, err
 	}
 	for i := range rc.Configs {
 		p := &rc.Configs[i]
-		s := setting{Name: p.Key, Value: p.MaybeValue(), Set: p.Source == kmsg.ConfigSourceDynamicTopicConfig, From: "default"}
+		s := setting{Name: p.Key, Value: p.MaybeValue(), Set: p.Source == kmsg.ConfigSourceDynamicTopicConfig, From: "default", inherited: inheritedValue(p)}
 		if !s.Set && p.Source != kmsg.ConfigSourceDefaultConfig {
 			s.From = "broker"
 		}
@@ -267,27 +268,18 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 	if err != nil {
 		return err
 	}
-	switch action := f.Get("action"); action {
+	back := link("topic", "name", t.Name)
+	switch f.Get("action") {
 	case "set", "inherit":
-		a := kadm.AlterConfig{Op: kadm.SetConfig, Name: strings.TrimSpace(f.Get("setting")), Value: kadm.StringPtr(strings.TrimSpace(f.Get("value")))}
-		did := "set"
-		if action == "inherit" {
-			a.Op, a.Value, did = kadm.DeleteConfig, nil, "inherited"
-		}
-		results, err := adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{a}, t.Name)
-		may := access.OnTopic(kmsg.ACLOperationAlterConfigs, t.Name)
-		one := kadm.AlterConfigsResponse{Err: errIncomplete}
-		if len(results) > 0 {
-			one = results[0]
-		}
-		if err := changeError("Changing "+a.Name, c.explainDenied(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
-			return blame(err, "value", kerr.InvalidConfig, kerr.InvalidRequest, kerr.PolicyViolation)
-		}
-		return redirect(w, r, "topic", "name", t.Name, "did", did)
+		return c.changeSetting(ctx, w, r, t)
 	case "partitions":
 		n, err := strconv.ParseInt(f.Get("partitions"), 10, 32)
 		if err != nil || int(n) <= len(t.Partitions) {
 			return invalid("partitions", "The topic has %s, and the count can only be increased; got %q.", plural(len(t.Partitions), "partition", "partitions"), f.Get("partitions"))
+		}
+		if !isConfirmed(r) {
+			return c.ask(w, r, "topics", question{Title: "Add partitions to topic " + t.Name + "?", From: formatCount(len(t.Partitions)), To: formatCount(n), Button: "Add the partitions", Back: back,
+				Effects: []string{"Most keys will map to another partition, so their new records can be consumed before their old ones. Partitions cannot be removed."}})
 		}
 		results, err := adm.UpdatePartitions(ctx, int(n), t.Name)
 		may := access.OnTopic(kmsg.ACLOperationAlter, t.Name)
@@ -303,6 +295,11 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 	case "delete":
 		if f.Get("confirm") != t.Name {
 			return invalid("confirm", "Nothing was deleted: the confirmation does not match %s.", t.Name)
+		}
+		if !isConfirmed(r) {
+			records := c.countAll(ctx, t).String()
+			return c.ask(w, r, "topics", question{Title: "Delete topic " + t.Name + "?", Button: "Delete the topic and " + records, Back: back,
+				Effects: []string{"This deletes its configs and all its records, including any that arrive before you confirm. It cannot be undone."}})
 		}
 		result, err := adm.DeleteTopic(ctx, t.Name)
 		may := access.OnTopic(kmsg.ACLOperationDelete, t.Name)

@@ -103,7 +103,11 @@ func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.Res
 		if err != nil {
 			return err
 		}
-		err = accessadmin.DeleteUser(ctx, client, name)
+		if isConfirmed(r) {
+			err = accessadmin.DeleteUser(ctx, client, name)
+		} else if _, err = accessadmin.Users(ctx, client, name); err == nil {
+			return c.askDeleteUser(w, r, name)
+		}
 		if errors.Is(err, kerr.ResourceNotFound) {
 			return &pageError{status: http.StatusNotFound, field: "name", text: fmt.Sprintf("User %q does not exist.", name), todo: "See the Users page."}
 		}
@@ -113,6 +117,16 @@ func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.Res
 		return redirect(w, r, "users", "did", "deleted", "name", name)
 	}
 	return badRequest("Unknown action.")
+}
+
+// askDeleteUser always warns about superusers, because the brokers do not reveal who they are.
+func (c *Console) askDeleteUser(w http.ResponseWriter, r *http.Request, name string) error {
+	effects := []string{"The user's clients will be disconnected, and can no longer log in. The user's ACLs are kept.",
+		"If " + name + " is the only superuser, you may be unable to manage users and ACLs until a broker restarts with --admin."}
+	if name == c.user {
+		effects = append(effects, "You are logged in as "+name+", so your session will end.")
+	}
+	return c.ask(w, r, "users", question{Title: "Delete user " + name + "?", Effects: effects, Button: "Delete the user", Back: "users"})
 }
 
 // typedUser returns the user that a typed name stands for: the list shows control characters escaped.
