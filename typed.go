@@ -290,7 +290,8 @@ type TypedTable[K, V any] struct {
 //
 // A table stores the shape of its key codec, such as int64 or (User string, At time). OpenTable returns a
 // [*ConfigError] for a codec with another shape, unless cfg.ReplaceKeyShape allows the change. Fields may be renamed, but
-// not reordered. A codec from [NewCodec] has no shape, and is not checked. A table without a shape adopts that of keys;
+// not reordered. The table rejects a row whose key cannot have the shape, with [ErrInvalidRecord].
+// A codec from [NewCodec] has no shape, and opens any table. A table without a shape adopts that of keys;
 // if the Log cannot store it within 2 s, OpenTable logs a warning and succeeds.
 func OpenTable[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig) (*TypedTable[K, V], error) {
 	cfg.Table, cfg.CleanupPolicy = true, cmp.Or(cfg.CleanupPolicy, Compact)

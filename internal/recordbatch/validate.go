@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/table/keyshape"
 )
 
 // Limits holds the per-topic rules for Validate. The zero value applies only the rules that all
@@ -24,6 +25,9 @@ type Limits struct {
 	RequireKeys bool
 	// RejectExpiry rejects records with an ExpiresHeader, which a table without a TTL would ignore.
 	RejectExpiry bool
+	// KeyShape, unless nil, rejects other keys than those of a table. It exempts tombstones and records with an
+	// OriginHeader, so that rows from before the shape can be deleted and mirrored.
+	KeyShape *keyshape.Shape
 	// Placement rejects keys that belong in another partition of a table.
 	Placement Placement
 	// Rows reports whether the partition has a row for a misplaced key, stored by an earlier version.
@@ -46,6 +50,9 @@ type Limits struct {
 
 // ExpiresHeader is the key of the header that sets a row's deadline.
 const ExpiresHeader = "leat-expires-at"
+
+// OriginHeader is the key of the header that a mirror adds to each copy.
+const OriginHeader = "leat-origin"
 
 // Validate checks a batch from a producer. b must be exactly one intact batch (see Verify) that
 // satisfies l and Kafka's rules for producers. Validate decompresses the batch and checks every
@@ -142,7 +149,7 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 		hi = l.MaxTimestamp
 	}
 	plain, maxTS := 0, int64(math.MinInt64)
-	if l.Placement.Partitions <= 1 {
+	if l.Placement.Partitions <= 1 && l.KeyShape == nil {
 		plain, maxTS = it.skipPlain(lo, hi, l.RequireKeys)
 	}
 	var rejected *RefusedError
@@ -171,8 +178,12 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 			}
 			misplaced = !exists
 		}
+		var badKey error
+		if l.KeyShape != nil && r.Value != nil && !r.hasHeader(OriginHeader) {
+			badKey = l.KeyShape.Check(r.Key)
+		}
 		switch {
-		case !noKey && !badTime && !badExpiry && !misplaced:
+		case !noKey && !badTime && !badExpiry && !misplaced && badKey == nil:
 		case rejected != nil && len(rejected.Records) >= l.RefusedMax:
 			rejected.Total++
 		case noKey:
@@ -180,6 +191,9 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 			rejected = rejected.add(i, err, err.Rule)
 		case badExpiry:
 			err := &InvalidRecordError{Record: i, Rule: "header " + ExpiresHeader + " needs a table with a TTL: set leat.row.ttl.ms, to -1 if only such rows should expire"}
+			rejected = rejected.add(i, err, err.Rule)
+		case badKey != nil:
+			err := &InvalidRecordError{Record: i, Rule: badKey.Error()}
 			rejected = rejected.add(i, err, err.Rule)
 		case misplaced:
 			err := &InvalidRecordError{Record: i, Rule: l.Placement.Violation(r.Key)}

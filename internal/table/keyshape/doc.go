@@ -13,7 +13,7 @@
 //	ann,2026-01-31T12:00:00Z,-7
 //
 // A string is quoted as in Go if it would be ambiguous or unprintable. A time is RFC 3339, and a byte array is
-// hexadecimal. A key that does not have the shape, as any producer can write, is 0x and its bytes in hexadecimal.
+// hexadecimal. A key that does not have the shape, such as one that is older than the shape, is 0x and its bytes in hexadecimal.
 //
 // The root package's codecs define the bytes of a key. A test there compares them with this package.
 package keyshape

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
@@ -28,6 +29,7 @@ type topicState struct {
 	given, config topicconfig.Config
 	created       time.Time
 	partitions    []*Partition
+	keyShape      *keyshape.Shape
 }
 
 // set applies new metadata to t.
@@ -39,6 +41,10 @@ func (c *Catalog) set(t *Topic, r *engine.Topic) {
 	}
 	s.config = c.Effective(own)
 	s.config.Partitions = len(r.Parts)
+	shape, _ := keyshape.Parse(s.given.KeyShape())
+	if s.config.Table && shape.Restricts() {
+		s.keyShape = &shape
+	}
 	old := t.state.Load()
 	if old != nil {
 		s.partitions = old.partitions
@@ -60,7 +66,7 @@ func (c *Catalog) set(t *Topic, r *engine.Topic) {
 	t.producerView.Set(&produce.State{
 		Parts: r.Parts, MaxMessageBytes: cfg.MaxMessageBytes, NeedsKeys: cfg.CleanupPolicy.Compacts(), Table: cfg.Table, RejectExpiry: cfg.Table && cfg.RowTTL == 0,
 		Recompress: cfg.Compression != topicconfig.ProducerCompression, Codec: cfg.Compression.Codec(), AppendTime: cfg.TimestampType == topicconfig.LogAppendTime,
-		BeforeMax: max(0, cfg.MessageTimestampBeforeMax), AfterMax: max(0, cfg.MessageTimestampAfterMax), Ahead: cfg.TimestampAhead(),
+		BeforeMax: max(0, cfg.MessageTimestampBeforeMax), AfterMax: max(0, cfg.MessageTimestampAfterMax), Ahead: cfg.TimestampAhead(), KeyShape: s.keyShape,
 	})
 }
 
@@ -75,6 +81,9 @@ func (t *Topic) Config() *topicconfig.Config { return &t.state.Load().config }
 
 // Given returns the explicit settings. The caller must not modify them.
 func (t *Topic) Given() *topicconfig.Config { return &t.state.Load().given }
+
+// KeyShape returns the shape of a table's keys, or nil if any key is valid.
+func (t *Topic) KeyShape() *keyshape.Shape { return t.state.Load().keyShape }
 
 // Created returns the time of the topic's creation.
 func (t *Topic) Created() time.Time { return t.state.Load().created }

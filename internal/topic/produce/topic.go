@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
 
@@ -30,6 +31,8 @@ type State struct {
 	NeedsKeys       bool
 	Table           bool // the topic is a table, whose rows transactions can read
 	RejectExpiry    bool // the topic is a table without a TTL
+	// KeyShape restricts the keys of a table's rows. It is nil if any key is valid.
+	KeyShape *keyshape.Shape
 	// Recompress makes batches use Codec instead of the producer's codec.
 	Recompress bool
 	Codec      recordbatch.Codec
@@ -209,6 +212,11 @@ func (s *State) Admit(r *engine.Record, size int, now time.Time) (ms int64, err 
 	}
 	if r.Key == nil && s.NeedsKeys {
 		return 0, &InvalidRecordError{Topic: r.Topic, Rule: "records of a compacted topic need a key"}
+	}
+	if s.KeyShape != nil && r.Value != nil { // a tombstone may delete a row from before the shape
+		if err := s.KeyShape.Check(r.Key); err != nil {
+			return 0, &InvalidRecordError{Topic: r.Topic, Rule: err.Error()}
+		}
 	}
 	if s.RejectExpiry && slices.ContainsFunc(r.Headers, func(h recordbatch.RecordHeader) bool { return h.Key == recordbatch.ExpiresHeader }) {
 		return 0, engine.WithTopic(r.Topic, &engine.ConfigError{Property: topicconfig.RowTTLProperty, Value: "0",
