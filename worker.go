@@ -61,7 +61,7 @@ type Job struct {
 	Record
 	// Attempt is the number of this delivery, starting at 1.
 	Attempt int
-	// LastError is the start of the error of an earlier attempt, at most 256 bytes, or "".
+	// LastError is the error of an earlier attempt, or "". Above 256 bytes, " … " replaces its middle.
 	LastError string
 
 	state *worker.Job

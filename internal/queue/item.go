@@ -28,6 +28,9 @@ const (
 const (
 	// errorBytesMax limits the stored text of an item's last error.
 	errorBytesMax = 256
+	// errorStartBytes is how much of a longer error's start is kept, and errorCut replaces its middle.
+	errorStartBytes = 96
+	errorCut        = " … "
 	// lossesMax is the number of losses at which an embedded member's record is dead. Each may have
 	// been a crash of the whole process.
 	lossesMax = 5
@@ -39,9 +42,13 @@ func (it *item) setError(text string) {
 	}
 }
 
-// TruncateError returns a copy of the part of an error's text that a dead letter keeps.
+// TruncateError returns a copy of what a job or a dead letter keeps of an error's text. A long text loses its middle,
+// because a wrapped error starts with the operation and ends with the cause.
 func TruncateError(text string) string {
-	return strings.Clone(strings.ToValidUTF8(text[:min(len(text), errorBytesMax)], ""))
+	if len(text) > errorBytesMax {
+		text = text[:errorStartBytes] + errorCut + text[len(text)-(errorBytesMax-errorStartBytes-len(errorCut)):]
+	}
+	return strings.Clone(strings.ToValidUTF8(text, ""))
 }
 
 func (it *item) appendTo(b []byte, previous base.Offset) []byte {

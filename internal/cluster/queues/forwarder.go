@@ -18,12 +18,8 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-const (
-	// replyPartBytes is the most that a response carries in one frame.
-	replyPartBytes = 8 << 20
-	// ackErrorBytes is more of an acknowledgement's error than a queue keeps.
-	ackErrorBytes = 512
-)
+// replyPartBytes is the most that a response carries in one frame.
+const replyPartBytes = 8 << 20
 
 // shareForwarder carries requests for share partitions between nodes. No call waits for records: the
 // leader calls back when a request that acquired nothing is worth repeating.
@@ -66,7 +62,7 @@ func (f *shareForwarder) send(ctx context.Context, node base.NodeID, p *core.Par
 	req.Acks = slices.Clone(req.Acks)
 	for i := range req.Acks {
 		a := &req.Acks[i]
-		a.Error = a.Error[:min(len(a.Error), ackErrorBytes)]
+		a.Error = queue.TruncateError(a.Error)
 	}
 	defer f.begin(p, &req)()
 	body, err := json.Marshal(req)

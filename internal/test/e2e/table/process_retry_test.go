@@ -126,7 +126,7 @@ func TestProcessOutcomes(t *testing.T) {
 			{"snooze", first(3, leat.Snooze(time.Second)), 5, "2", "poison", 3 * time.Second},
 			{"outage", first(3, leat.Reject(outage)), 5, "2", "poison", 7 * time.Second},
 			{"panic", func(*leat.Tx, int) error { panic("oh") }, 2, "2", "panic: oh", 0},
-			{"long error", first(2, errors.New(strings.Repeat("e", 300))), 2, "2", strings.Repeat("e", 256), 0},
+			{"long error", first(2, errors.New(strings.Repeat("e", 300)+": cause")), 2, "2", " … " + strings.Repeat("e", 148) + ": cause", 0},
 			{"unknown topic", func(tx *leat.Tx, _ int) error { return tx.Produce(leat.Record{Topic: "none"}) }, 2, "2", "unknown topic", 0},
 			{"too large only when encoded", func(tx *leat.Tx, _ int) error {
 				return tx.Produce(slices.Repeat([]leat.Record{{Topic: "small", Value: make([]byte, 88)}}, 10)...)
