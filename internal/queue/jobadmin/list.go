@@ -76,12 +76,13 @@ type source struct {
 }
 
 // List serves queueapi.ListJobs. If a partition fails, it returns the jobs so far, and a Next that skips the partition.
+// If the client may not read the dead letters, it returns the other jobs with that error.
 func (a *Admin) List(ctx context.Context, req *queueapi.Request, authorize queueapi.Authorize) (resp queueapi.Response, err error) {
 	start, err := parse(req)
 	if err != nil {
 		return resp, err
 	}
-	sources, err := a.sources(ctx, req, authorize)
+	sources, denied, err := a.sources(ctx, req, authorize)
 	if err != nil {
 		return resp, err
 	}
@@ -105,7 +106,7 @@ func (a *Admin) List(ctx context.Context, req *queueapi.Request, authorize queue
 	if len(sources) > 0 {
 		resp.Next = sources[0].String()
 	}
-	return resp, err
+	return resp, cmp.Or(err, denied)
 }
 
 func parse(req *queueapi.Request) (start position, err error) {
@@ -121,14 +122,14 @@ func parse(req *queueapi.Request) (start position, err error) {
 	return start, nil
 }
 
-// sources returns what a listing reads, in order.
-func (a *Admin) sources(ctx context.Context, req *queueapi.Request, authorize queueapi.Authorize) (all []source, err error) {
+// sources returns what a listing reads, in order. denied is why it omits the dead letters.
+func (a *Admin) sources(ctx context.Context, req *queueapi.Request, authorize queueapi.Authorize) (all []source, denied, err error) {
 	partitions, err := a.Queues.Registered(ctx, req.Group)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if err := authorize(topicsOf(partitions), nil); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for i, state := range queueapi.States {
 		if req.State != "" && req.State != state {
@@ -137,12 +138,13 @@ func (a *Admin) sources(ctx context.Context, req *queueapi.Request, authorize qu
 		all = appendSources(all, position{State: i}, partitions)
 		if letters := a.letterPartitions(req.Group); state == queue.Dead && len(letters) > 0 {
 			if err := authorize([]string{letters[0].Topic.Name}, nil); err != nil {
-				return nil, fmt.Errorf("listing dead letters needs read on their topic; select another state to list the other jobs: %w", err)
+				denied = fmt.Errorf("listing dead letters needs read on their topic: %w", err)
+				continue
 			}
 			all = appendSources(all, position{State: i, Letters: true}, letters)
 		}
 	}
-	return all, nil
+	return all, denied, nil
 }
 
 func topicsOf(partitions []*catalog.Partition) (topics []string) {
