@@ -45,8 +45,11 @@ func (c *conn) readRows(ctx context.Context, backend tableReader, field []byte) 
 	if err != nil {
 		return nil, errorf(InvalidRequest, "%v", err)
 	}
-	if err := c.authorize(ctx, access.OnTopic(kmsg.ACLOperationRead, req.Topic)); err != nil {
-		return nil, err
+	// A client that may only write needs the shape of the keys too.
+	if req.Op != tableapi.Check || !c.isAllowedQuietly(ctx, access.OnTopic(kmsg.ACLOperationWrite, req.Topic)) {
+		if err := c.authorize(ctx, access.OnTopic(kmsg.ACLOperationRead, req.Topic)); err != nil {
+			return nil, err
+		}
 	}
 	topic := c.server.backend.Topic(req.Topic)
 	if topic == nil {

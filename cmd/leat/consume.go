@@ -83,7 +83,7 @@ func (a *app) recordWriter(c *consumeConfig, d *recordDecoder) (func(*bufio.Writ
 	case a.json || c.output == "json":
 		return func(w *bufio.Writer, r *kgo.Record) error {
 			key, value := d.parts(r)
-			return recordjson.WriteDecoded(w, r, key, value)
+			return recordjson.WriteRow(w, r, key, value, d.keyText(r))
 		}, nil
 	case c.format != "":
 		f, err := parseFormat(c.format)
@@ -130,7 +130,7 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 	if c.count > 0 {
 		total = c.count
 	}
-	p := &recordPrinter{config: c, write: write, out: bufio.NewWriterSize(a.stdout, 64<<10), bar: a.progress(total, "records", a.stdout), isRead: watchReader(a.stdout),
+	p := &recordPrinter{config: c, write: write, shapes: decoder.shapes, out: bufio.NewWriterSize(a.stdout, 64<<10), bar: a.progress(total, "records", a.stdout), isRead: watchReader(a.stdout),
 		budget: newDecodeBudget(c.batchBytesMax), timeout: a.client.timeout, stopped: a.dir.stopped != nil}
 	defer p.bar.end()
 	life, abandon := context.WithCancel(context.WithoutCancel(ctx))
@@ -169,6 +169,11 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 	chosen, err := choosePartitions(within, kadm.NewClient(client), c.topics, c.partitions)
 	if err != nil {
 		return nil, err
+	}
+	if printsKeys := a.json || c.output == "json" || c.format != ""; printsKeys {
+		if err := a.loadShapes(within, client, p.shapes, c.topics...); err != nil {
+			return nil, err
+		}
 	}
 	if c.group != "" {
 		if err := checkNoGap(within, client, c.group, c.topics); err != nil {
@@ -266,6 +271,7 @@ func choosePartitions(ctx context.Context, adm *kadm.Client, topics []string, ch
 type recordPrinter struct {
 	config  *consumeConfig
 	write   func(*bufio.Writer, *kgo.Record) error
+	shapes  keyShapes // those that write uses
 	out     *bufio.Writer
 	bar     *progress
 	budget  *decodeBudget

@@ -82,8 +82,8 @@ var jsonOutputs = map[string][]jsonOutput{
 	"convert":               {{value: converted{}}},
 	"salvage":               {{value: salvaged{}}},
 	"serve":                 serveOutputs,
-	"table get":             {{value: printedRow{}}},
-	"table scan":            {{printedRow{}, "on one line for each row"}},
+	"table get":             {{value: printedRecord{}}},
+	"table scan":            {{printedRecord{}, "on one line for each row"}},
 	"table put":             {{value: stored{}}},
 	"table delete":          {{value: stored{}}},
 	"topic alter":           {{value: []alteredTopic{}}},
@@ -105,12 +105,6 @@ type printedRecord struct {
 	ValueSchemaID int    `json:"value_schema_id,omitempty"`
 	ValueDecoded  any    `json:"value_decoded,omitempty"`
 	ValueError    string `json:"value_error,omitempty"`
-}
-
-// printedRow is what recordjson.WriteRow writes.
-type printedRow struct {
-	printedRecord
-	KeyText string `json:"key_text,omitempty"`
 }
 
 // object returns a struct for output that has no type of its own: a string field unless name is "", and

@@ -73,7 +73,7 @@ func (a *app) produceCommand() *cobra.Command {
 		Long: "Produce writes each line of stdin as the value of a record. With --input json, each line is a record\n" +
 			"in the format of \"leat consume --json\". It exits at the end of the input, once all records are\n" +
 			"acknowledged. It stops at the first record that fails, or if the brokers acknowledge nothing for\n" +
-			"--timeout (2 minutes if that flag is not set).",
+			"--timeout (2 minutes if that flag is not set).\n\n" + keyShapeHelp,
 		Example: "  echo hello | leat produce orders\n" +
 			"  echo ada:lamp | leat produce orders --key-separator : --header source=web\n" +
 			"  leat consume orders --json --exit-at-end | leat produce copy --input json",
@@ -202,6 +202,17 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 		return fmt.Errorf("topic %q has no partition %d: it has %d", topic, c.partition, partitions)
 	}
 	rules := a.topicRules(ctx, client, topic)
+	if c.hasKey || reader.json || reader.separator != nil {
+		rules.shape, err = admin.KeyShape(ctx, client, topic, a.client.timeout)
+		if err != nil {
+			return err
+		}
+		reader.shape = rules.shape
+	}
+	key, err := rules.shape.Key(c.key)
+	if c.hasKey && err != nil {
+		return usagef("--key %q %w", c.key, err)
+	}
 	batchBytes.Store(c.batchBytes(&rules))
 
 	p, others := production{topic: topic, reader: reader}, []any{a.stdin}
@@ -218,7 +229,7 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 	defer p.bar.end()
 	err = a.produceAll(ctx, client, reader, &p, func(r *kgo.Record) error {
 		if r.Key == nil && c.hasKey {
-			r.Key = []byte(c.key)
+			r.Key = key
 		}
 		r.Headers = append(r.Headers, headers...)
 		if c.partition >= 0 {

@@ -99,24 +99,30 @@ func (a *app) queueJobsCommand() *cobra.Command {
 			return failed
 		}
 		out := listedJobs{[]listedJob{}, page.Next}
+		shapes := make(keyShapes)
 		for _, j := range page.Jobs {
+			if err := a.loadShapes(ctx, client, shapes, j.Topic); err != nil {
+				failed = errors.Join(failed, err)
+			}
 			r := jsonRecord(j.Key, j.Value, j.Headers)
+			r.KeyText = shapes.text(j.Topic, j.Key)
 			r.Topic, r.Partition, r.Offset = j.Topic, &j.Partition, new(int64(j.Offset))
 			out.Jobs = append(out.Jobs, listedJob{j.JobID.String(), j.State, j.Attempts, j.LastError, admin.FormatMillis(j.Since), admin.FormatMillis(j.NextRun), r})
 		}
-		return errors.Join(failed, a.print(out, func(w io.Writer) { writeJobs(w, &page) }))
+		return errors.Join(failed, a.print(out, func(w io.Writer) { writeJobs(w, &page, shapes) }))
 	})
 	return cmd
 }
 
-func writeJobs(w io.Writer, page *queueapi.Response) {
+func writeJobs(w io.Writer, page *queueapi.Response, shapes keyShapes) {
 	row(w, "JOB", "STATE", "FOR", "ATTEMPTS", "NEXT RUN", "KEY", "VALUE", "LAST ERROR")
 	for _, j := range page.Jobs {
 		age := "-"
 		if j.Since != -1 {
 			age = max(0, time.Since(time.UnixMilli(j.Since))).Round(time.Second).String()
 		}
-		row(w, j.JobID, j.State, age, j.Attempts, cmp.Or(admin.FormatMillis(j.NextRun), "-"), cell(j.Key), cell(j.Value), cmp.Or(j.LastError, "-"))
+		key := cmp.Or(shapes.text(j.Topic, j.Key), string(j.Key))
+		row(w, j.JobID, j.State, age, j.Attempts, cmp.Or(admin.FormatMillis(j.NextRun), "-"), cell([]byte(key)), cell(j.Value), cmp.Or(j.LastError, "-"))
 	}
 	if page.Next != "" {
 		fmt.Fprintf(w, "there may be more; continue with --page %s\n", shellWord(page.Next))

@@ -51,9 +51,15 @@ func (a *app) scheduleListCommand() *cobra.Command {
 			all, req.Page = append(all, page.Schedules...), page.Next
 		}
 		out := []listedSchedule{}
+		shapes := make(keyShapes)
 		for _, s := range all {
+			if a.json && s.Key != nil {
+				if err := a.loadShapes(ctx, client, shapes, s.Topic); err != nil {
+					return err
+				}
+			}
 			l := listedSchedule{s.Name, "", s.Cron, s.TimeZone, s.CatchUp, admin.FormatMillis(s.Last), admin.FormatMillis(s.Next), s.Error, jsonRecord(s.Key, s.Value, s.Headers)}
-			l.Topic = s.Topic
+			l.Topic, l.KeyText = s.Topic, shapes.text(s.Topic, s.Key)
 			if s.Every != 0 {
 				l.Every = s.Every.String()
 			}
@@ -94,9 +100,6 @@ func (a *app) scheduleSetCommand() *cobra.Command {
 			return usagef("a schedule needs --topic, and either --every or --cron")
 		}
 		s.Name, s.Value = args[0], []byte(value)
-		if f.Changed("key") {
-			s.Key = []byte(key)
-		}
 		for _, h := range headers {
 			name, value, ok := strings.Cut(h, "=")
 			if !ok {
@@ -107,6 +110,16 @@ func (a *app) scheduleSetCommand() *cobra.Command {
 		return nil
 	}
 	cmd.RunE = a.withPatientClient(func(ctx context.Context, client *kgo.Client, names []string) error {
+		if f.Changed("key") {
+			shape, err := admin.KeyShape(ctx, client, s.Topic, a.client.timeout)
+			if err != nil {
+				return err
+			}
+			s.Key, err = shape.Key(key)
+			if err != nil {
+				return usagef("--key %q %w", key, err)
+			}
+		}
 		return a.changeEach("schedule", names, "set", func(name string) error {
 			_, err := a.change(ctx, client, &queueapi.Request{Op: queueapi.SetSchedule, Schedule: s})
 			return annotate(err, "", "schedule %q", name)

@@ -54,7 +54,7 @@ func (a *app) withSelection(cmd *cobra.Command, op queueapi.Op, verb, deadVerb s
 		}
 		req.State, err = parseState(state)
 		if f.Changed("key") {
-			req.Key = []byte(key)
+			req.Key, req.Typed = []byte(key), true
 		}
 		dead, _ := f.GetBool("dead") // jobAction has defined it
 		switch dead = dead || cmd.CalledAs() == "discard"; {

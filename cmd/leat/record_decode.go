@@ -29,7 +29,8 @@ func (c *decodeConfig) addFlags(f *pflag.FlagSet) {
 // recordDecoder decodes the records that a command prints. A nil recordDecoder decodes nothing. It is not safe
 // for concurrent use.
 type recordDecoder struct {
-	decode func([]byte) recordjson.Decoded
+	decode func([]byte) recordjson.Decoded // nil without --decode
+	shapes keyShapes
 	stderr io.Writer
 	warned map[string]bool // by reason
 }
@@ -38,7 +39,7 @@ type recordDecoder struct {
 // alone does not enable decoding, so that it cannot change the output of a script.
 func (a *app) newRecordDecoder(ctx context.Context, c decodeConfig) (d *recordDecoder, release func(), err error) {
 	if c == (decodeConfig{}) {
-		return nil, func() {}, nil
+		return &recordDecoder{shapes: make(keyShapes)}, func() {}, nil
 	}
 	c.registry.applyEnv(a.getenv)
 	registry, release, err := c.registry.open()
@@ -47,15 +48,26 @@ func (a *app) newRecordDecoder(ctx context.Context, c decodeConfig) (d *recordDe
 	}
 	ctx = context.WithoutCancel(ctx) // records that are printed after an interrupt are decoded too
 	decode := func(b []byte) recordjson.Decoded { return recordjson.Decode(ctx, registry, b) }
-	return &recordDecoder{decode: decode, stderr: a.stderr, warned: make(map[string]bool)}, release, nil
+	return &recordDecoder{decode: decode, shapes: make(keyShapes), stderr: a.stderr, warned: make(map[string]bool)}, release, nil
 }
 
 // parts returns the decoded key and value.
 func (d *recordDecoder) parts(r *kgo.Record) (key, value recordjson.Decoded) {
-	if d == nil {
+	switch {
+	case d == nil || d.decode == nil:
 		return key, value
+	case d.shapes[r.Topic].Converts(): // a small integer starts like a schema id
+		return key, d.decode(r.Value)
 	}
 	return d.decode(r.Key), d.decode(r.Value)
+}
+
+// keyText returns a record's key by its table's shape, or "".
+func (d *recordDecoder) keyText(r *kgo.Record) string {
+	if d == nil {
+		return ""
+	}
+	return d.shapes.text(r.Topic, r.Key)
 }
 
 // textRecord is a record whose key and value are replaced with their JSON, if they have any.
@@ -69,6 +81,9 @@ func (d *recordDecoder) text(r *kgo.Record) textRecord {
 	key, value := d.parts(r)
 	out := textRecord{*r, key.SchemaID, value.SchemaID}
 	out.Key, out.Value = key.Or(r.Key), value.Or(r.Value)
+	if text := d.keyText(r); text != "" {
+		out.Key = []byte(text)
+	}
 	d.warn(r, "key", key.Err)
 	d.warn(r, "value", value.Err)
 	return out

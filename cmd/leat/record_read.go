@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin/recordjson"
 	"github.com/leatlog/leat/internal/base/textfile"
+	"github.com/leatlog/leat/internal/table/keyshape"
 )
 
 // recordReader reads delimited records. It is not safe for concurrent use.
@@ -33,6 +34,8 @@ type recordReader struct {
 	partial   bool   // the last item has no delimiter
 	read      int64  // items read so far
 	warning   string // warning about the first suspicious item
+
+	shape keyshape.Shape // converts the keys
 }
 
 // newRecordReader returns a reader that splits r at delimiter. An empty delimiter means \n or \r\n.
@@ -120,7 +123,7 @@ func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
 		}
 	}
 	if r.json {
-		return recordjson.Parse(piece)
+		return recordjson.ParseRow(piece, r.shape)
 	}
 	if piece == nil {
 		piece = []byte{}
@@ -131,7 +134,11 @@ func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
 		if !ok {
 			return nil, fmt.Errorf("has no key separator %q", r.separator)
 		}
-		rec.Key, rec.Value = key, value
+		encoded, err := r.shape.Key(string(key))
+		if err != nil {
+			return nil, fmt.Errorf("has the key %q, which %w", key, err)
+		}
+		rec.Key, rec.Value = encoded, value
 	}
 	if r.emptyNull && len(rec.Value) == 0 {
 		rec.Value = nil

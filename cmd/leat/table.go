@@ -15,7 +15,6 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/admin/recordjson"
 	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
@@ -32,9 +31,12 @@ func (a *app) tableCommand() *cobra.Command {
 	return cmd
 }
 
-// keyHelp documents the encoding admin.AutoKeys.
-const keyHelp = "If a program has opened the table with a codec for numbers, times or tuples, a key is its fields with commas between them,\n" +
-	"such as 42 or alice,2026-01-31T12:00:00Z. Other keys are text. Put -- before a key that starts with a minus sign."
+// keyShapeHelp documents the encoding admin.AutoKeys, and keyHelp adds what applies to an argument.
+const (
+	keyShapeHelp = "If a program has opened a table with a codec such as IntCodec or TupleCodec, a key is its fields with commas\n" +
+		"between them, such as 42 or alice,2026-01-31T12:00:00Z. Other keys are text."
+	keyHelp = keyShapeHelp + "\nPut -- before a key that starts with a minus sign."
+)
 
 // keyFlags holds the flag that all table commands share.
 type keyFlags struct{ encoding admin.KeyEncoding }
@@ -80,12 +82,7 @@ func (a *app) rowPrinter(topic, format string, keys admin.Keys, d *recordDecoder
 			return nil, err
 		}
 	}
-	if a.json && keys.Shape.Converts() {
-		write = func(w *bufio.Writer, r *kgo.Record) error {
-			key, value := d.parts(r)
-			return recordjson.WriteRow(w, r, key, value, keys.Format(r.Key))
-		}
-	}
+	d.shapes[topic] = keys.Shape
 	out := bufio.NewWriterSize(a.stdout, 64<<10)
 	return func(rows []tableapi.Row) error {
 		for _, row := range rows {

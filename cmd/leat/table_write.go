@@ -71,6 +71,9 @@ func (a *app) tableWrite(ctx context.Context, topic, keyText string, value []byt
 	if err != nil {
 		return usagef("key %q %w", keyText, err)
 	}
+	if err := shape.Check(key); err != nil && value != nil {
+		return usagef("key %q: %w", keyText, err)
+	}
 	if value == nil {
 		row, err := table.Get(ctx, key)
 		if err == nil && row == nil {

@@ -21,6 +21,9 @@ func TestTableKeysByShape(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		ctx, log := t.Context(), leattest.New(t)
+		raw, err := leat.OpenTable(ctx, log, "visits", leat.BytesCodec(), leat.StringCodec(), leat.TopicConfig{Partitions: 7})
+		require.NoError(t, err)
+		require.NoError(t, raw.Put(ctx, []byte("a"), ""), "before the table has a shape")
 		visits, err := leat.OpenTable(ctx, log, "visits", leat.TupleCodec[visit](), leat.StringCodec(), leat.TopicConfig{Partitions: 7})
 		require.NoError(t, err)
 		run := inMemory(t, log)
@@ -36,7 +39,7 @@ func TestTableKeysByShape(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, "v", value, "the program finds the row")
 		}
-		require.Equal(t, "stored 0x61 in visits\n", must("put", "visits", "0x61", ""))
+		require.Equal(t, exitUsage, run("table", "put", "visits", "0x62", "").status)
 
 		const ann = "ann,2026-01-31T00:00:00Z"
 		require.Equal(t, "0x61\t\n"+`"a,\x1b",2026-01-31T00:00:00Z`+"\tv\n", must("scan", "visits", "--to", "ann"))

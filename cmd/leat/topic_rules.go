@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/table/keyshape"
 )
 
 // topicRules holds a topic's record constraints, as far as the brokers report them. A broker
@@ -21,6 +23,7 @@ type topicRules struct {
 	topic         string
 	batchBytesMax int32 // 0 if unknown
 	needsKeys     bool
+	shape         keyshape.Shape
 	appendTime    bool // the broker replaces timestamps
 	// before and after are how many milliseconds a timestamp may be behind or ahead of the broker's
 	// clock.
@@ -66,6 +69,9 @@ func (t *topicRules) check(r *kgo.Record, now time.Time) error {
 	if t.needsKeys && r.Key == nil {
 		return hintf(annotate(kerr.InvalidRecord, "record has no key, which a compacted topic requires", "topic %q", t.topic),
 			"use --key-separator to split lines into key and value, or --key to set one key for all records")
+	}
+	if err := t.shape.Check(r.Key); err != nil && r.Value != nil {
+		return annotate(kerr.InvalidRecord, err.Error(), "topic %q", t.topic)
 	}
 	if r.Timestamp.IsZero() || t.appendTime {
 		return nil // the client or the broker sets the current time

@@ -53,7 +53,7 @@ func NewTable(client *kgo.Client, topic string, timeout time.Duration) *Table {
 	return &Table{client: client, topic: topic, timeout: timeout}
 }
 
-// Check returns nil if the topic is a table that the client may read. It asks only the first seed, once.
+// Check returns nil if the topic is a table that the client may read or write. It asks only the first seed, once.
 func (t *Table) Check(ctx context.Context) error {
 	_, err := t.ask(ctx, t.client.SeedBrokers()[0], tableapi.Request{Op: tableapi.Check})
 	return err

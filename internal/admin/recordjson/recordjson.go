@@ -10,12 +10,15 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"time"
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/table/keyshape"
 )
 
 // Record is the JSON form of a record. Bytes that are not valid UTF-8 go in the field that ends in
@@ -25,7 +28,8 @@ type Record struct {
 	Partition   *int32     `json:"partition,omitempty"`
 	Offset      *int64     `json:"offset,omitempty"`
 	Timestamp   *time.Time `json:"timestamp,omitempty"`
-	Key         *string    `json:"key"` // null means no key
+	KeyText     string     `json:"key_text,omitempty"` // by a table's key shape
+	Key         *string    `json:"key"`                // null means no key
 	KeyBase64   []byte     `json:"key_base64,omitempty"`
 	Value       *string    `json:"value"` // null is a tombstone
 	ValueBase64 []byte     `json:"value_base64,omitempty"`
@@ -50,9 +54,36 @@ func bytesOf(text *string, base64 []byte, field string) ([]byte, error) {
 	return base64, nil
 }
 
+// key returns the bytes of the key. The field key has them if it stands beside key_text, or has a control character,
+// which the text of a shape never has. Otherwise a user has typed it.
+func (j *Record) key(shape keyshape.Shape) ([]byte, error) {
+	given, err := bytesOf(j.Key, j.KeyBase64, "key")
+	text := j.KeyText
+	switch {
+	case err != nil, given != nil && !shape.Converts():
+		return given, err
+	case text != "":
+	case j.Key != nil && !strings.ContainsFunc(*j.Key, unicode.IsControl):
+		text, given = *j.Key, nil
+	default:
+		return given, nil
+	}
+	key, err := shape.Key(text)
+	if err != nil {
+		return nil, fmt.Errorf("has the key %q, which %w", text, err)
+	}
+	if given != nil && !bytes.Equal(given, key) {
+		return nil, errors.New("has a key_text that is another key than its key or key_base64; remove one of them")
+	}
+	return key, nil
+}
+
 // Parse parses a line of JSON. A missing partition becomes -1, and only a missing timestamp is zero.
-// Topic, offset and key_text are ignored. The value is required, so that only an explicit null is a tombstone.
-func Parse(line []byte) (*kgo.Record, error) {
+// Topic and offset are ignored. The value is required, so that only an explicit null is a tombstone.
+func Parse(line []byte) (*kgo.Record, error) { return ParseRow(line, keyshape.Shape{}) }
+
+// ParseRow is Parse for a table with a key shape.
+func ParseRow(line []byte, shape keyshape.Shape) (*kgo.Record, error) {
 	if !utf8.Valid(line) { // package json would replace the bytes
 		return nil, errors.New("is not UTF-8; use key_base64 and value_base64 for binary data")
 	}
@@ -69,7 +100,6 @@ func Parse(line []byte) (*kgo.Record, error) {
 		Record
 		Timestamp *timestamp `json:"timestamp"`
 		Value     value      `json:"value"`
-		KeyText   string     `json:"key_text"`
 	}
 	dec := json.NewDecoder(bytes.NewReader(line))
 	dec.DisallowUnknownFields()
@@ -83,7 +113,7 @@ func Parse(line []byte) (*kgo.Record, error) {
 	}
 	r := &kgo.Record{Partition: -1}
 	var err error
-	r.Key, err = bytesOf(j.Key, j.KeyBase64, "key")
+	r.Key, err = j.key(shape)
 	if err != nil {
 		return nil, err
 	}

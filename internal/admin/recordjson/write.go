@@ -28,7 +28,7 @@ func WriteDecoded(w *bufio.Writer, r *kgo.Record, key, value Decoded) error {
 	return WriteRow(w, r, key, value, "")
 }
 
-// WriteRow is WriteDecoded with the field key_text, unless keyText is empty. Parse ignores that field.
+// WriteRow is WriteDecoded with the field key_text, unless keyText is empty.
 func WriteRow(w *bufio.Writer, r *kgo.Record, key, value Decoded, keyText string) error {
 	place, err := json.Marshal(Record{Topic: r.Topic, Partition: &r.Partition, Offset: &r.Offset})
 	if err != nil {

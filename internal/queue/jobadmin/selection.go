@@ -1,6 +1,7 @@
 package jobadmin
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -20,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/queue/deadletter"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/queue/share"
+	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/tx/update"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -43,7 +45,11 @@ type selection struct {
 	*Admin
 	*queueapi.Request
 	partitions []*catalog.Partition // of the queue
-	totals     queueapi.Totals
+	// keys is nil unless a key shape converts the selected key. It then has the bytes for each topic that can have the
+	// key, and topics has those topics in order.
+	keys   map[string][]byte
+	topics []string
+	totals queueapi.Totals
 	// later is the Next after the last source, or "".
 	later string
 	// left is the error of a dead letter that stays. It ends neither the partition nor the request.
@@ -112,8 +118,15 @@ func (x *selection) sources(ctx context.Context, authorize queueapi.Authorize) (
 			coordinator.ErrGroupNotFound, x.Group)
 	}
 	read, write := topicsOf(x.partitions), []string(nil)
+	if err := authorize(read, nil); err != nil { // before an error reveals a key shape
+		return nil, err
+	}
+	selected, err := x.convertKey()
+	if err != nil {
+		return nil, err
+	}
 	for i := range x.states() {
-		all = appendSources(all, position{State: i}, x.partitions)
+		all = appendSources(all, position{State: i}, selected)
 	}
 	if name := queueadmin.ReadConfig(x.Queues.Configs, x.Group).DeadLetterTopic; name != "" && (x.State == "" || x.State == queue.Dead) {
 		if x.runs() {
@@ -124,10 +137,35 @@ func (x *selection) sources(ctx context.Context, authorize queueapi.Authorize) (
 		if start.compare(&letters) < 0 { // in another request, because the first dead letter may create the topic meanwhile
 			x.later = letters.String()
 		} else {
-			all = appendSources(all, letters, x.letterPartitions(x.Group))
+			for range max(1, len(x.topics)) { // a pass for each topic's key
+				all = appendSources(all, letters, x.letterPartitions(x.Group))
+				letters.State++
+			}
 		}
 	}
 	return resume(all, start), authorize(read, write)
+}
+
+// convertKey sets x.keys and x.topics, and returns the partitions that can have the selected key.
+func (x *selection) convertKey() (selected []*catalog.Partition, invalid error) {
+	hasShape := func(p *catalog.Partition) bool { return p.Topic.KeyShape() != nil }
+	if !x.Typed || x.Key == nil || !slices.ContainsFunc(x.partitions, hasShape) {
+		return x.partitions, nil
+	}
+	x.keys = make(map[string][]byte)
+	for _, p := range x.partitions {
+		key, err := cmp.Or(p.Topic.KeyShape(), new(keyshape.Shape)).Key(string(x.Key))
+		if err != nil {
+			invalid = &engine.ConfigError{Property: "Key", Value: string(x.Key), Rule: err.Error()}
+			continue
+		}
+		x.keys[p.Topic.Name], selected = key, append(selected, p)
+	}
+	x.topics = topicsOf(selected)
+	if len(selected) == 0 {
+		return nil, invalid
+	}
+	return selected, nil
 }
 
 // runs reports whether the request runs its jobs, instead of canceling them.
@@ -196,6 +234,14 @@ func (x *selection) send(ctx context.Context, s *source, group string, sel queue
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	sel.ID, sel.Key, sel.At = mathrand.Int64N(math.MaxInt64)+1, x.Key, s.At
+	if x.keys != nil {
+		topic := s.Topic
+		if s.Letters {
+			topic = x.topics[s.State-len(x.states())]
+			sel.Headers[deadletter.TopicHeader] = topic
+		}
+		sel.Key = x.keys[topic]
+	}
 	out, err = leader.Select(ctx, sel)
 	if err != nil {
 		err = markUnknown(queueadmin.ShareError(s.partition, x.Group, err))

@@ -40,7 +40,7 @@ const (
 	RunJob         Op = "run-job"         // Group, Job
 	RescheduleJob  Op = "reschedule-job"  // Group, Job, At
 	CancelJob      Op = "cancel-job"      // Group, Job
-	RunJobs        Op = "run-jobs"        // Group, State, Key, All, Page
+	RunJobs        Op = "run-jobs"        // Group, State, Key, Typed, All, Page
 	CancelJobs     Op = "cancel-jobs"     // the same
 	DeleteQueue    Op = "delete-queue"    // Group
 	DetachTopic    Op = "detach-topic"    // Group, Topic
@@ -56,7 +56,8 @@ type Request struct {
 	State    queue.State `json:"state,omitempty"`
 	Page     string      `json:"page,omitempty"` // the Next of the previous Response
 	Limit    int         `json:"limit,omitempty"`
-	Key      []byte      `json:"key,omitzero"` // nil differs from empty
+	Key      []byte      `json:"key,omitzero"`    // nil differs from empty
+	Typed    bool        `json:"typed,omitempty"` // Key is text, which each topic's key shape converts
 	All      bool        `json:"all,omitempty"`
 	Job      JobID       `json:"job,omitzero"`
 	At       int64       `json:"at,omitempty"`

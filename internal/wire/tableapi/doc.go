@@ -14,7 +14,7 @@
 // scan returns the rows that it has found.
 //
 // The response to [Check] has the table's property leat.key.shape, if it is set, in a second field with the
-// tag 1048592. A client that may read the rows thus needs no permission to describe the topic's configs.
+// tag 1048592. A client that may read or write the rows thus needs no permission to describe the topic's configs.
 //
 // An error is reported as that of one partition, without the field. A broker keeps no state between
 // requests: the client asks for the next page with the bounds that follow the last key.
