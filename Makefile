@@ -109,7 +109,7 @@ check-dashboard:
 # make check-console PICTURES=docs/console also replaces the screenshots in the docs.
 PICTURES ?=
 check-console:
-	LEAT_CHECK_CONSOLE=1 go test -count=1 -run 'TestBrowser$$' ./console -leat.pictures='$(if $(PICTURES),$(abspath $(PICTURES)))'
+	LEAT_CHECK_CONSOLE=1 go test -count=1 -run '^TestBrowser' ./console -leat.pictures='$(if $(PICTURES),$(abspath $(PICTURES)))'
 
 check-deploy:
 	LEAT_CHECK_DEPLOY=1 go test -count=1 -v -timeout 30m ./deploy

@@ -2,6 +2,7 @@ package console_test
 
 import (
 	"fmt"
+	"net/url"
 	"path/filepath"
 	"testing"
 
@@ -50,7 +51,7 @@ func browseRows(t *testing.T, b *browser, pictures string) {
 	require.Contains(t, b.text("#rows .record dl"), `{"Customer":"barbara","Number":1151}`)
 
 	// Decoded fields are searched, and stay text.
-	b.open(base + "records?topic=orders&where=json&name=note&text=window.hit")
+	b.open(base + "records?topic=orders&where=json&name=note&text=" + url.QueryEscape("<script>window.hit = \"1\"</script>\x1b"))
 	b.until(`document.querySelector("#stop").hidden`)
 	require.Contains(t, b.text("#found"), "1 record found")
 	b.eval(`document.querySelector("#rows a").click()`)

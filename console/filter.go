@@ -3,6 +3,7 @@ package console
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"net/url"
 	"strings"
 
@@ -16,7 +17,7 @@ type filter struct {
 	Name  string // a header name (empty for any), or a JSON path
 	Text  string
 	text  []byte
-	path  []string
+	path  string // see parsePath
 }
 
 func parseFilter(q url.Values) filter {
@@ -28,15 +29,15 @@ func parseFilter(q url.Values) filter {
 	return f
 }
 
-// parsePath splits a path such as customer.name, $.items[0].price or items.0.price.
-func parsePath(s string) (path []string) {
-	s = strings.TrimPrefix(strings.TrimPrefix(s, "$"), ".")
-	for part := range strings.SplitSeq(strings.NewReplacer("[", ".", "]", "", `"`, "", "'", "").Replace(s), ".") {
-		if part != "" {
-			path = append(path, part)
+// parsePath returns a path such as customer.name or $.items[0].price with a dot before each name: .items.0.price.
+func parsePath(s string) string {
+	var path strings.Builder
+	for i, part := range strings.Split(strings.NewReplacer("[", ".", "]", "", `"`, "", "'", "").Replace(s), ".") {
+		if isRoot := i == 0 && part == "$"; part != "" && !isRoot {
+			path.WriteString("." + part)
 		}
 	}
-	return path
+	return path.String()
 }
 
 // Empty reports whether the filter matches all records.
@@ -50,17 +51,17 @@ func (f *filter) match(r *readable) bool {
 	}
 	switch f.Where {
 	case "key":
-		return f.matchText(r.Key, r.key)
+		return r.key.contains(f.text)
 	case "value":
-		return f.matchText(r.Value, r.value)
+		return containsText(r.Value, r.value, f.text)
 	case "header":
 		return f.matchHeader(r.Record)
 	case "json":
 		return f.matchJSON(r.value.Or(r.Value))
 	case "keyjson":
-		return f.matchJSON(r.key.Or(r.Key))
+		return r.key.shape.HasField(r.Key, f.Name, f.Text) || f.matchJSON(r.key.Or(r.Key))
 	}
-	return f.matchText(r.Value, r.value) || f.matchText(r.Key, r.key) || f.matchHeader(r.Record)
+	return containsText(r.Value, r.value, f.text) || r.key.contains(f.text) || f.matchHeader(r.Record)
 }
 
 // undecoded returns why a part of the record that the filter searches was not decoded, or nil.
@@ -76,8 +77,8 @@ func (f *filter) undecoded(r *readable) error {
 	return cmp.Or(r.value.Err, r.key.Err)
 }
 
-func (f *filter) matchText(b []byte, d recordjson.Decoded) bool {
-	return bytes.Contains(b, f.text) || d.JSON != nil && (bytes.Contains(d.JSON, f.text) || containsUnescaped(d.JSON, f.text))
+func containsText(b []byte, d recordjson.Decoded, text []byte) bool {
+	return bytes.Contains(b, text) || d.JSON != nil && (bytes.Contains(d.JSON, text) || containsUnescaped(d.JSON, text))
 }
 
 func (f *filter) matchHeader(r *recordbatch.Record) bool {
@@ -92,19 +93,13 @@ func (f *filter) matchHeader(r *recordbatch.Record) bool {
 	return false
 }
 
-// matchJSON reports whether the JSON value at the filter's path contains its text.
+// matchJSON reports whether the JSON value at the filter's path is its text. Without a text, the path only has to exist.
 func (f *filter) matchJSON(value []byte) bool {
 	if !looksLikeJSON(value) || !bytes.Contains(value, f.text) && !bytes.ContainsAny(value, `\`) {
 		return false
 	}
-	switch at := jsonAt(value, f.path); {
-	case at == nil:
-		return false
-	case at[0] == '"':
-		return containsUnescaped(at[1:len(at)-1], f.text)
-	default:
-		return bytes.Contains(at, f.text) || containsUnescaped(at, f.text)
-	}
+	value, _ = cutJSON(value)
+	return json.Valid(value) && anyJSONAt(value, f.path, func(at []byte) bool { return f.Text == "" || jsonHas(at, f.Text) })
 }
 
 // looksLikeJSON reports whether b begins like a JSON object or array.

@@ -84,7 +84,7 @@ func (c *Console) job(w http.ResponseWriter, r *http.Request) error {
 	d.Confirming = q.Has("confirm") && mayExist && !c.readOnly
 
 	err = c.withJobRecord(ctx, at.ID, lookup.job, func(rec *recordbatch.Record) {
-		d.Record = newRecordData(&topic{Name: at.ID.Topic}, at.ID.Partition, c.formats.read(ctx, at.ID.Topic, rec), q.Get("view"))
+		d.Record = newRecordData(&topic{Name: at.ID.Topic}, at.ID.Partition, c.newRecordReader().read(ctx, at.ID.Topic, rec), q.Get("view"))
 		d.Record.job = &d.jobAddress
 	})
 	switch {

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -45,12 +44,22 @@ func (c *Console) listJobs(ctx context.Context, client *kgo.Client, l jobList) (
 		return found, err
 	}
 	defer release()
-	text := []byte(l.Search)
+	text, reader := []byte(l.Search), c.newRecordReader()
+	var unknown error // why a key could be searched only as bytes
 	search := c.newJobSearch(l.Queue, rowsMax, func(j *queueapi.Job) bool {
-		return bytes.Contains(j.Key, text) || bytes.Contains(c.formats.decode(ctx, c.formats.topics[j.Topic].key, j.Key).JSON, text)
+		key := reader.key(ctx, j.Topic, j.Key)
+		unknown = cmp.Or(unknown, reader.shapes[j.Topic].err)
+		return key.contains(text)
 	})
 	search.State, search.Page = l.State, l.Page
-	return admin.SearchJobs(ctx, client, search)
+	found, err = admin.SearchJobs(ctx, client, search)
+	return found, cmp.Or(err, unknown)
+}
+
+// mayListJobs reports whether the user may list a queue's jobs, apart from its dead letters.
+func mayListJobs(ctx context.Context, client *kgo.Client, group string) bool {
+	_, err := admin.Operate(ctx, client, &queueapi.Request{Op: queueapi.ListJobs, Group: group, State: queue.InFlight, Limit: 1})
+	return !isJobListRejected(err)
 }
 
 // jobLookup is the result of findJob.

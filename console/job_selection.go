@@ -39,7 +39,7 @@ func (c *Console) changeSelection(w http.ResponseWriter, r *http.Request) error 
 	action := selectionActions[f.Get("action")]
 	req := queueapi.Request{Op: action.op, Group: f.Get("name"), State: queue.State(f.Get("selected")), Page: f.Get("from")}
 	if key := f.Get("key"); key != "" {
-		req.Key = []byte(key)
+		req.Key, req.Typed = []byte(key), true
 	}
 	req.All = req.State == "" && req.Key == nil
 	if name := f.Get("confirm"); name != req.Group && name != oneLine(req.Group) {

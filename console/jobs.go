@@ -105,13 +105,15 @@ func (c *Console) showJobs(w http.ResponseWriter, r *http.Request, q url.Values,
 	p := page{Title: "Jobs of " + d.Queue, Section: "queues", Data: &d, Done: jobChanged(q.Get("did"), q.Get("job"), q.Get("was"))}
 	if err != nil {
 		nothingListed := isJobListRejected(err) || found.Examined == 0 && found.Next == ""
-		if nothingListed && selection == nil { // an error page would lose the totals of a selection
+		onlyLettersDenied := isDenied(err) && mayListJobs(ctx, client, d.Queue)
+		if nothingListed && !onlyLettersDenied && selection == nil { // an error page would lose the totals of a selection
 			return jobListError(d.Queue, err)
 		}
 		p.Gaps = []string{"Some jobs are missing: " + err.Error()}
 	}
+	reader := c.newRecordReader()
 	for _, j := range found.Jobs {
-		shown := c.formats.read(ctx, j.Topic, &recordbatch.Record{Offset: j.Offset, Timestamp: j.Timestamp, Key: j.Key, Value: j.Value})
+		shown := reader.read(ctx, j.Topic, &recordbatch.Record{Offset: j.Offset, Timestamp: j.Timestamp, Key: j.Key, Value: j.Value})
 		line := jobRow{shown.row(j.Partition), jobAddress{ID: j.JobID, List: d.jobList, SeenState: j.State, SeenPage: j.Page}, newJobStatus(&j.Job)}
 		d.Jobs, d.Rows = append(d.Jobs, line), append(d.Rows, line.row)
 	}
@@ -129,7 +131,7 @@ func jobListError(name string, err error) error {
 		return err
 	case isDenied(err):
 		return &pageError{status: http.StatusForbidden, text: "Listing the jobs is not authorized.",
-			todo: "It needs describe on the group, and read on the queue's topics. Dead letters, which a list of all states includes, also need read on their topic.", err: err}
+			todo: "It needs describe on the group, and read on the queue's topics. Dead letters also need read on their topic.", err: err}
 	case errors.Is(err, kerr.GroupIDNotFound), errors.Is(err, kerr.InvalidGroupID):
 		return noQueue(name)
 	case errors.Is(err, kerr.InvalidConfig):

@@ -3,7 +3,7 @@ package console
 import (
 	"bytes"
 	"encoding/hex"
-	"encoding/json"
+	"iter"
 	"strconv"
 	"strings"
 	"unicode/utf16"
@@ -19,40 +19,56 @@ const (
 	searchWindowBytes = 16 << 10
 )
 
-// jsonAt returns the value at a path in the object or array that b begins with, or nil if there is none or
-// the JSON is invalid. Of duplicate keys the last one counts.
-func jsonAt(b []byte, path []string) []byte {
-	b, _ = cutJSON(b)
-	if !json.Valid(b) {
-		return nil
+// anyJSONAt reports whether a value at a path in valid JSON matches. A name may contain dots, so .http.status leads
+// into both {"http":{"status":200}} and {"http.status":200}.
+func anyJSONAt(b []byte, path string, match func([]byte) bool) bool {
+	if path == "" {
+		return match(b)
 	}
-	for _, part := range path {
-		b = jsonChild(b, part)
-		if b == nil {
-			return nil
+	for name, child := range jsonChildren(b) {
+		rest, ok := cutUnescaped(path[1:], name)
+		if ok && (rest == "" || rest[0] == '.') && anyJSONAt(child, rest, match) {
+			return true
 		}
 	}
-	return b
+	return false
 }
 
-// jsonChild returns a field or an element of valid JSON, or nil.
-func jsonChild(b []byte, name string) (child []byte) {
-	index, err := strconv.Atoi(name)
-	object := b[0] == '{'
-	if !object && (b[0] != '[' || err != nil) {
-		return nil
+// jsonHas reports whether valid JSON is text, or is an array with such an element. A string needs no quotes.
+func jsonHas(b []byte, text string) bool {
+	is := func(v []byte) bool {
+		if v[0] != '"' || string(v) == text {
+			return string(v) == text
+		}
+		rest, ok := cutUnescaped(text, v[1:len(v)-1])
+		return ok && rest == ""
 	}
-	for i, rest := 0, b[1:]; ; i++ {
-		var key, value []byte
-		if object {
-			key, rest = cutJSON(bytes.TrimLeft(rest, ","+jsonSpace))
+	if b[0] == '[' {
+		for _, element := range jsonChildren(b) {
+			if is(element) {
+				return true
+			}
 		}
-		value, rest = cutJSON(bytes.TrimLeft(rest, ",:"+jsonSpace))
-		if len(value) == 0 {
-			return child
-		}
-		if object && equalUnescaped(key[1:len(key)-1], name) || !object && i == index {
-			child = value
+	}
+	return is(b)
+}
+
+// jsonChildren yields the fields of valid JSON with their escaped names, or its elements with their indexes.
+// A name is valid until the next one.
+func jsonChildren(b []byte) iter.Seq2[[]byte, []byte] {
+	return func(yield func(name, value []byte) bool) {
+		var name, value []byte
+		for i, rest := 0, b[1:]; looksLikeJSON(b); i++ {
+			if b[0] == '{' {
+				name, rest = cutJSON(bytes.TrimLeft(rest, ","+jsonSpace))
+				name = bytes.TrimSuffix(bytes.TrimPrefix(name, []byte(`"`)), []byte(`"`))
+			} else {
+				name = strconv.AppendInt(name[:0], int64(i), 10)
+			}
+			value, rest = cutJSON(bytes.TrimLeft(rest, ",:"+jsonSpace))
+			if len(value) == 0 || !yield(name, value) {
+				return
+			}
 		}
 	}
 }
@@ -86,17 +102,17 @@ func cutJSON(b []byte) (value, rest []byte) {
 	return b, nil
 }
 
-// equalUnescaped reports whether the content of a valid JSON string is s.
-func equalUnescaped(b []byte, s string) bool {
+// cutUnescaped is strings.CutPrefix for the prefix b, which is the content of a valid JSON string.
+func cutUnescaped(s string, b []byte) (rest string, ok bool) {
 	for len(b) > 0 {
 		r, n := nextJSONRune(b)
 		want, size := utf8.DecodeRuneInString(s)
 		if size == 0 || r != want {
-			return false
+			return "", false
 		}
 		b, s = b[n:], s[size:]
 	}
-	return s == ""
+	return s, true
 }
 
 // containsUnescaped reports whether valid JSON, or the content of a string in it, contains text once its

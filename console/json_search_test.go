@@ -3,6 +3,8 @@ package console
 import (
 	"bytes"
 	"encoding/json"
+	"net/url"
+	"reflect"
 	"strconv"
 	"strings"
 	"testing"
@@ -36,21 +38,61 @@ func FuzzJSONSearch(f *testing.F) {
 			return v, ok
 		}
 		want, found := decode(value)
-		for _, part := range search.path {
+		for part := range strings.SplitSeq(strings.TrimPrefix(search.path, "."), ".") {
 			object, _ := want.(map[string]any)
 			list, _ := want.([]any)
 			if want, found = object[part]; !found {
 				i, err := strconv.Atoi(part)
-				if found = err == nil && i >= 0 && i < len(list); found {
+				if found = err == nil && i >= 0 && i < len(list) && part == strconv.Itoa(i); found {
 					want = list[i]
 				}
 			}
 		}
-		at, ok := decode(jsonAt(value, search.path))
-		require.Equal(t, found, ok)
-		require.Equal(t, want, at)
+		if !found || search.path == "" {
+			return
+		}
+		first, _ := cutJSON(value)
+		require.True(t, anyJSONAt(first, search.path, func(b []byte) bool {
+			at, ok := decode(b)
+			return ok && reflect.DeepEqual(want, at)
+		}))
 		if s, ok := want.(string); ok {
-			require.Equal(t, strings.Contains(s, text), got)
+			require.True(t, got || s != text)
+			escaped, err := json.Marshal(s)
+			require.NoError(t, err)
+			require.Equal(t, strings.Contains(s, text), containsUnescaped(escaped[1:len(escaped)-1], []byte(text)))
 		}
 	})
+}
+
+func TestFieldSearchIsExact(t *testing.T) {
+	for _, tt := range []struct {
+		value, name, text string
+		want              bool
+	}{
+		{`{"id":42}`, "id", "42", true},
+		{`{"id":"42"}`, "id", "42", true},
+		{`{"id":"42"}`, "id", `"42"`, true},
+		{`{"id":"\u00342"}`, "id", "42", true},
+		{`{"id":42}`, "id", `"42"`, false},
+		{`{"id":142}`, "id", "42", false},
+		{`{"id":"420"}`, "id", "42", false},
+		{`{"id":"4","n":42}`, "id", "42", false},
+		{`{"id":{"n":42}}`, "id", "42", false},
+		{`{"id":[7,42]}`, "id", "42", true},
+		{`{"id":[7,142]}`, "id", "42", false},
+		{`{"i":42,"ids":42}`, "id", "42", false},
+		{`{"id":null}`, "id", "", true},
+		{`{"id":42,}`, "id", "42", false},
+		{`{"$id":42}`, "$id", "42", true},
+		{`{"http.status":500}`, "http.status", "500", true},
+		{`{"http.status":500}`, `$["http.status"]`, "500", true},
+		{`{"http.status":500}`, "http", "", false},
+		{`{"http":{"status":500}}`, "http.status", "500", true},
+		{`{"http":{"status":200},"http.status":500}`, "http.status", "500", true},
+		{`{"spans":[{"http.status":{"code":500}}]}`, "spans[0].http.status.code", "500", true},
+	} {
+		search := parseFilter(url.Values{"where": {"json"}, "name": {tt.name}, "text": {tt.text}})
+		require.Equal(t, tt.want, search.matchJSON([]byte(tt.value)), "%+v", tt)
+	}
 }

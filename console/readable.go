@@ -58,12 +58,8 @@ type topicDecoders struct{ key, value Decoder }
 // readable is a record with its decoded key and value. It is valid as long as the record.
 type readable struct {
 	*recordbatch.Record
-	key, value recordjson.Decoded
-}
-
-func (f *formats) read(ctx context.Context, topic string, r *recordbatch.Record) readable {
-	d := f.topics[topic]
-	return readable{r, f.decode(ctx, d.key, r.Key), f.decode(ctx, d.value, r.Value)}
+	key   readableKey
+	value recordjson.Decoded
 }
 
 func (f *formats) decode(ctx context.Context, d Decoder, b []byte) (out recordjson.Decoded) {
@@ -102,7 +98,7 @@ func (d Decoder) toJSON(b []byte) ([]byte, error) {
 // row returns the record as the list shows it.
 func (r *readable) row(partition int32) row {
 	out := newRow(partition, r.Record)
-	out.Key.decoded(r.key)
+	out.Key.decoded(r.key.shown())
 	out.Value.decoded(r.value)
 	return out
 }

@@ -90,15 +90,18 @@ func clipped(b []byte, most int) multiline {
 // newRecordData copies the bounded part of a record that its page shows.
 func newRecordData(t *topic, partition int32, rec readable, view string) *recordData {
 	d := &recordData{Topic: t, Partition: partition, Offset: int64(rec.Offset), Stamp: time.UnixMilli(rec.Timestamp), Bytes: len(rec.Value), Key: newPreview(rec.Key), View: view}
-	d.Key.Text, d.Key.origin, d.Value = clipped(rec.Key, hexBytes), originOf(rec.key), originOf(rec.value)
+	d.Key.Text, d.Key.origin, d.Value = clipped(rec.Key, hexBytes), originOf(rec.key.shown()), originOf(rec.value)
 	if d.Key.Decoded {
-		d.Key.Text = clipped(rec.key.JSON, hexBytes)
+		d.Key.Text = clipped(rec.key.shown().JSON, hexBytes)
 	}
 	if d.Key.origin != (origin{}) {
 		d.KeyHex = string(clipped(hex.AppendEncode(nil, rec.Key[:min(len(rec.Key), hexBytes)]), hexBytes))
 	}
 	fits := len(rec.Key)+len(rec.Value) <= commandBytes && len(rec.RawHeaders) <= 4*commandBytes && rec.NumHeaders <= headersMax
 	again := &kgo.Record{Topic: t.Name, Key: rec.Key, Value: rec.Value}
+	if rec.key.text != nil {
+		again.Key = rec.key.text // as leat produce reads it
+	}
 	for key, value := range rec.AllHeaders() {
 		if len(d.Headers) == headersMax {
 			break
@@ -145,7 +148,7 @@ func (c *Console) record(w http.ResponseWriter, r *http.Request) error {
 	q := r.URL.Query()
 	var d *recordData
 	err := c.withRecord(ctx, q, func(t *topic, partition int32, rec *recordbatch.Record) {
-		d = newRecordData(t, partition, c.formats.read(ctx, t.Name, rec), q.Get("view"))
+		d = newRecordData(t, partition, c.newRecordReader().read(ctx, t.Name, rec), q.Get("view"))
 	})
 	if err != nil {
 		return err

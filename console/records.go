@@ -144,7 +144,7 @@ func (c *Console) scanOf(ctx context.Context, t *topic, q *recordsQuery) (*scan,
 		return nil, err
 	}
 	partitions := q.partitions
-	s := &scan{console: c, topic: t, filter: q.filter, back: q.From == "newest", since: q.since}
+	s := &scan{console: c, reader: c.newRecordReader(), topic: t, filter: q.filter, back: q.From == "newest", since: q.since}
 	var places map[int32]int64
 	if q.after == nil {
 		places = parseCursors(q.At)
@@ -490,7 +490,10 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 		rec.Value = nil
 	}
 	if key := text("key"); key != "" {
-		rec.Key = []byte(key)
+		rec.Key, err = c.parseKey(ctx, t.Name, key, rec.Value == nil)
+		if err != nil {
+			return err
+		}
 	}
 	if p := f.Get("partition"); p != "" {
 		n, err := strconv.ParseInt(p, 10, 32)

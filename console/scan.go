@@ -61,6 +61,7 @@ func newRow(partition int32, r *recordbatch.Record) row {
 // scan iterates over partitions of a topic, backward from the newest record or forward.
 type scan struct {
 	console   *Console
+	reader    *recordReader
 	topic     *topic
 	filter    filter
 	back      bool
@@ -193,7 +194,7 @@ func (s *scan) behindTransaction() string {
 
 // match returns the row of a record that passes the filter.
 func (s *scan) match(ctx context.Context, partition int32, record *recordbatch.Record) (row, bool) {
-	r := s.console.formats.read(ctx, s.topic.Name, record)
+	r := s.reader.read(ctx, s.topic.Name, record)
 	if err := s.filter.undecoded(&r); err != nil {
 		s.undecoded++
 		if s.undecoded == 1 {
@@ -258,7 +259,7 @@ func (s *scan) advance(ctx context.Context, places []*cursor) error {
 			p.low, spans[i].to = at, at
 			return true
 		}
-		shown := s.console.formats.read(ctx, s.topic.Name, r)
+		shown := s.reader.read(ctx, s.topic.Name, r)
 		p.rows = append(p.rows, shown.row(partition))
 		return true
 	})

@@ -30,10 +30,14 @@ type scheduleRow struct {
 	EmptyKey, NullValue bool
 }
 
-func newScheduleRow(s *queueapi.ScheduleInfo) scheduleRow {
+func newScheduleRow(s *queueapi.ScheduleInfo, key readableKey) scheduleRow {
+	typed := s.Key
+	if key.text != nil {
+		typed = key.text
+	}
 	fits := func(b []byte) bool { return utf8.Valid(b) && oneLine(string(b)) == string(b) }
 	r := scheduleRow{ScheduleInfo: *s, Ticks: admin.FormatTiming(s.Schedule), LastTick: admin.FormatMillis(s.Last), NextTick: admin.FormatMillis(s.Next),
-		Preview: newPreview(s.Value), Editable: fits(s.Key) && fits(s.Value) && len(s.Headers) == 0, KeyText: string(s.Key), ValueText: string(s.Value)}
+		Preview: newPreview(s.Value), Editable: fits(typed) && fits(s.Value) && len(s.Headers) == 0, KeyText: string(typed), ValueText: string(s.Value)}
 	r.EmptyKey, r.NullValue = s.Key != nil && len(s.Key) == 0, s.Value == nil
 	if s.CatchUp {
 		r.Missed = "all"
@@ -63,8 +67,9 @@ func (c *Console) schedules(w http.ResponseWriter, r *http.Request) error {
 	if len(listed.Schedules) > rowsMax {
 		listed.Schedules, d.Next = listed.Schedules[:rowsMax], listed.Schedules[rowsMax-1].Name
 	}
-	for i := range listed.Schedules {
-		d.Schedules = append(d.Schedules, newScheduleRow(&listed.Schedules[i]))
+	reader := c.newRecordReader()
+	for _, s := range listed.Schedules {
+		d.Schedules = append(d.Schedules, newScheduleRow(&s, reader.key(ctx, s.Topic, s.Key)))
 	}
 	if i := slices.IndexFunc(d.Schedules, func(s scheduleRow) bool { return s.Name == q.Get("name") && s.Editable }); i >= 0 {
 		d.Change = d.Schedules[i]
@@ -82,7 +87,10 @@ func (c *Console) changeSchedule(w http.ResponseWriter, r *http.Request) (err er
 		req.Op, what = queueapi.SetSchedule, "Setting the schedule"
 		s.Topic, s.Cron, s.TimeZone, s.CatchUp, s.Value = text("topic"), trimmed(r, "cron"), text("zone"), f.Get("missed") == "all", []byte(f.Get("value"))
 		if key := f.Get("key"); key != "" || f.Has("empty-key") {
-			s.Key = []byte(key)
+			s.Key, err = c.parseKey(r.Context(), s.Topic, key, false)
+			if err != nil {
+				return err
+			}
 		}
 		if len(s.Value) == 0 && f.Has("null-value") {
 			s.Value = nil

@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"net/http"
@@ -107,17 +106,17 @@ func (c *Console) readKey(ctx context.Context, table *admin.Table, d *tableData,
 	if row == nil {
 		return c.tableError(d.Topic, err)
 	}
-	d.Row = newRecordData(d.Topic, row.Partition, c.formats.read(ctx, d.Topic.Name, &row.Record), "")
-	if c.showsShape(d) {
-		d.Row.Key.Text, d.Row.Key.origin = clipped([]byte(d.Keys.Format(row.Key)), hexBytes), origin{}
-		d.Row.KeyHex = string(clipped(hex.AppendEncode(nil, row.Key[:min(len(row.Key), hexBytes)]), hexBytes))
-	}
+	d.Row = newRecordData(d.Topic, row.Partition, c.rowReader(d).read(ctx, d.Topic.Name, &row.Record), "")
 	return nil
 }
 
-// showsShape reports whether a page shows keys by the table's key shape. A decoder of the program takes precedence.
-func (c *Console) showsShape(d *tableData) bool {
-	return d.Keys.Shape.Converts() && c.formats.topics[d.Topic.Name].key == nil
+// rowReader returns a reader that does not ask again for a shape that the page has.
+func (c *Console) rowReader(d *tableData) *recordReader {
+	reader := c.newRecordReader()
+	if d.Encoding == admin.AutoKeys {
+		reader.shapes[d.Topic.Name] = askedShape{shape: d.Keys.Shape}
+	}
+	return reader
 }
 
 // tableError adds advice to an error of reading rows.
@@ -140,7 +139,7 @@ func (c *Console) tableError(t *topic, err error) error {
 	return unavailable(err, "The rows of table %s are unknown.", t.Name)
 }
 
-// isTable reports whether a topic is known to be a table that the user may read. It only decides
+// isTable reports whether a topic is known to be a table that the user may read or write. It only decides
 // whether a page links to the rows, and unlike the topic's configs needs no further ACL.
 func (c *Console) isTable(ctx context.Context, t *topic) bool {
 	ctx, cancel := context.WithTimeout(ctx, tableCheckTimeout)
