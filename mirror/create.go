@@ -28,7 +28,7 @@ func (c *copier) createTarget(ctx context.Context, r *route) (*topic, error) {
 			names = append(names, other)
 		}
 	}
-	described, err := c.source.describe(ctx, names, deleteRetention, minCompactionLag, maxCompactionLag, maxMessageBytes, leatTable)
+	described, err := c.source.describe(ctx, names, deleteRetention, minCompactionLag, maxCompactionLag, maxMessageBytes, leatTable, keyShape)
 	if err != nil {
 		return nil, err
 	}
@@ -75,9 +75,13 @@ func (c *cluster) create(ctx context.Context, name string, sources []*topic) (*t
 	err := create(true)
 	if err == nil {
 		maps.Copy(configs, deletionConfigs(sources, defaults))
+		shape := source.configs[keyShape]
+		if shape != "" && !slices.ContainsFunc(sources, func(s *topic) bool { return !s.isTable() || s.configs[keyShape] != shape }) {
+			configs[keyShape] = shape
+		}
 		err = create(false)
 	}
-	for _, key := range []string{rowTTL, leatTable} { // Kafka has neither, and gets the tombstones of expired rows
+	for _, key := range []string{keyShape, rowTTL, leatTable} { // Kafka has none of them, and gets the tombstones of expired rows
 		if configs[key] != "" && errors.Is(err, kerr.InvalidConfig) {
 			delete(configs, key)
 			err = create(false)

@@ -19,3 +19,14 @@ func TestRowsFromBeforeKeyShapeAreCopied(t *testing.T) {
 		require.Equal(t, []string{"old", "new"}, w.target.copies(0))
 	})
 }
+
+func TestNewTargetHasKeyShapeOfSource(t *testing.T) {
+	inBothModes(t, func(t *testing.T, w *world) {
+		table, err := leat.OpenTable(t.Context(), w.source.Log, "in", leat.IntCodec[int64](), leat.StringCodec(), leat.TopicConfig{})
+		require.NoError(t, err)
+		require.NoError(t, table.Put(t.Context(), 42, "row"))
+		w.start().flush()
+		_, err = leat.OpenTable(t.Context(), w.target.Log, "out", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})
+		require.ErrorContains(t, err, `key shape "int64"`)
+	})
+}

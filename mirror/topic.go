@@ -28,6 +28,7 @@ const (
 	maxMessageBytes  = "max.message.bytes"
 	retentionBytes   = "retention.bytes"
 	retentionTime    = "retention.ms"
+	keyShape         = "leat.key.shape"
 	leatTable        = "leat.table"
 	minCompactionLag = "min.compaction.lag.ms"
 	maxCompactionLag = "max.compaction.lag.ms"
