@@ -52,5 +52,9 @@ func (f field) cut(b []byte) (encoded, rest []byte, ok bool) {
 	if len(b) < size || f.kind == kindTime && bigEndian(b[8:size]) >= 1e9 {
 		return nil, nil, false
 	}
+	if f.kind == kindFloat { // neither NaN nor -0 is ever written
+		again, _ := AppendFloat(nil, DecodeFloat(b[:size]), size)
+		return b[:size], b[size:], bytes.Equal(again, b[:size])
+	}
 	return b[:size], b[size:], true
 }

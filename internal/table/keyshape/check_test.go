@@ -20,6 +20,9 @@ func TestCheck(t *testing.T) {
 		{"int16", "4", false},
 		{"int16", "421", false},
 		{"int16", "", false},
+		{"float32", "\x80\x00\x00\x00", true},
+		{"float32", "\x7f\xff\xff\xff", false}, // -0
+		{"float32", "\xff\xff\xff\xff", false}, // NaN
 		{"(S string, N int8)", "a\x00\xffb\x00\x01n", true},
 		{"(S string, N int8)", "\x00\x01\x00", true},
 		{"(S string, N int8)", "a\x00b\x00\x01n", false},
