@@ -9,7 +9,7 @@ const bulkPieceBytes = 512 << 10
 // BulkFile is a file that is written sequentially at disk speed and not read soon, for a backup or
 // a replica rebuild. It is written back in chunks, because an fsync of any other file waits for all
 // pending writes. It is evicted from the page cache so that it does not displace data that
-// consumers read.
+// consumers read. Both apply only to Linux, and neither makes the file durable.
 type BulkFile struct {
 	vfs.File
 	size int64
@@ -22,8 +22,8 @@ func (f *BulkFile) Write(p []byte) (written int, err error) {
 		n, err := f.File.Write(p[written:min(len(p), written+room)])
 		written, f.size = written+n, f.size+int64(n)
 		if err == nil && n == room {
-			_, err = f.SyncTo(f.size) // waits for the previous chunk
-			uncache(f.File)
+			// Not SyncTo, which is an fsync on every file system but ext4.
+			err = writeBehind(f.File, f.size)
 		}
 		if err != nil {
 			return written, err

@@ -2,34 +2,43 @@ package diskfs
 
 import (
 	"bytes"
+	"os"
+	"path/filepath"
+	"runtime"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 )
 
-// recordingFile records written data and SyncTo offsets.
+// recordingFile counts the calls that may fsync, and records the file's size whenever its descriptor is used.
 type recordingFile struct {
 	vfs.File
-	data   []byte
-	synced []int64
+	size    int
+	syncs   int
+	flushed map[int]bool
 }
-
-func (f *recordingFile) Fd() uintptr { return vfs.InvalidFd }
 
 func (f *recordingFile) Write(p []byte) (int, error) {
-	f.data = append(f.data, p...)
-	return len(p), nil
+	f.size += len(p)
+	return f.File.Write(p)
 }
 
-func (f *recordingFile) SyncTo(n int64) (bool, error) {
-	f.synced = append(f.synced, n)
-	return false, nil
+func (f *recordingFile) Fd() uintptr {
+	f.flushed[f.size] = true
+	return f.File.Fd()
 }
 
-func TestBulkFileSyncsInChunks(t *testing.T) {
+func (f *recordingFile) Sync() error                { f.syncs++; return nil }
+func (f *recordingFile) SyncData() error            { f.syncs++; return nil }
+func (f *recordingFile) SyncTo(int64) (bool, error) { f.syncs++; return true, nil }
+
+func TestBulkFileWritesBackWithoutFsync(t *testing.T) {
 	t.Parallel()
-	below := new(recordingFile)
+	path := filepath.Join(t.TempDir(), "bulk")
+	file, err := vfs.Default.Create(path, vfs.WriteCategoryUnspecified)
+	require.NoError(t, err)
+	below := &recordingFile{File: file, flushed: make(map[int]bool)}
 	f := &BulkFile{File: below}
 	var want []byte
 	for i, size := range []int{0, 1, bulkPieceBytes - 1, 7, 2 * bulkPieceBytes} {
@@ -39,6 +48,12 @@ func TestBulkFileSyncsInChunks(t *testing.T) {
 		require.Equal(t, size, n)
 		want = append(want, p...)
 	}
-	require.True(t, bytes.Equal(want, below.data))
-	require.Equal(t, []int64{bulkPieceBytes, 2 * bulkPieceBytes, 3 * bulkPieceBytes}, below.synced)
+	require.NoError(t, f.Close())
+	got, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.True(t, bytes.Equal(want, got))
+	require.Zero(t, below.syncs)
+	if runtime.GOOS == "linux" {
+		require.Equal(t, map[int]bool{bulkPieceBytes: true, 2 * bulkPieceBytes: true, 3 * bulkPieceBytes: true}, below.flushed)
+	}
 }
