@@ -88,7 +88,7 @@ func open(rawURL string, opts []Option) (*Bucket, error) {
 	b.client.Client, err = minio.New(endpoint.Host, &minio.Options{
 		Creds:        b.keys.signer,
 		Secure:       endpoint.Scheme == "https",
-		Transport:    &checkedTransport{RoundTripper: transport},
+		Transport:    b.pinHost(&checkedTransport{RoundTripper: transport}, endpoint),
 		Region:       region, // without it, minio-go needs s3:GetBucketLocation
 		BucketLookup: l.lookup,
 		MaxRetries:   1, // counts the first attempt
@@ -96,7 +96,7 @@ func open(rawURL string, opts []Option) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	// minio-go defaults to the dual-stack hosts, which AWS's tools do not, and firewall rules may not expect.
+	// minio-go defaults to the dual-stack hosts, so that pinHost would have to sign every request again.
 	b.client.SetS3EnableDualstack(strings.Contains(endpoint.Host, ".dualstack."))
 	return b, nil
 }

@@ -34,7 +34,7 @@ func chooseSource(o options, p profile, region string, transport http.RoundTripp
 		return fixedKeys(keys, "the environment (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY)")
 	}
 	if file := os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"); file != "" {
-		iam := credentials.IAM{Endpoint: cmp.Or(os.Getenv("AWS_ENDPOINT_URL_STS"), os.Getenv("AWS_ENDPOINT_URL"), amazonEndpoint("sts", region))}
+		iam := credentials.IAM{Endpoint: cmp.Or(os.Getenv("AWS_ENDPOINT_URL_STS"), os.Getenv("AWS_ENDPOINT_URL"), "https://"+amazonHost("sts", region))}
 		iam.EKSIdentity.TokenFile = file
 		return roleKeys("web identity", iam, transport), nil
 	}

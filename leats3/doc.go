@@ -13,8 +13,8 @@
 //
 //	endpoint           the store's http:// or https:// URL. Otherwise AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL,
 //	                   the profile's endpoint_url, or Amazon S3
-//	region             otherwise AWS_REGION, AWS_DEFAULT_REGION, the profile's region, the region in an Amazon
-//	                   endpoint's name, or us-east-1
+//	region             otherwise AWS_REGION, AWS_DEFAULT_REGION, the profile's region, or us-east-1. The region
+//	                   in an Amazon endpoint's name overrides those, and must equal this parameter if both are given
 //	path-style         true puts the bucket's name in the path, and false in the host name. The default is false
 //	                   for Amazon, Google and Alibaba, and true for other endpoints
 //	instance-metadata  true has the effect of [WithInstanceMetadata]

@@ -104,22 +104,22 @@ func (l location) resolve(p profile) (endpoint *url.URL, region string, err erro
 	raw := cmp.Or(l.endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), p.settings["s3.endpoint_url"], p.settings["endpoint_url"])
 	if raw == "" {
 		region = cmp.Or(region, defaultRegion)
-		raw = amazonEndpoint("s3", region)
+		raw = "https://" + amazonHost("s3", region)
 	}
 	u, err := url.Parse(raw)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil ||
 		u.Path != "" && u.Path != "/" || u.RawQuery != "" || u.Fragment != "" {
 		return nil, "", errors.New("the endpoint does not have the form https://host[:port] or http://host[:port]")
 	}
-	return u, cmp.Or(region, s3utils.GetRegionFromURL(*u), defaultRegion), nil
+	if u.Host == globalHost && region != "" { // Amazon serves the buckets of newer regions only at their own hosts
+		u.Host = amazonHost("s3", region)
+	}
+	// Amazon accepts only signatures for the endpoint's region, so that overrides the environment's.
+	own := regionOfHost(u.Hostname())
+	if own != "" && l.region != "" && own != l.region {
+		return nil, "", fmt.Errorf("the endpoint is in the region %s, but the URL names another region; remove the region or the endpoint", own)
+	}
+	return u, cmp.Or(own, region, defaultRegion), nil
 }
 
 const defaultRegion = "us-east-1"
-
-func amazonEndpoint(service, region string) string {
-	endpoint := "https://" + service + "." + region + ".amazonaws.com"
-	if strings.HasPrefix(region, "cn-") {
-		endpoint += ".cn"
-	}
-	return endpoint
-}

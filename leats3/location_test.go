@@ -39,6 +39,8 @@ func TestOpenRejectsURL(t *testing.T) {
 		"s3://leat?sse=AES256&sse-kms-key-id=hidden":     "does not apply",
 		"s3://leat?sse-kms-key-id=hidden%0A":             "alias or ARN",
 		"s3://leat?endpoint=http://127.0.0.1/hidden":     "https://host",
+
+		"s3://leat?endpoint=https://s3.eu-west-1.amazonaws.com&region=hidden": "another region",
 	} {
 		_, err := Open(url, WithCredentials(keyID, secret, ""))
 		require.ErrorContains(t, err, want, url)
