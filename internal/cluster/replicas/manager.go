@@ -232,7 +232,7 @@ func (mgr *Manager) startShard(s *raftmeta.Shard, r raftmeta.Replica) error {
 	if !cfg.Join {
 		cfg.Members = make(map[base.ReplicaID]string)
 		for i, n := range s.Initial {
-			cfg.Members[base.ReplicaID(i+1)] = mgr.core.RaftAddr(n)
+			cfg.Members[base.ReplicaID(i+1)] = mgr.initialAddr(n)
 		}
 	}
 	raft, err := mgr.core.Raft.StartData(cfg)
@@ -263,6 +263,15 @@ func (mgr *Manager) startShard(s *raftmeta.Shard, r raftmeta.Replica) error {
 	mgr.core.ReplicasChanged(s.ID)
 	mgr.repairer.Check()
 	return nil
+}
+
+// initialAddr returns the Raft name of an initial member of a shard, even if its node has been removed. The first start of a
+// replica writes these names to its Raft log, where they must equal those of the other replicas.
+func (mgr *Manager) initialAddr(node base.NodeID) string {
+	if b := mgr.core.Machine.Image().Broker(node); b != nil {
+		return b.RaftAddr
+	}
+	return mgr.core.RaftAddr(node)
 }
 
 // removeShard stops a replica that has left this node and deletes its data.
