@@ -20,8 +20,8 @@
 //   - leader.replication.throttled.rate limits the sending node; if Cluster.SnapshotBytesPerSecond is
 //     lower, the lower rate applies.
 //   - However small max.compaction.lag.ms is, scheduled erasures are at least 10 minutes apart.
-//   - The topic configs message.timestamp.difference.max.ms and unclean.leader.election.enable are not
-//     supported. leat accepts only Kafka's defaults, 9223372036854775807 and false.
+//   - The topic configs max.decompressed.message.bytes, message.timestamp.difference.max.ms and
+//     unclean.leader.election.enable are not supported. leat accepts only Kafka's defaults.
 //   - In Go, SetProperty rejects the topic configs that have no effect with ErrUnusedProperty.
 //   - The Go consumer has no option for client.rack. In a cluster, a consumer prefers a replica on its
 //     own node, then one in the same Cluster.Rack.

@@ -37,7 +37,7 @@ type Property struct {
 	Default string
 	// Idle is true for a Text property that has no effect.
 	Idle bool
-	// Old is true if Kafka 4.3 lacks the property, usually because it was removed. It is described only where
+	// Old is true if Kafka 4.3 lacks the property, because it was removed earlier or added later. It is described only where
 	// it is set.
 	Old bool
 	// Sensitive is true if the property is described without its value.

@@ -9,8 +9,8 @@ import (
 // unlimited is the value of a disabled limit.
 const unlimited = "9223372036854775807"
 
-// Topics lists the topic properties, sorted by name: all those of Kafka 4.3, some that Kafka
-// removed but clients still set, that of KIP-1191, and leat's own.
+// Topics lists the topic properties, sorted by name: all those of Kafka 4.4, some that Kafka
+// removed but clients still set, and leat's own.
 var Topics = []Property{
 	used("cleanup.policy", List, "log.cleanup.policy",
 		"The cleanup policy for old records: delete removes them by age and size, and compact keeps the "+
@@ -63,6 +63,9 @@ var Topics = []Property{
 		"With tiered storage, how long records stay on disk before they move to the bucket, or -2 for retention.ms.").withDefault("-2"),
 	used("max.compaction.lag.ms", Long, "log.cleaner.max.compaction.lag.ms",
 		"The maximum time a record waits for compaction, regardless of min.cleanable.dirty.ratio."),
+	ignored("max.decompressed.message.bytes", Int, "2147483639", "",
+		"The maximum size of one record after decompression.").
+		allow("leat has no such limit for a topic; max.message.bytes limits the size of a compressed batch", "2147483639").old(),
 	used("max.message.bytes", Int, "message.max.bytes",
 		"The maximum size of a record batch, after compression and including its header."),
 	ignored("message.downconversion.enable", Boolean, "true", "",
@@ -86,6 +89,10 @@ var Topics = []Property{
 		"The minimum number of in-sync replicas for a write with acks=all."),
 	ignored("preallocate", Boolean, "false", "log.preallocate",
 		"Whether the file of a new segment is preallocated."),
+	ignored("remote.copy.lag.bytes", Long, "-1", "",
+		"How many newer bytes a record needs before it is copied to tiered storage. leat copies it when local.retention.bytes is exceeded.").atLeast(-1).old(),
+	ignored("remote.copy.lag.ms", Long, "0", "",
+		"How old a record must be before it is copied to tiered storage. leat copies it when local.retention.ms expires.").atLeast(-1).old(),
 	used("remote.log.copy.disable", Boolean, "",
 		"Whether no further records move to tiered storage. Those that are there stay readable.").withDefault("false"),
 	used("remote.log.delete.on.disable", Boolean, "",
