@@ -70,14 +70,14 @@ func isSnapshotDir(path string) bool {
 	return ok && err == nil
 }
 
-// failOnError fails the node on a write error. os.ErrExist is passed through.
+// failOnError fails the node on a write error.
 //
 // Incoming snapshots are written by a Transport goroutine inside dragonboat's handler, which panics
 // on every error. That goroutine is therefore terminated with Goexit, which runs its deferred
 // calls; its connection is useless by then.
 func (r *raftFS) failOnError(name string, err error) error {
-	if err == nil || errors.Is(err, os.ErrExist) {
-		return err
+	if err == nil {
+		return nil
 	}
 	r.fault.fail(err)
 	if strings.Contains(name, receiving) {

@@ -77,6 +77,13 @@ func (r *raftFS) Stat(name string) (os.FileInfo, error) {
 				return nil, err
 			}
 		}
+	case base == removedFile: // checked for every chunk of an incoming snapshot, where any other error is a panic
+		info, err := r.FS.Stat(r.name(name))
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			r.fault.fail(err)
+			return nil, os.ErrNotExist
+		}
+		return info, err
 	case strings.HasSuffix(base, snapshotSuffix): // just written, and may be deleted already
 		if info, ok := r.finished.LoadAndDelete(r.PathDir(r.PathDir(name))); ok {
 			return info.(os.FileInfo), nil

@@ -52,11 +52,13 @@ func (n *Node) openHost(fs *raftFS) (*dragonboat.NodeHost, error) {
 }
 
 // flagFile is where dragonboat records the directory's owner, and idFile holds its randomly
-// generated id. pendingFile marks a snapshot that may not be recorded in the log yet.
+// generated id. pendingFile marks a snapshot that may not be recorded in the log yet. removedFile marks the
+// directory of a removed replica.
 const (
 	flagFile    = "dragonboat.ds"
 	idFile      = "NODEHOST.ID"
 	pendingFile = "dragonboat.snapshot.message"
+	removedFile = "DELETED.dragonboat"
 )
 
 // errHostCorrupt stands in for an error that NewNodeHost swallows. NewNodeHost recovers from

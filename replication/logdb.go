@@ -421,6 +421,9 @@ func (l *logDB) ReadRaftState(shard, replica, snapshot uint64) (raftio.RaftState
 	l.mu.Lock()
 	l.states[raftio.GetNodeInfo(shard, replica)] = out.State
 	l.mu.Unlock()
+	// dragonboat applies committed entries before it saves the commit index, so a snapshot of them can be recorded first.
+	// It refuses to start from such a state, although all that a snapshot covers is committed.
+	out.State.Commit = max(out.State.Commit, snapshot)
 	return out, nil
 }
 
