@@ -98,7 +98,8 @@
 //     that is longer. If the download takes more time, the fetch returns without those records.
 //   - For Kafka's special timestamp -4 (earliest local), ListOffsets returns the first offset that
 //     is still on the leader's disk. For -5 (latest tiered), ListOffsets returns the last offset
-//     that is only in the bucket.
+//     that is only in the bucket. -6 (earliest pending upload) equals -4, because a record leaves
+//     the disk when it is uploaded. For a topic that is not tiered, -6 returns no offset.
 //
 // # Logins
 //

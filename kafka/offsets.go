@@ -16,10 +16,11 @@ const (
 	offsetMaxTimestamp  = -3 // KIP-734
 	offsetEarliestLocal = -4 // KIP-405
 	offsetLatestTiered  = -5 // KIP-1005
+	offsetPendingUpload = -6 // KIP-1023
 )
 
 // listOffsetsSince maps the newer special timestamps to the first version that supports them.
-var listOffsetsSince = map[int64]int16{offsetMaxTimestamp: 7, offsetEarliestLocal: 8, offsetLatestTiered: 9}
+var listOffsetsSince = map[int64]int16{offsetMaxTimestamp: 7, offsetEarliestLocal: 8, offsetLatestTiered: 9, offsetPendingUpload: 11}
 
 // listOffsets looks up offsets by timestamp. As in Kafka, a duplicated partition is rejected;
 // otherwise a small request could trigger any number of decompressions.
@@ -73,7 +74,7 @@ func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kms
 		if since := listOffsetsSince[timestamp]; err == nil && req.Version < since {
 			err = errorf(UnsupportedVersion, "timestamp %d requires version %d or later", timestamp, since)
 		}
-		if err == nil {
+		if err == nil && (timestamp != offsetPendingUpload || isTiered(c.server.backend.Topic(req.Topics[one.topic].Topic))) {
 			err = c.listOffset(ctx, one.at.Replica, timestamp, one.at.Epoch, o)
 			if req.IsolationLevel == isolationCommitted && err == nil && timestamp != offsetEarliest && timestamp != offsetEarliestLocal {
 				onlyStable(one.at.Replica, timestamp, o)
@@ -113,7 +114,7 @@ func (c *conn) listOffset(ctx context.Context, r Replica, timestamp int64, epoch
 		o.Offset, o.LeaderEpoch = int64(r.HighWatermark()), int32(epoch)
 	case offsetEarliest:
 		return setOffset(r, r.LogStart(), epoch, o)
-	case offsetEarliestLocal, offsetLatestTiered:
+	case offsetEarliestLocal, offsetLatestTiered, offsetPendingUpload: // a batch leaves the disk when it is uploaded
 		start := r.LogStart()
 		at, err := localStart(r)
 		if timestamp == offsetLatestTiered {
@@ -124,9 +125,7 @@ func (c *conn) listOffset(ctx context.Context, r Replica, timestamp int64, epoch
 		}
 		return setOffset(r, at, epoch, o)
 	case offsetMaxTimestamp:
-		if ms := r.MaxTimestamp(); ms != -1 {
-			return c.offsetForTime(ctx, r, ms, o)
-		}
+		return c.offsetOfMaxTimestamp(ctx, r, o)
 	default:
 		if timestamp < 0 {
 			return errorf(UnsupportedVersion, "unknown special timestamp %d", timestamp)
@@ -178,6 +177,36 @@ func (c *conn) offsetForTime(ctx context.Context, r Replica, ms int64, o *kmsg.L
 		}
 		return err
 	})
+}
+
+// offsetOfMaxTimestamp looks up the first record with the largest timestamp. If that record is deleted meanwhile, it
+// repeats the lookup with the next largest.
+func (c *conn) offsetOfMaxTimestamp(ctx context.Context, r Replica, o *kmsg.ListOffsetsResponseTopicPartition) error {
+	for tried := int64(-1); o.Offset < 0; {
+		ms, err := maxTimestamp(ctx, r)
+		if err != nil || ms == -1 || ms == tried {
+			return err
+		}
+		if err := c.offsetForTime(ctx, r, ms, o); err != nil {
+			return err
+		}
+		tried = ms
+	}
+	return nil
+}
+
+// maxTimestamp returns the largest timestamp of a replica's records, or -1. It may wait for a download.
+func maxTimestamp(ctx context.Context, r Replica) (int64, error) {
+	if tiered, ok := r.(tieredReplica); ok {
+		return tiered.AwaitMaxTimestamp(ctx)
+	}
+	return r.MaxTimestamp(), nil
+}
+
+// isTiered reports whether a topic, which may be nil, uploads its records.
+func isTiered(t Topic) bool {
+	tiered, ok := t.(tieredTopic)
+	return ok && tiered.IsTiered()
 }
 
 // localStart returns the offset below which a replica's records are in tiered storage.

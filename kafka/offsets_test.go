@@ -54,7 +54,7 @@ func TestListOffsetsRejectsDuplicates(t *testing.T) {
 func TestListOffsetsUnknownSpecialTimestamp(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	req := listRequest(1, 1, fc.addTopic(t, "t", 1, 1), 0)
-	req.Topics[0].Partitions[0].Timestamp = -6 // KIP-1023
+	req.Topics[0].Partitions[0].Timestamp = -7
 	resp := ask[*kmsg.ListOffsetsResponse](fc.nodes[0].dial(t), req)
 	require.EqualValues(t, UnsupportedVersion, resp.Topics[0].Partitions[0].ErrorCode)
 }

@@ -13,4 +13,5 @@ type (
 	queueOperator = optional.QueueOperator
 	rowReader     = optional.RowReader
 	tieredReplica = optional.TieredReplica
+	tieredTopic   = optional.TieredTopic
 )

@@ -55,7 +55,7 @@ func TestDocumentListsEveryAPI(t *testing.T) {
 // which they either use unconditionally or require for a feature.
 func TestVersionsThatClientsNeed(t *testing.T) {
 	for name, want := range map[string][2]int16{
-		"Produce": {0, 13}, "Fetch": {4, 18}, "ListOffsets": {1, 10}, "Metadata": {0, 13}, "OffsetCommit": {2, 9}, "OffsetFetch": {1, 9},
+		"Produce": {0, 13}, "Fetch": {4, 18}, "ListOffsets": {1, 11}, "Metadata": {0, 13}, "OffsetCommit": {2, 9}, "OffsetFetch": {1, 9},
 		"FindCoordinator": {0, 6}, "JoinGroup": {2, 9}, "Heartbeat": {0, 4}, "LeaveGroup": {0, 5}, "SyncGroup": {0, 5}, "DescribeGroups": {0, 6},
 		"ListGroups": {0, 5}, "ApiVersions": {0, 4}, "CreateTopics": {4, 7}, "DeleteTopics": {1, 6}, "InitProducerID": {0, 5},
 		"OffsetForLeaderEpoch": {4, 4}, "DescribeConfigs": {1, 4}, "CreatePartitions": {0, 3}, "DeleteGroups": {0, 2},

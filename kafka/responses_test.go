@@ -85,7 +85,7 @@ func TestOffsetsIncludeLeaderEpoch(t *testing.T) {
 		require.Zero(t, o.ErrorCode)
 		require.Equal(t, want, [2]int64{o.Offset, int64(o.LeaderEpoch)}, "timestamp %d", timestamp)
 	}
-	for timestamp, since := range map[int64]int16{offsetMaxTimestamp: 7, offsetEarliestLocal: 8, offsetLatestTiered: 9} {
+	for timestamp, since := range map[int64]int16{offsetMaxTimestamp: 7, offsetEarliestLocal: 8, offsetLatestTiered: 9, offsetPendingUpload: 11} {
 		require.EqualValues(t, UnsupportedVersion, list(since-1, timestamp).ErrorCode)
 		require.Zero(t, list(since, timestamp).ErrorCode)
 	}

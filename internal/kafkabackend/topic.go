@@ -115,6 +115,9 @@ func (t topic) Rules() kafka.Rules {
 	return r
 }
 
+// IsTiered implements optional.TieredTopic.
+func (t topic) IsTiered() bool { return t.entry.Config().RemoteStorage }
+
 func (t topic) Configs() []kafka.ConfigEntry {
 	return t.entry.Given().Entries(t.b.o.Admin.Catalog.Defaults())
 }

@@ -251,7 +251,9 @@ func (p *partition) Info(ctx context.Context) (engine.Info, error) {
 	if err != nil {
 		return engine.Info{}, err
 	}
-	return describe(p.number, r), nil
+	i := describe(p.number, r)
+	i.MaxTimestamp, err = r.AwaitMaxTimestamp(ctx)
+	return i, err
 }
 
 func describe(number int32, r *store.Partition) engine.Info {
@@ -289,8 +291,8 @@ func (e *Engine) topic(id engine.TopicID) *topic {
 	return e.topics[id]
 }
 
-// Infos implements engine.Topics. It opens no partition.
-func (e *Engine) Infos(_ context.Context, id engine.TopicID, _ bool) ([]engine.Info, error) {
+// Infos implements engine.Topics. It opens a partition only to download the batch with its largest timestamp.
+func (e *Engine) Infos(ctx context.Context, id engine.TopicID, stored bool) ([]engine.Info, error) {
 	t := e.topic(id)
 	if t == nil {
 		return nil, engine.ErrTopicDeleted
@@ -308,7 +310,14 @@ func (e *Engine) Infos(_ context.Context, id engine.TopicID, _ bool) ([]engine.I
 	for i, one := range parts {
 		p := one.(*partition)
 		infos[i] = engine.Info{Number: p.number, MaxTimestamp: -1}
-		if k, r := p.peekOrOpened(); r != nil {
+		k, r := p.peekOrOpened()
+		if mayDownload := r != nil || k != nil && k.MaxIsBound; mayDownload && !stored {
+			if info, err := p.Info(ctx); err != nil {
+				bad = append(bad, fmt.Errorf("topic %q partition %d: %w", name, p.number, err))
+			} else {
+				infos[i] = info
+			}
+		} else if r != nil {
 			infos[i] = describe(p.number, r)
 		} else if k != nil {
 			infos[i] = engine.Info{Number: p.number, LogStart: k.LogStart, HighWatermark: k.HighWatermark, Records: k.Records, Bytes: k.Bytes, MaxTimestamp: k.MaxTimestamp}

@@ -173,7 +173,7 @@ func outcome(t *testing.T, fl files, h []history) (prefix int, err error) {
 		if err := p.scanIndex(0, p.HighWatermark(), func(base.Offset, *layout.IndexEntry) bool { return true }); err != nil {
 			return 0, err
 		}
-		if _, _, err := p.OffsetForTime(500); err != nil {
+		if _, _, err := p.OffsetForTime(0, 500); err != nil {
 			return 0, err
 		}
 	}
@@ -332,7 +332,7 @@ func TestCorruptRecords(t *testing.T) {
 	put(data, good)
 	for _, v := range [][]byte{nil, {9}, entry[:len(entry)-1], append(bytes.Clone(entry), 0)} {
 		put(index, v)
-		_, _, err = p.OffsetForTime(20)
+		_, _, err = p.OffsetForTime(0, 20)
 		corrupt(err)
 		corrupt(p.TrimTo(3))
 		_, err = p.Compact(t.Context(), CompactOptions{})

@@ -62,7 +62,7 @@ func TestSearchesSpanBillionsOfOffsets(t *testing.T) {
 	_, end, err := p.EpochEnd(5)
 	require.NoError(t, err)
 	require.Equal(t, base.Offset(6*span), end)
-	at, _, err := p.OffsetForTime(650)
+	at, _, err := p.OffsetForTime(0, 650)
 	require.NoError(t, err)
 	require.Equal(t, base.Offset(7*span), at)
 }

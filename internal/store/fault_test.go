@@ -299,7 +299,7 @@ func TestHungFsync(t *testing.T) {
 	require.Equal(t, []string{"before"}, values(t, p, 0))
 	var oor *OffsetOutOfRangeError
 	require.ErrorAs(t, p.Read(&Fetch{}, 2, 100), &oor)
-	_, found, err := p.OffsetForTime(2)
+	_, found, err := p.OffsetForTime(0, 2)
 	require.NoError(t, err)
 	require.False(t, found)
 	closed := make(chan error)

@@ -287,7 +287,7 @@ func (x *metamorphic) compact() {
 func (x *metamorphic) offsetForTime() {
 	id, p, m := x.partition()
 	ms := x.now - int64(x.r.IntN(110_000)) + 5000
-	at, found, err := p.OffsetForTime(ms)
+	at, found, err := p.OffsetForTime(0, ms)
 	x.ok(err)
 	want, ok := m.offsetForTime(ms)
 	if found != ok || (found && at != want) {

@@ -189,7 +189,7 @@ func TestClosedStore(t *testing.T) {
 	require.ErrorIs(t, s.Checkpoint("copy"), ErrClosed)
 	require.ErrorIs(t, p.TrimTo(1), ErrClosed)
 	require.ErrorIs(t, p.TrimTo(0), ErrClosed)
-	_, _, err = p.OffsetForTime(1)
+	_, _, err = p.OffsetForTime(0, 1)
 	require.ErrorIs(t, err, ErrClosed)
 	_, err = p.Cleanable(CompactOptions{})
 	require.ErrorIs(t, err, ErrClosed)

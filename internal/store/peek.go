@@ -21,6 +21,8 @@ type Peek struct {
 	Records       int64 // as Partition.Records
 	Revisit       int64 // as Partition.Revisit
 	MaxTimestamp  int64 // as Partition.MaxTimestamp
+	// MaxIsBound is set if Partition.AwaitMaxTimestamp may be lower than MaxTimestamp.
+	MaxIsBound bool
 	// OldestTimestamp is the maximum timestamp (ms) of the first batch, or -1 if there is no batch.
 	// No batch expires before the first.
 	OldestTimestamp int64
@@ -95,9 +97,10 @@ func (s *Store) peek(it *pebble.Iterator, id base.PartitionID) (Peek, error) {
 	if err := it.Error(); err != nil {
 		return Peek{}, fmt.Errorf("reading the index: %w", err)
 	}
+	maxIsBound := false
 	if !boundsAreTimes(&st) {
 		var err error
-		oldest, latest, err = s.peekTimes(id, &st)
+		oldest, latest, maxIsBound, err = s.peekTimes(id, &st)
 		if err != nil {
 			return Peek{}, err
 		}
@@ -117,6 +120,7 @@ func (s *Store) peek(it *pebble.Iterator, id base.PartitionID) (Peek, error) {
 			Records:         p.Records(),
 			Revisit:         p.Revisit(),
 			MaxTimestamp:    p.MaxTimestamp(),
+			MaxIsBound:      maxIsBound,
 			OldestTimestamp: oldest,
 			StartEpoch:      epoch,
 		}, nil
@@ -137,31 +141,32 @@ func (s *Store) peek(it *pebble.Iterator, id base.PartitionID) (Peek, error) {
 		Bytes:           st.StoredBytes(),
 		Records:         int64(st.RecordsTotal - st.RecordsRemoved),
 		MaxTimestamp:    latest,
+		MaxIsBound:      maxIsBound,
 		OldestTimestamp: oldest,
 		StartEpoch:      epoch,
 	}, nil
 }
 
 // peekTimes returns the maximum timestamps of a partition's first batch and of all its batches, or
-// -1 for none.
-func (s *Store) peekTimes(id base.PartitionID, st *layout.PartitionState) (oldest, latest int64, err error) {
+// -1 for none. isBound is Peek.MaxIsBound.
+func (s *Store) peekTimes(id base.PartitionID, st *layout.PartitionState) (oldest, latest int64, isBound bool, err error) {
 	t, err := s.newTimeScan(id, st.LogStart, st.Next)
 	if err != nil {
-		return 0, 0, err
+		return 0, 0, false, err
 	}
 	defer func() { err = errors.Join(err, t.close()) }()
 	oldest = -1
 	if t.holding(st.LogStart) {
 		oldest, _, err = t.time()
 		if err != nil {
-			return 0, 0, err
+			return 0, 0, false, err
 		}
 	}
 	latest, found, err := t.latest()
 	if !found {
 		latest = -1
 	}
-	return oldest, latest, err
+	return oldest, latest, t.isBound(latest), err
 }
 
 // entryPartition returns the partition of an entry key.

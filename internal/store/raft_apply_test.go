@@ -147,7 +147,7 @@ func TestApplyMakesBatchesReadable(t *testing.T) {
 			ids, err := s.ShardPartitions(16)
 			require.NoError(t, err)
 			require.Equal(t, []base.PartitionID{7, 8}, ids)
-			at, found, err := p.OffsetForTime(r.now)
+			at, found, err := p.OffsetForTime(0, r.now)
 			require.NoError(t, err)
 			require.True(t, found)
 			require.Equal(t, base.Offset(0), at)

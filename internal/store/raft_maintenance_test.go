@@ -173,7 +173,7 @@ func testRaftConcurrentOperations(t *testing.T, apart int) {
 			if err := expected(part.Read(&f, part.LogStart(), 1<<20)); err != nil {
 				return err
 			}
-			_, _, err := part.OffsetForTime(r.now)
+			_, _, err := part.OffsetForTime(0, r.now)
 			return expected(err)
 		})
 	}

@@ -388,7 +388,7 @@ func (w *raftWorld) read() {
 		w.m.ok(err)
 		w.m.ok(m.checkRead(w.r, p))
 		ms := w.m.now - int64(w.r.IntN(110_000)) + 5000
-		at, found, err := p.OffsetForTime(ms)
+		at, found, err := p.OffsetForTime(0, ms)
 		w.m.ok(err)
 		want, ok := m.offsetForTime(ms)
 		if found != ok || (found && at != want) {

@@ -28,7 +28,7 @@ func TestLookupsReportEachFailedRead(t *testing.T) {
 			return end, err
 		}},
 		"offset for a time": {300, func(p *Partition) (base.Offset, error) {
-			at, _, err := p.OffsetForTime(300)
+			at, _, err := p.OffsetForTime(0, 300)
 			return at, err
 		}},
 	}

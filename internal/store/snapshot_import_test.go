@@ -343,7 +343,7 @@ func TestInterruptedInstall(t *testing.T) {
 			require.ErrorIs(t, err, ErrFailed, "after %d writes", n)
 			if newReplica(t, s, 16).applied() == 0 {
 				require.ErrorIs(t, p.Read(&Fetch{}, 0, 1), ErrShardImporting)
-				_, _, err = p.OffsetForTime(0)
+				_, _, err = p.OffsetForTime(0, 0)
 				require.ErrorIs(t, err, ErrShardImporting)
 			}
 		}

@@ -91,11 +91,11 @@ func TestAppendReadReopen(t *testing.T) {
 	require.Equal(t, []string{"b", "c"}, values(t, p, 1))
 	require.Equal(t, base.Offset(3), appendTo(t, p, sealed(t, -1, -1, -1, 3000, "d")))
 
-	at, found, err := p.OffsetForTime(1500)
+	at, found, err := p.OffsetForTime(0, 1500)
 	require.NoError(t, err)
 	require.True(t, found)
 	require.Equal(t, base.Offset(2), at)
-	_, found, err = p.OffsetForTime(3001)
+	_, found, err = p.OffsetForTime(0, 3001)
 	require.NoError(t, err)
 	require.False(t, found)
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -52,6 +53,11 @@ type timeScan struct {
 	files     *vlog.Epoch // the hold on the value log, until data takes it over
 	data      *dataIter   // opened on the first batch read
 	unpack    *recordbatch.Decompressor
+
+	// If the log starts within a tiered batch, its reference has only an upper bound of the remaining records' timestamps.
+	// time reads that batch if download is set. Otherwise it returns the bound, and sets bounded and bound.
+	download, bounded bool
+	bound             int64
 
 	at  base.Offset
 	e   layout.IndexEntry
@@ -159,7 +165,12 @@ func (t *timeScan) time() (ms int64, records bool, err error) {
 	var b []byte
 	var h recordbatch.Header
 	if err = t.seekData(); err == nil {
-		if ref, remote := t.data.remoteRef(); remote {
+		ref, remote := t.data.remoteRef()
+		if remote && t.at < t.start {
+			t.bounded, t.bound = true, ref.MaxTimestamp
+			remote = !t.download
+		}
+		if remote {
 			return ref.MaxTimestamp, t.e.Records > 0, nil
 		}
 		b, err = t.data.batch()
@@ -179,6 +190,9 @@ func (t *timeScan) time() (ms int64, records bool, err error) {
 	}
 	return ms, records, err
 }
+
+// isBound reports whether a result of latest may be the timestamp of a deleted record.
+func (t *timeScan) isBound(latest int64) bool { return t.bounded && t.bound == latest }
 
 // seekData moves t.data to the current batch.
 func (t *timeScan) seekData() error {
@@ -293,11 +307,11 @@ func (t *timeScan) newest(bytes int64) base.Offset {
 }
 
 // OffsetForTime returns the base offset of the first batch that has a record with a timestamp of at
-// least ms. found is false if all records are older. The caller searches the batch for the record
-// (ListOffsets by timestamp).
-func (p *Partition) OffsetForTime(ms int64) (at base.Offset, found bool, err error) {
+// least ms, starting at the batch that contains from. found is false if all records are older. The
+// caller searches the batch for the record (ListOffsets by timestamp), which may have been deleted.
+func (p *Partition) OffsetForTime(from base.Offset, ms int64) (at base.Offset, found bool, err error) {
 	err = p.scanTimes(func(t *timeScan) error {
-		found, err = t.find(t.start, ms, math.MaxInt64, true)
+		found, err = t.find(max(from, t.start), ms, math.MaxInt64, true)
 		if found {
 			at = t.at
 		}
@@ -337,32 +351,57 @@ func (l *latestTime) forget() {
 }
 
 // MaxTimestamp returns the maximum timestamp (ms) of the stored records, or -1. If they cannot be
-// read, it returns the last known value.
+// read, it returns the last known value. It downloads nothing, so if the log starts within a tiered
+// batch, the deleted records of that batch count.
 func (p *Partition) MaxTimestamp() int64 {
+	ms, _ := p.maxTimestamp(false) // only a download fails
+	return ms
+}
+
+// AwaitMaxTimestamp is MaxTimestamp without deleted records. If a deleted record may have the maximum, it
+// downloads the record's batch, and returns the errors of ReadWait.
+func (p *Partition) AwaitMaxTimestamp(ctx context.Context) (ms int64, err error) {
+	err = AwaitDownloads(ctx, p, func() (err error) {
+		ms, err = p.maxTimestamp(true)
+		return err
+	})
+	return ms, err
+}
+
+func (p *Partition) maxTimestamp(download bool) (int64, error) {
 	l := &p.latest
 	p.mu.RLock()
 	ms, known := l.ms, l.known
 	p.mu.RUnlock()
 	if known {
-		return ms
+		return ms, nil
 	}
 	l.scanMu.Lock()
 	defer l.scanMu.Unlock()
 	p.mu.Lock()
 	if l.known {
 		defer p.mu.Unlock()
-		return l.ms
+		return l.ms, nil
 	}
 	removals := l.removals
 	l.appended = math.MinInt64
 	p.mu.Unlock()
-	latest, found := int64(-1), false
+	var latest int64
+	var found, isBound bool
 	err := p.scanTimes(func(t *timeScan) (err error) {
 		latest, found, err = t.latest()
+		isBound = err == nil && t.isBound(latest)
+		if isBound && download {
+			t.download = true
+			latest, found, err = t.latest()
+		}
 		return err
 	})
+	if err != nil && isBound && download {
+		return ms, err
+	}
 	if err != nil {
-		return ms
+		return ms, nil
 	}
 	if !found {
 		latest = -1
@@ -373,9 +412,9 @@ func (p *Partition) MaxTimestamp() int64 {
 		latest = l.appended
 	}
 	if l.removals == removals {
-		l.ms, l.known = latest, true
+		l.ms, l.known = latest, download || !isBound
 	}
-	return latest
+	return latest, nil
 }
 
 // latest returns the maximum timestamp of all records. found is false if there are none.

@@ -95,7 +95,7 @@ func TestTimestampQueriesMatchStoredBatches(t *testing.T) {
 				}
 				require.Equal(t, latest, p.MaxTimestamp())
 				for _, ms := range []int64{0, now - r.Int64N(2000), now, latest, latest + 1, future} {
-					at, found, err := p.OffsetForTime(ms)
+					at, found, err := p.OffsetForTime(0, ms)
 					require.NoError(t, err)
 					want, ok := base.Offset(0), false
 					for _, b := range there {
@@ -161,7 +161,7 @@ func TestTimesBefore1970(t *testing.T) {
 		appendTo(t, p, keyed(t, nobody, ms, kv{"a", "1", 0}))
 		require.Equal(t, []int64{-5000, -3000, -3000}[i], p.MaxTimestamp())
 	}
-	at, found, err := p.OffsetForTime(-4500)
+	at, found, err := p.OffsetForTime(0, -4500)
 	require.NoError(t, err)
 	require.True(t, found)
 	require.Equal(t, base.Offset(1), at)

@@ -50,7 +50,7 @@ var APIs = []API{
 	row(kmsg.Fetch, 4, 18, 12,
 		"i32:-14 i32 i32 i32:3+ i8:4+ i32:7+ i32:7+ [str:-12 uuid:13+ [i32 i32:9+ i64 i32:12+ i64:5+ i32]] [str:-12 uuid:13+ *i32]:7+ str:11+ <1 i32 i64>",
 		"i32:1+ i16:7+ i32:7+ [str:-12 uuid:13+ [i32 i16 i64 i64:4+ i64:5+ [i64 i64]:4+ i32:11+ bytes <0 i32 i64> <1 i32 i32> <2 i64 i32>]] (0 [i32 str i32 str])"),
-	row(kmsg.ListOffsets, 1, 10, 6,
+	row(kmsg.ListOffsets, 1, 11, 6,
 		"i32 i8:2+ [str [i32 i32:4+ i64]] i32:10+",
 		"i32:2+ [str [i32 i16 *i64:-0 i64:1+ i64:1+ i32:4+]]"),
 	row(kmsg.Metadata, 0, 13, 9,

@@ -310,7 +310,11 @@ func (ta *Topics) Info(ctx context.Context, p *core.Partition) (engine.Info, err
 		return engine.Info{}, err
 	}
 	low, hw = p.Learn(low, hw)
-	return ta.info(p, low, hw), nil
+	i := ta.info(p, low, hw)
+	if local := p.Here(); local != nil {
+		i.MaxTimestamp, err = local.AwaitMaxTimestamp(ctx)
+	}
+	return i, err
 }
 
 func (ta *Topics) info(p *core.Partition, low, hw base.Offset) engine.Info {

@@ -112,7 +112,7 @@ func TestVersions(t *testing.T) {
 		"commit by id":             {&kmsg.OffsetCommitRequest{Topics: []kmsg.OffsetCommitRequestTopic{{TopicID: id}}}, versions{10, 10}},
 		"all offsets of a group":   {fetchOffsets(), versions{9, 9}},
 		"offsets by id":            {fetchOffsets(kmsg.OffsetFetchRequestGroupTopic{TopicID: id}), versions{10, 10}},
-		"an API with names only":   {&kmsg.ListOffsetsRequest{}, versions{6, 10}},
+		"an API with names only":   {&kmsg.ListOffsetsRequest{}, versions{6, 11}},
 		"a request without topics": {&kmsg.HeartbeatRequest{}, versions{3, 4}},
 	} {
 		require.Equal(t, tt.want, findAPI(tt.req.Key()).versions(tt.req), name)

@@ -72,4 +72,10 @@ type RowReader interface {
 // TieredReplica is a Replica whose oldest records may be only in a bucket.
 type TieredReplica interface {
 	LocalStart() (base.Offset, error)
+	AwaitMaxTimestamp(ctx context.Context) (int64, error)
+}
+
+// TieredTopic is a Topic that reports its remote.storage.enable.
+type TieredTopic interface {
+	IsTiered() bool
 }
