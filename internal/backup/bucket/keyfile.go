@@ -7,12 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"unicode/utf8"
 )
 
 // ParseKeys returns the keys of a key file, in order. Each line has one key of 32 bytes in hex or base64, and #
-// starts a comment. A file without keys is an error. Errors never contain any of the text.
+// starts a comment. A file without keys is an error. Errors never contain any of the text, and never advise another key,
+// which could not open existing data.
 func ParseKeys(text []byte) ([][]byte, error) {
-	const remedy = "generate one with `openssl rand -hex 32`"
 	if bytes.HasPrefix(text, []byte{0xff, 0xfe}) || bytes.HasPrefix(text, []byte{0xfe, 0xff}) {
 		return nil, errors.New("the key file is in UTF-16: save it as UTF-8")
 	}
@@ -25,12 +26,13 @@ func ParseKeys(text []byte) ([][]byte, error) {
 		}
 		key := decodeKey(line)
 		if key == nil {
-			return nil, fmt.Errorf("line %d is not a key of %d bytes in hex or base64: %s", i+1, keyBytes, remedy)
+			return nil, fmt.Errorf("line %d is not a key of %d bytes in hex or base64: it has %d characters, and a key has 64 hex digits or "+
+				"about 44 characters of base64; correct the line, and put each key on a line of its own", i+1, keyBytes, utf8.RuneCountInString(line))
 		}
 		keys = append(keys, key)
 	}
 	if len(keys) == 0 {
-		return nil, errors.New("the key file has no key: " + remedy)
+		return nil, errors.New("the key file has no key: it must list the data's keys in hex or base64, one on each line")
 	}
 	return keys, nil
 }
