@@ -50,6 +50,19 @@ func (l *logLines) with(text string) (found []string) {
 	return found
 }
 
+// A peer answers on its address before it has started replication.
+func TestStartingPeerIsNoWarning(t *testing.T) {
+	var logged logLines
+	a := startRaft(t, startTransport(t, TransportConfig{NodeID: 1, ClusterID: "c", Logger: slog.New(slog.NewTextHandler(&logged, nil))}))
+	b := startTransport(t, TransportConfig{NodeID: 2, ClusterID: "c"})
+	if _, err := a.GetConnection(t.Context(), b.Addr()); err == nil {
+		t.Fatal("connected to a node without replication")
+	}
+	if len(logged.with("level=WARN")) > 0 || len(logged.with("node is not ready")) != 1 {
+		t.Fatalf("logged %q", logged.with(""))
+	}
+}
+
 // dragonboat redials a peer continually. The outage is logged once, with the node id, and so is the
 // recovery.
 func TestUnreachablePeerIsLoggedOnce(t *testing.T) {

@@ -173,7 +173,9 @@ type sender struct {
 func (r *raftTransport) connect(ctx context.Context, addr string, p purpose) (*sender, error) {
 	c, err := r.t.dial(ctx, addr, p)
 	if err != nil {
-		if ctx.Err() == nil && !errors.Is(err, ErrClosed) { // otherwise this node is closing
+		if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Reason == RefusedNotReady { // as at every start
+			r.t.stateLog.Begin(slog.LevelInfo, addr, "not ready", err, "node is not ready", "peer", r.t.cfg.NodeAt(addr), "addr", r.t.cfg.Resolve(addr))
+		} else if ctx.Err() == nil && !errors.Is(err, ErrClosed) { // otherwise this node is closing
 			r.t.stateLog.Begin(slog.LevelWarn, addr, "", err, "node unreachable", "peer", r.t.cfg.NodeAt(addr), "addr", r.t.cfg.Resolve(addr))
 		}
 		return nil, err
