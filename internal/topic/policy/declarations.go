@@ -85,7 +85,7 @@ func Check(ctx context.Context, a *catalog.Admin, t *catalog.Topic, cfg topiccon
 
 // Declare compares a topic with the one that cfg would create, and logs a new difference.
 func (d *Declarations) Declare(a *catalog.Admin, t *catalog.Topic, cfg topicconfig.Config, logger *slog.Logger) {
-	factor := a.Topics.ReplicationFactor(t.ID)
+	factor := factorsOf(a, t)
 	found := compare(a, t, cfg)
 	d.mu.Lock()
 	d.admin = a
@@ -100,7 +100,7 @@ func (d *Declarations) Declare(a *catalog.Admin, t *catalog.Topic, cfg topicconf
 	unmet := d.setLocked(t, all, factor)
 	d.mu.Unlock()
 	if len(unmet) > 0 && !slices.Equal(before, unmet) {
-		logger.Warn("declared topic config is not applied", "topic", t.Name, "differences", describe(t, unmet, factor))
+		logger.Warn("declared topic config is not applied", "topic", t.Name, "differences", describe(t, unmet, factor.topic))
 	}
 }
 
@@ -110,14 +110,14 @@ func (d *Declarations) TopicChanged(t *catalog.Topic) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if unmet := d.unmet[t]; unmet != nil {
-		d.setLocked(t, unmet, unknownFactor)
+		d.setLocked(t, unmet, factors{})
 	}
 }
 
 // setLocked stores and returns those of the differences that the topic has now.
-func (d *Declarations) setLocked(t *catalog.Topic, all []difference, factor int) []difference {
-	actual := actualValues(t, factor)
-	unmet := slices.DeleteFunc(slices.Clone(all), func(x difference) bool { return t.Deleted() || actual[x.name] == x.want })
+func (d *Declarations) setLocked(t *catalog.Topic, all []difference, factor factors) []difference {
+	actual := actualValues(t, factor.topic)
+	unmet := slices.DeleteFunc(slices.Clone(all), func(x difference) bool { return t.Deleted() || actual[x.name] == x.want || factor.meet(x) })
 	if len(unmet) == 0 {
 		delete(d.unmet, t)
 		return nil
@@ -139,12 +139,12 @@ func (d *Declarations) Alerts() (alerts []string) {
 		if len(alerts) == alertsMax {
 			return append(alerts, fmt.Sprintf("%d more topics differ from their declared configs", len(topics)-i))
 		}
-		factor := admin.Topics.ReplicationFactor(t.ID) // it changes without a call of TopicChanged
+		factor := factorsOf(admin, t) // they change without a call of TopicChanged
 		d.mu.Lock()
 		unmet := d.setLocked(t, d.unmet[t], factor)
 		d.mu.Unlock()
 		if len(unmet) > 0 {
-			alerts = append(alerts, fmt.Sprintf("topic %q differs from its declared config: %s", t.Name, describe(t, unmet, factor)))
+			alerts = append(alerts, fmt.Sprintf("topic %q differs from its declared config: %s", t.Name, describe(t, unmet, factor.topic)))
 		}
 	}
 	return alerts

@@ -20,8 +20,18 @@ const (
 	replicationFactor = "replication.factor"
 )
 
-// unknownFactor is a replication factor that no declaration has.
-const unknownFactor = 0
+// factors are the replication factors of a topic and of a new topic. The zero value is unknown, and meets no declaration.
+type factors struct{ topic, inherited int }
+
+func factorsOf(a *catalog.Admin, t *catalog.Topic) factors {
+	return factors{a.Topics.ReplicationFactor(t.ID), a.Topics.ReplicationFactor(engine.TopicID{})}
+}
+
+// meet reports whether x is a zero ReplicationFactor that the topic satisfies. More replicas than the default are no fault:
+// when a cluster grows, the default changes only after all shards have.
+func (f factors) meet(x difference) bool {
+	return x.name == replicationFactor && !x.set && f.topic > 0 && f.topic >= f.inherited
+}
 
 // difference is a field of a declaration that the topic may not follow.
 type difference struct {

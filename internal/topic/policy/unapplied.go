@@ -59,7 +59,8 @@ func (k *Keeper) ignoredAlerts() (alerts []string) {
 	}
 	if v, err := k.engine.View(); err == nil { // otherwise the node is closing
 		cluster := v.Image.Settings()
-		check("Cluster.ReplicationFactor (--replication-factor)", k.o.Fixed.ReplicationFactor, cluster.DefaultReplicationFactor,
+		// The default is 1 until a cluster that began as one node has grown to its factor.
+		check("Cluster.ReplicationFactor (--replication-factor)", k.o.Fixed.ReplicationFactor, cmp.Or(cluster.GrowTo, cluster.DefaultReplicationFactor),
 			"to apply the setting, call Log.SetDefaultReplicationFactor; or remove the setting")
 		check("Cluster.ShardsPerFactor (--shards-per-factor)", k.o.Fixed.ShardsPerFactor, cluster.ShardsPerFactor, "the number is fixed at bootstrap, so remove the setting")
 	}

@@ -1,0 +1,51 @@
+package topic
+
+import (
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/leattest"
+)
+
+// The program opens its topics on every node at every stage of the conversion.
+func TestConversionToClusterRaisesNoAlert(t *testing.T) {
+	for name, factor := range map[string]int{"default factor": 0, "configured factor": 3} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx := t.Context()
+				declare := func(l *leat.Log) {
+					require.NoError(t, fixture.OnlyError(leat.OpenTopic(ctx, l, "events", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})))
+					require.NoError(t, fixture.OnlyError(leat.OpenTable(ctx, l, "rows", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})))
+				}
+				var logged fixture.LogBuffer
+				c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+					if node == 1 {
+						alone := *cfg
+						alone.Cluster = nil
+						l, err := leat.Open(ctx, alone)
+						require.NoError(t, err)
+						declare(l)
+						require.NoError(t, l.Close())
+					}
+					cfg.Cluster = &leat.ClusterConfig{ReplicationFactor: factor, ShardsPerFactor: 2}
+					cfg.Logger = slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelWarn}))
+				}))
+				for range 200 {
+					for node := 1; node <= 3; node++ {
+						declare(c.Node(node))
+						require.Empty(t, c.Node(node).Alerts(), "node %d", node)
+					}
+					time.Sleep(50 * time.Millisecond)
+				}
+				require.Equal(t, 3, fixture.Topic(t, c.Node(1), "events").Config().ReplicationFactor)
+				require.Empty(t, logged.String())
+			})
+		})
+	}
+}
