@@ -1,8 +1,10 @@
 package cluster_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -24,8 +26,9 @@ type rotting struct {
 	*simcluster.Cluster
 	t       *testing.T
 	ctx     context.Context
-	stores  sync.Map // the latest *store.Store, by node
-	nodes   sync.Map // the latest *cluster.Node
+	stores  sync.Map     // the latest *store.Store, by node
+	nodes   sync.Map     // the latest *cluster.Node
+	logger  *slog.Logger // of the nodes that start from now on
 	records int
 	samples [][]byte // a part of the first value of each partition
 	all     [][]byte // a part of each value
@@ -40,6 +43,7 @@ func newRotting(t *testing.T, topic leat.TopicConfig, records int, scrubDelay ti
 		cfg.Machine.StoreOpened = func(s *store.Store) { c.stores.Store(node, s) }
 		cfg.Machine.Opened = func(n seam.Node) { c.nodes.Store(node, n) }
 		cfg.Machine.ScrubDelay, cfg.Cluster = scrubDelay, &leat.ClusterConfig{DisableBalancing: true}
+		cfg.Logger = cmp.Or(c.logger, cfg.Logger)
 		cfg.MemTableBytes = 64 << 20 // a disk is full with 512 MiB free
 	}}})
 	for node := 1; node <= 3; node++ {

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"bytes"
 	"fmt"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,9 +13,11 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/recovery"
+	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -108,6 +111,34 @@ func TestLostReplicasAreReplacedAsOneRepair(t *testing.T) {
 		c.produce(2, 0, []byte("needs the new replica's vote"))
 		c.requireAllRecords()
 	})
+}
+
+// The latency makes each step of the repair last long enough to be seen.
+func TestHealthyRepairReportsNoFailure(t *testing.T) {
+	for name, damage := range map[string]func(c *rotting){
+		"corrupt record": func(c *rotting) { c.rot(2) },
+		"lost replica":   func(c *rotting) { c.rotKeys(2, keys.KindShard); c.Start(2) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newRotting(t, leat.TopicConfig{Partitions: 1}, 1, 15*time.Second)
+				var logged fixture.LogBuffer
+				c.logger = slog.New(slog.NewTextHandler(&logged, nil))
+				c.Network().SlowAll(faultnet.Conditions{Latency: 20 * time.Millisecond})
+				damage(c)
+				for c.Node(2).Metrics().Cluster.ReplicasReplaced == 0 {
+					require.NoError(t, c.ctx.Err())
+					if c.Node(2).Metrics().Storage.Failed {
+						c.Restart(2)
+					}
+					require.NotContains(t, c.alerts(2), "cannot")
+					time.Sleep(20 * time.Millisecond)
+				}
+				require.Contains(t, logged.String(), "rebuilding it from other replicas")
+				require.NotRegexp(t, `level=(WARN|ERROR) msg="(cannot|starting replica)`, logged.String())
+			})
+		})
+	}
 }
 
 func TestLostReplicaWaitsForAQuorumWithoutVoting(t *testing.T) {

@@ -64,7 +64,9 @@ func (rp *Repairer) Alarm() string {
 	if rp.disk.isFailing() {
 		all = append(all, rp.disk.describe())
 	}
-	if err := rp.blocked.Load(); err != nil {
+	if err := rp.blocked.Load(); err == &errNoAnswer {
+		all = append(all, fmt.Sprintf("node %d has a corrupt replica, and has asked the controller to rebuild it", rp.core.Self))
+	} else if err != nil {
 		all = append(all, fmt.Sprintf("node %d cannot rebuild a corrupt replica: %v", rp.core.Self, *err))
 	}
 	return strings.ReplaceAll(strings.Join(all, "\n"), "\n", "; ")
@@ -104,6 +106,7 @@ func (rp *Repairer) run() {
 	}
 }
 
+// errNoAnswer is in Repairer.blocked while a request is pending, as in every repair.
 var errNoAnswer = errors.New("the controller has not answered yet")
 
 // runOnce asks the controller to replace each damaged replica that is not being replaced yet. All of them count as one repair.

@@ -206,9 +206,8 @@ func (mgr *Manager) startShards(img *raftmeta.Image) (done bool) {
 		if !ok || s.ID == raftmeta.MetadataShard {
 			continue
 		}
-		if err := mgr.startShard(s, r); err != nil {
-			failed[s.ID] = err
-			done = done && errors.Is(err, store.ErrReplicaLost)
+		if err := mgr.startShard(s, r); err != nil && !errors.Is(err, store.ErrReplicaLost) {
+			failed[s.ID], done = err, false
 		}
 	}
 	mgr.unstarted.replace(failed)
@@ -243,11 +242,12 @@ func (mgr *Manager) startShard(s *raftmeta.Shard, r raftmeta.Replica) error {
 		}
 	}
 	if err != nil {
-		mgr.core.Faults.Begin(slog.LevelError, s.ID, err.Error(), err, "starting replica failed", "shard", s.ID, "replica", r.ID)
-		mgr.leftovers = true // the replica may leave its shard without ever running
-		if errors.Is(err, store.ErrReplicaLost) {
+		mgr.leftovers = true                      // the replica may leave its shard without ever running
+		if errors.Is(err, store.ErrReplicaLost) { // it is not meant to start, and the repairer reports it
 			mgr.core.ReplicasChanged(s.ID) // readers that wait for it turn to other nodes
 			mgr.repairer.Check()
+		} else {
+			mgr.core.Faults.Begin(slog.LevelError, s.ID, err.Error(), err, "starting replica failed", "shard", s.ID, "replica", r.ID)
 		}
 		return err
 	}
