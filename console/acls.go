@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/admin/accessadmin"
+	"github.com/leatlog/leat/internal/admin/recordjson"
 )
 
 // The operations and resource types that the forms offer. Stored ACLs may use others that Kafka
@@ -36,7 +37,7 @@ func newRuleLine(r *access.Rule) ruleLine {
 	l := ruleLine{User: r.User, Operation: access.OperationText(r.Operation), Resource: r.Resource.String(), Host: r.Host, Deny: r.Deny}
 	key, err := json.Marshal([]any{l.User, l.Operation, l.Resource, l.Host, l.Deny, r.NotUser})
 	if err == nil { // these values always encode
-		l.Key = escapeUnseen(string(key))
+		l.Key = recordjson.Escape(string(key), "")
 	}
 	return l
 }

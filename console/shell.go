@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -64,32 +63,16 @@ func shellQuote(s string) string {
 func produceCommand(r *kgo.Record) string {
 	line, flags := r.Value, []string(nil)
 	switch {
-	case !isLine(r.Value) || len(r.Headers) > 0 || r.Key != nil && !isLine(r.Key):
+	case !isLine(r.Value) || len(bytes.TrimSpace(r.Value)) == 0 || len(r.Headers) > 0 || r.Key != nil && !isLine(r.Key):
 		content, err := recordjson.AppendContent(nil, r)
 		if err != nil || len(content) > 4*commandBytes {
 			return ""
 		}
-		line, flags = []byte(escapeUnseen(string(bytes.TrimSuffix(content, []byte("\n"))))), []string{"--input json"}
+		line, flags = bytes.TrimSuffix(content, []byte("\n")), []string{"--input json"}
 	case r.Key != nil:
 		flags = []string{"--key=" + shellQuote(string(r.Key))}
 	}
 	return shellCommand(`printf '%s\n' `+shellQuote(string(line))+" | leat produce", []string{r.Topic}, flags...)
-}
-
-// escapeUnseen escapes invisible characters in JSON, such as bidirectional marks, so that the JSON
-// passes through a page unchanged and hides nothing.
-func escapeUnseen(s string) string {
-	var b strings.Builder
-	for _, r := range s {
-		if unicode.IsGraphic(r) {
-			b.WriteRune(r)
-			continue
-		}
-		for _, half := range utf16.Encode([]rune{r}) {
-			fmt.Fprintf(&b, `\u%04x`, half)
-		}
-	}
-	return b.String()
 }
 
 // isLine reports whether b is a line of text that a shell and leat produce accept unchanged.

@@ -116,7 +116,7 @@ func (u *backupUpload) repeat(ctx context.Context, a *app, logger *slog.Logger, 
 			logger.Info("backup uploaded", "as_of", out.AsOf, "bytes_copied", out.Bytes, "bytes_uploaded", *out.UploadedBytes,
 				"seconds", out.Seconds, "omitted", out.LeftOut)
 			if a.json {
-				if err := json.NewEncoder(escapingWriter{a.stdout}).Encode(out); err != nil {
+				if err := a.jsonEncoder().Encode(out); err != nil {
 					return err
 				}
 			}

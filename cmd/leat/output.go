@@ -14,12 +14,12 @@ import (
 	"text/tabwriter"
 	"time"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/term"
 
+	"github.com/leatlog/leat/internal/admin/recordjson"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
@@ -27,14 +27,20 @@ import (
 // columns. Names must be written with row or printable, which also escape tabs and newlines.
 func (a *app) print(v any, text func(w io.Writer)) error {
 	if a.json {
-		enc := json.NewEncoder(escapingWriter{a.stdout})
-		enc.SetEscapeHTML(false)
+		enc := a.jsonEncoder()
 		enc.SetIndent("", "  ")
 		return enc.Encode(v)
 	}
 	w := tabwriter.NewWriter(a.stdout, 0, 0, 2, ' ', 0)
 	text(escapingWriter{w})
 	return w.Flush()
+}
+
+// jsonEncoder returns the encoder of all JSON output other than records, which package recordjson escapes alike.
+func (a *app) jsonEncoder() *json.Encoder {
+	enc := json.NewEncoder(escapingWriter{a.stdout})
+	enc.SetEscapeHTML(false)
+	return enc
 }
 
 // row writes cells of a table, quoting those that are not printable.
@@ -84,24 +90,10 @@ func printable(s string) string {
 	return strconv.QuoteToGraphic(s)
 }
 
-// escape replaces unsafe characters, except those in keep, with escapes that are valid in JSON.
-func escape(s, keep string) string {
-	var b strings.Builder
-	for _, r := range s { // invalid UTF-8 becomes U+FFFD
-		if !isUnsafe(r) || strings.ContainsRune(keep, r) {
-			b.WriteRune(r)
-			continue
-		}
-		for _, unit := range utf16.AppendRune(nil, r) {
-			fmt.Fprintf(&b, `\u%04x`, unit)
-		}
-	}
-	return b.String()
-}
+// escape is short for recordjson.Escape.
+func escape(s, keep string) string { return recordjson.Escape(s, keep) }
 
-// escapingWriter escapes unsafe characters other than newline and tab. JSON keeps its meaning;
-// it needs this because encoding/json leaves DEL, C1 and bidirectional controls as they are.
-// A write must not end inside a character.
+// escapingWriter escapes unsafe characters other than newline and tab. A write must not end inside a character.
 type escapingWriter struct{ w io.Writer }
 
 func (e escapingWriter) Write(b []byte) (int, error) {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -343,7 +342,7 @@ func (l *announced) Accept() (net.Conn, error) {
 
 func (a *app) printReady(r ready) error {
 	if a.json {
-		return json.NewEncoder(a.stdout).Encode(r)
+		return a.jsonEncoder().Encode(r)
 	}
 	line := "ready: Kafka clients can connect to " + r.Listen
 	if r.Advertise != "" {

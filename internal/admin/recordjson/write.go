@@ -17,8 +17,8 @@ import (
 // size by up to six.
 const pieceBytes = 32 << 10
 
-// Write writes a record as a line of JSON, in the form of Record. It uses little memory regardless
-// of the record's size.
+// Write writes a record as a line of JSON, in the form of Record, and escaped as by Escape. It uses
+// little memory regardless of the record's size.
 func Write(w *bufio.Writer, r *kgo.Record) error {
 	return WriteDecoded(w, r, Decoded{}, Decoded{})
 }
@@ -89,7 +89,7 @@ func writeLine(out *bufio.Writer, start string, r *kgo.Record, withHeaders bool)
 	w := &lineWriter{out: out}
 	w.enc = json.NewEncoder(&w.piece)
 	w.enc.SetEscapeHTML(false)
-	w.raw(start)
+	w.raw(Escape(start, ""))
 	w.field("key", r.Key)
 	w.raw(",")
 	w.field("value", r.Value)
@@ -140,7 +140,7 @@ func (w *lineWriter) text(b []byte) {
 		}
 		w.piece.Reset()
 		_ = w.enc.Encode(string(b[:n])) // encoding a string to a bytes.Buffer cannot fail
-		_, _ = w.out.Write(w.piece.Bytes()[1 : w.piece.Len()-len("\"\n")])
+		w.raw(Escape(string(w.piece.Bytes()[1:w.piece.Len()-len("\"\n")]), ""))
 		b = b[n:]
 	}
 	w.raw(`"`)
