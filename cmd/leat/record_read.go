@@ -36,7 +36,13 @@ type recordReader struct {
 	warning   string // warning about the first suspicious item
 
 	shape keyshape.Shape // converts the keys
+	// ahead has the items that were read but not returned: blank ones, and then the one that shows that they are not the last.
+	ahead      [][]byte
+	firstBlank int64 // position of the first blank item that became a record; 0 if none
 }
+
+// blankBytesMax bounds the blank items that a reader holds back. Those of a longer run are records.
+const blankBytesMax = 64 << 10
 
 // newRecordReader returns a reader that splits r at delimiter. An empty delimiter means \n or \r\n.
 func newRecordReader(r io.Reader, delimiter string, bytesMax int) *recordReader {
@@ -72,39 +78,64 @@ func (r *recordReader) position(n int64) string { return fmt.Sprintf("%s %d of t
 // next returns the next record and its input position, or io.EOF. The caller owns the record's
 // bytes. The partition is -1 unless the input specifies one.
 func (r *recordReader) next() (rec *kgo.Record, at int64, err error) {
-	for {
-		if !r.scanner.Scan() {
-			switch err := r.scanner.Err(); {
-			case err == nil:
-				return nil, r.read, io.EOF
-			case errors.Is(err, bufio.ErrTooLong):
-				return nil, r.read, r.tooLong()
-			default:
-				return nil, r.read, fmt.Errorf("reading the input: %w", err)
-			}
+	if len(r.ahead) == 0 {
+		if err := r.readAhead(); err != nil {
+			return nil, r.read, err
 		}
-		r.read++
+	}
+	piece := r.ahead[0]
+	r.ahead = r.ahead[1:]
+	if len(piece) > r.bytesMax {
+		return nil, r.read, r.tooLong()
+	}
+	r.read++
+	rec, err = r.parse(piece)
+	if err != nil {
+		return nil, r.read, fmt.Errorf("%s %w", r.position(r.read), err)
+	}
+	if r.firstBlank == 0 && r.isBlank(piece) && !r.emptyNull {
+		r.firstBlank = r.read
+	}
+	r.warnOfMark(rec)
+	return rec, r.read, nil
+}
+
+// readAhead reads up to the next item that is not blank. It drops the blank items at the end of the input, and those that
+// cannot be records.
+func (r *recordReader) readAhead() error {
+	for held := 0; r.scanner.Scan(); {
 		piece := bytes.Clone(r.scanner.Bytes())
 		if r.isText { // each of several concatenated files can begin with a mark
 			piece = bytes.TrimLeft(piece, textfile.ByteOrderMark)
-			if r.partial && len(piece) == 0 && bytes.HasPrefix(r.scanner.Bytes(), []byte(textfile.ByteOrderMark)) {
-				continue // the last file is empty
-			}
 		}
-		if r.json && len(bytes.TrimSpace(piece)) == 0 {
-			continue // blank line between records
+		blank := r.isBlank(piece)
+		if blank && (r.json || r.separator != nil) {
+			r.read++
+			continue
 		}
-		if len(piece) > r.bytesMax {
-			r.read--
-			return nil, r.read, r.tooLong()
+		isTombstone := r.emptyNull && r.read == 0 && len(r.scanner.Bytes()) == 0 // as from "echo | leat produce --empty-is-null"
+		r.ahead, held = append(r.ahead, piece), held+len(piece)+1
+		if !blank || isTombstone || held > blankBytesMax {
+			return nil
 		}
-		rec, err := r.parse(piece)
-		if err != nil {
-			return nil, r.read, fmt.Errorf("%s %w", r.position(r.read), err)
-		}
-		r.warnOfMark(rec)
-		return rec, r.read, nil
 	}
+	r.read, r.ahead = r.read+int64(len(r.ahead)), nil
+	switch err := r.scanner.Err(); {
+	case err == nil:
+		if r.warning == "" && r.firstBlank > 0 {
+			r.warning = r.position(r.firstBlank) + " is blank, and was stored as a record"
+		}
+		return io.EOF
+	case errors.Is(err, bufio.ErrTooLong):
+		return r.tooLong()
+	default:
+		return fmt.Errorf("reading the input: %w", err)
+	}
+}
+
+// isBlank reports whether an item is empty or, unless it is binary data, white space.
+func (r *recordReader) isBlank(piece []byte) bool {
+	return len(piece) == 0 || (r.isText || r.json) && len(bytes.TrimSpace(piece)) == 0
 }
 
 func (r *recordReader) tooLong() error {
