@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,12 +14,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 // listDetailsTimeout limits the wait for the sizes and retentions in topic list, which a broker that is down would delay.
 const listDetailsTimeout = 5 * time.Second
+
+var errNoReplica = errors.New("no broker has reported a replica of one of its partitions")
 
 // listedTopic is a topic in the JSON output of topic list.
 type listedTopic struct {
@@ -46,7 +52,10 @@ func (a *app) topicListCommand() *cobra.Command {
 		if !internal {
 			details.FilterInternal()
 		}
-		topics := listTopics(ctx, adm, details)
+		topics, unknown := listTopics(ctx, adm, details)
+		for _, err := range unknown {
+			fmt.Fprintf(a.stderr, "warning: %s\n", errorText(err))
+		}
 		err := a.print(topics, func(w io.Writer) {
 			row(w, "TOPIC", "PARTITIONS", "REPLICAS", "SIZE", "RETENTION")
 			for _, t := range topics {
@@ -63,23 +72,26 @@ func (a *app) topicListCommand() *cobra.Command {
 }
 
 // listTopics adds sizes and retentions to details. They need more permissions than a listing, so a failure only leaves them unknown.
-func listTopics(ctx context.Context, adm *kadm.Client, details kadm.TopicDetails) []listedTopic {
-	topics := []listedTopic{}
+// unknown says why, for the first topic without a size and the first without a retention.
+func listTopics(ctx context.Context, adm *kadm.Client, details kadm.TopicDetails) (topics []listedTopic, unknown []error) {
+	topics = []listedTopic{}
 	if len(details) == 0 {
-		return topics
+		return topics, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, listDetailsTimeout)
 	defer cancel()
-	configs, _ := adm.DescribeTopicConfigs(ctx, details.Names()...)
-	retentions := make(map[string]string)
+	configs, configsErr := adm.DescribeTopicConfigs(ctx, details.Names()...)
+	retentions, failures := make(map[string]string), make(map[string]error)
 	for _, rc := range configs {
 		if rc.Err == nil {
-			retentions[rc.Name] = describeRetention(rc.Configs)
+			retentions[rc.Name], rc.Err = describeRetention(rc.Configs)
 		}
+		failures[rc.Name] = errortext.Wrap(rc.Err, rc.ErrMessage)
 	}
-	dirs, _ := adm.DescribeAllLogDirs(ctx, nil)
+	dirs, dirsErr := adm.DescribeAllLogDirs(ctx, nil)
 	sizes := make(map[base.TopicPartition]int64) // of the largest replica
 	for _, broker := range dirs {
+		dirsErr = cmp.Or(dirsErr, broker.Error())
 		broker.EachPartition(func(p kadm.DescribedLogDirPartition) {
 			tp := base.TopicPartition{Topic: p.Topic, Partition: p.Partition}
 			sizes[tp] = max(sizes[tp], p.Size)
@@ -97,21 +109,30 @@ func listTopics(ctx context.Context, adm *kadm.Client, details kadm.TopicDetails
 		}
 		topics = append(topics, t)
 	}
-	return topics
+	if i := slices.IndexFunc(topics, func(t listedTopic) bool { return t.Bytes < 0 }); i >= 0 {
+		unknown = append(unknown, annotate(cmp.Or(dirsErr, errNoReplica), "", "the size of topic %q is unknown", topics[i].Name))
+	}
+	if i := slices.IndexFunc(topics, func(t listedTopic) bool { return t.Retention == "" }); i >= 0 {
+		name := topics[i].Name
+		unknown = append(unknown, annotate(cmp.Or(failures[name], configsErr, admin.ErrNoResult), "", "the retention of topic %q is unknown", name))
+	}
+	return topics, unknown
 }
 
-// describeRetention returns what limits a topic's records, or "" if leat does not know one of the values.
-func describeRetention(configs []kadm.Config) string {
+// describeRetention returns what limits a topic's records, or an error if leat does not know one of the values.
+func describeRetention(configs []kadm.Config) (string, error) {
 	var c leat.TopicConfig
 	for _, p := range configs {
-		limits := p.Key == "cleanup.policy" || p.Key == "retention.ms" || p.Key == "retention.bytes"
-		if limits && c.SetProperty(p.Key, p.MaybeValue()) != nil {
-			return ""
+		if p.Key != "cleanup.policy" && p.Key != "retention.ms" && p.Key != "retention.bytes" {
+			continue
+		}
+		if err := c.SetProperty(p.Key, p.MaybeValue()); err != nil {
+			return "", err
 		}
 	}
 	var limits []string
 	if c.CleanupPolicy == leat.Compact {
-		return "compact"
+		return "compact", nil
 	} else if c.CleanupPolicy == leat.CompactDelete {
 		limits = append(limits, "compact")
 	}
@@ -121,5 +142,5 @@ func describeRetention(configs []kadm.Config) string {
 	if c.RetentionBytes > 0 {
 		limits = append(limits, bytesize.Format(c.RetentionBytes)+" per partition")
 	}
-	return cmp.Or(strings.Join(limits, ", "), "forever")
+	return cmp.Or(strings.Join(limits, ", "), "forever"), nil
 }
