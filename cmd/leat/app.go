@@ -36,11 +36,12 @@ type app struct {
 	command *cobra.Command // set by runE
 	changes changeTracker
 	dials   dialTracker
+	waits   *waitReporter
 	running bool // the command line was valid and the command has started
 }
 
 func newApp(stdin io.Reader, stdout, stderr io.Writer, getenv func(string) string) *app {
-	return &app{stdin: stdin, stdout: stdout, stderr: stderr, getenv: getenv}
+	return &app{stdin: stdin, stdout: stdout, stderr: stderr, getenv: getenv, waits: newWaitReporter()}
 }
 
 var errInterrupted = errors.New("interrupted")
@@ -74,7 +75,8 @@ func (a *app) run(ctx context.Context, args []string) int {
 		a.registerFlagCompletions(root)
 	}
 	cmd, err := root.ExecuteContextC(ctx)
-	if err = a.dir.close(err); err == nil {
+	a.waits.reportTo(nil)
+	if err = a.dir.close(a.waits.explain(err)); err == nil {
 		return exitOK
 	}
 	status := exitFailed
@@ -124,7 +126,8 @@ func (a *app) runE(f func(ctx context.Context, args []string) error) func(*cobra
 // begin records that cmd has passed cobra's checks and runs.
 func (a *app) begin(cmd *cobra.Command) {
 	a.running, a.command = true, cmd
-	a.dials.stderr, a.dials.patience = a.stderr, a.client.timeout
+	a.waits.reportTo(a.stderr)
+	a.dials.waits = a.waits
 }
 
 func (a *app) root() *cobra.Command {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"io"
 	"strings"
 	"testing"
@@ -48,7 +47,7 @@ func (c memoryCluster) app(stdin string, stdout, stderr io.Writer) *app {
 
 // run runs the program with node 1 as its seed broker.
 func (c memoryCluster) run(stdin string, args ...string) result {
-	var stdout, stderr bytes.Buffer
+	var stdout, stderr lockedBuffer
 	status := c.app(stdin, &stdout, &stderr).run(testContext(c.t), append(args, "--brokers", c.ClientAddrs()[0]))
 	return result{status, stdout.String(), stderr.String()}
 }

@@ -30,7 +30,7 @@ func connectionWith(t *testing.T, text string, args ...string) (*connection, []k
 	f := pflag.NewFlagSet("leat", pflag.ContinueOnError)
 	c.addFlags(f, func(string) string { return "" })
 	require.NoError(t, f.Parse(append(args, "--command-config", tempFile(t, "client.properties", text))))
-	o, err := c.options()
+	o, err := c.options(nil)
 	return &c, o, err
 }
 

@@ -68,9 +68,9 @@ func (c *connection) addFlags(f *pflag.FlagSet, getenv func(string) string) {
 	f.DurationVar(&c.timeout, "timeout", defaultTimeout, "timeout for broker requests")
 }
 
-// options returns the options of a command's client, or a usageError.
-func (c *connection) options() ([]kgo.Opt, error) {
-	o, err := c.access()
+// options returns the options of a command's client, or a usageError. waits is nil for a console, whose pages report their faults.
+func (c *connection) options(waits *waitReporter) ([]kgo.Opt, error) {
+	o, err := c.access(waits)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func (c *connection) options() ([]kgo.Opt, error) {
 }
 
 // access returns the options for the brokers, TLS and SASL, or a usageError.
-func (c *connection) access() ([]kgo.Opt, error) {
+func (c *connection) access(waits *waitReporter) ([]kgo.Opt, error) {
 	if err := c.applyFile(); err != nil {
 		return nil, err
 	}
@@ -92,7 +92,7 @@ func (c *connection) access() ([]kgo.Opt, error) {
 		return nil, usagef("--timeout must be positive")
 	}
 	if c.local != nil {
-		return []kgo.Opt{kgo.SeedBrokers(c.localAddr), kgo.Dialer(c.dialer(nil))}, nil
+		return []kgo.Opt{kgo.SeedBrokers(c.localAddr), kgo.Dialer(c.dialer(nil, waits))}, nil
 	}
 	c.brokers = splitList(strings.Join(c.brokers, ","))
 	if len(c.brokers) == 0 {
@@ -104,7 +104,7 @@ func (c *connection) access() ([]kgo.Opt, error) {
 	}
 	o := append(login, kgo.SeedBrokers(c.brokers...))
 	if !c.usesTLS() {
-		return append(o, kgo.Dialer(c.dialer(nil))), nil
+		return append(o, kgo.Dialer(c.dialer(nil, waits))), nil
 	}
 	if (c.tlsFiles.Cert.File == "") != (c.tlsFiles.Key.File == "") {
 		return nil, usagef("--tls-cert and --tls-key must be given together, as must ssl.keystore.certificate.chain and ssl.keystore.key")
@@ -113,11 +113,11 @@ func (c *connection) access() ([]kgo.Opt, error) {
 	if err != nil {
 		return nil, err
 	}
-	return append(o, kgo.Dialer(c.dialer(t))), nil
+	return append(o, kgo.Dialer(c.dialer(t, waits))), nil
 }
 
 // dialer returns the function that connects to brokers, with TLS if config is not nil.
-func (c *connection) dialer(config *tls.Config) admin.DialFunc {
+func (c *connection) dialer(config *tls.Config, waits *waitReporter) admin.DialFunc {
 	plain := &net.Dialer{Timeout: c.timeout}
 	dial := plain.DialContext
 	if config != nil {
@@ -126,6 +126,9 @@ func (c *connection) dialer(config *tls.Config) admin.DialFunc {
 		dial = c.local
 	} else if c.dial != nil {
 		dial = c.dial
+	}
+	if waits != nil {
+		dial = waits.watch(dial)
 	}
 	if c.failSilent {
 		return admin.FailSilent(dial, len(c.brokers), max(c.timeout/8, time.Second), c.shun)
@@ -142,7 +145,7 @@ func (a *app) connect(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error)
 	if err := a.attach(ctx); err != nil {
 		return nil, err
 	}
-	base, err := a.client.options()
+	base, err := a.client.options(a.waits)
 	if err != nil {
 		return nil, err
 	}

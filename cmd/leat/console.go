@@ -89,7 +89,7 @@ func (a *app) consoleCommand() *cobra.Command {
 			}
 			fmt.Fprintln(a.stderr, "warning: every user of this machine can reach the Log through the console; set --console-password-file")
 		}
-		client, err := a.client.options()
+		client, err := a.client.options(nil)
 		if err != nil {
 			return err
 		}
@@ -97,7 +97,7 @@ func (a *app) consoleCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		logger := slog.New(slog.NewTextHandler(a.stderr, nil))
+		logger := slog.New(slog.NewTextHandler(escapingWriter{a.stderr}, nil))
 		client = append(client, kgo.DialTimeout(min(a.client.timeout, 2*time.Second))) // a dead broker must not block pages
 		c.registry.applyEnv(a.getenv)
 		registry, release, err := c.registry.open()
@@ -158,7 +158,7 @@ func (a *app) checkDirectoryIsOpen(ctx context.Context) error {
 
 func (a *app) printConsoleReady(url string) error {
 	if a.json {
-		return json.NewEncoder(a.stdout).Encode(ready{Console: url})
+		return a.jsonEncoder().Encode(ready{Console: url})
 	}
 	_, err := fmt.Fprintln(a.stdout, "ready: the console is at "+url)
 	return err

@@ -131,7 +131,7 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 		total = c.count
 	}
 	p := &recordPrinter{config: c, write: write, shapes: decoder.shapes, out: bufio.NewWriterSize(a.stdout, 64<<10), bar: a.progress(total, "records", a.stdout), isRead: watchReader(a.stdout),
-		budget: newDecodeBudget(c.batchBytesMax), timeout: a.client.timeout, stopped: a.dir.stopped != nil}
+		budget: newDecodeBudget(c.batchBytesMax), timeout: a.client.timeout, stopped: a.dir.stopped != nil, waits: a.waits}
 	defer p.bar.end()
 	life, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
@@ -275,6 +275,7 @@ type recordPrinter struct {
 	out     *bufio.Writer
 	bar     *progress
 	budget  *decodeBudget
+	waits   *waitReporter
 	timeout time.Duration // how long a leader may return nothing before the end
 	stopped bool          // the Log is stopped, so no other leader will resolve a storage error
 

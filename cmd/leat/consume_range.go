@@ -238,6 +238,8 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 			case time.Since(sp.emptySince) > timeout:
 				return hintf(fmt.Errorf("topic %q partition %d: %w at offset %d for %v, but the end is at %d",
 					topic, n, empty, sp.from, timeout, sp.to), tieredHint)
+			case empty == errNoRecords && time.Since(sp.emptySince) >= faultMax: // no response shows this fault
+				p.waits.warn(empty, hintf(fmt.Errorf("topic %q partition %d: %w at offset %d", topic, n, empty, sp.from), tieredHint))
 			}
 			sp.moved = false
 			s.set(topic, n, sp)

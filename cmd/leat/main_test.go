@@ -36,7 +36,7 @@ type result struct {
 // leatIn runs a command in this process, with an empty environment.
 func leatIn(t testing.TB, ctx context.Context, stdin string, args ...string) result {
 	t.Helper()
-	var stdout, stderr bytes.Buffer
+	var stdout, stderr lockedBuffer
 	status := newApp(strings.NewReader(stdin), &stdout, &stderr, func(string) string { return "" }).run(ctx, args)
 	return result{status, stdout.String(), stderr.String()}
 }

@@ -65,11 +65,11 @@ func (a *app) newMirror(ctx context.Context, f *mirrorFlags) (*mirror.Mirror, er
 	if err := a.attach(ctx); err != nil {
 		return nil, err
 	}
-	source, err := a.client.access()
+	source, err := a.client.access(a.waits)
 	if err != nil {
 		return nil, err
 	}
-	target, err := f.target.access(&a.client)
+	target, err := f.target.access(&a.client, a.waits)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func (a *app) newMirror(ctx context.Context, f *mirrorFlags) (*mirror.Mirror, er
 
 // withBothSides connects to the source and the target, and calls use.
 func (a *app) withBothSides(ctx context.Context, f *mirrorFlags, use func(source, target *kadm.Client) error) error {
-	if _, err := f.target.access(&a.client); err != nil {
+	if _, err := f.target.access(&a.client, a.waits); err != nil {
 		return err
 	}
 	source, err := a.connect(ctx)
@@ -90,7 +90,7 @@ func (a *app) withBothSides(ctx context.Context, f *mirrorFlags, use func(source
 		return err
 	}
 	defer source.Close()
-	target, err := (&app{client: f.target.connection}).connect(ctx)
+	target, err := (&app{client: f.target.connection, waits: a.waits}).connect(ctx)
 	if err != nil {
 		return f.target.explain(err)
 	}

@@ -50,7 +50,7 @@ func (t *targetConnection) addFlags(to *pflag.FlagSet, getenv func(string) strin
 }
 
 // access returns the target's options, or a usageError. source has the settings that both share.
-func (t *targetConnection) access(source *connection) ([]kgo.Opt, error) {
+func (t *targetConnection) access(source *connection, waits *waitReporter) ([]kgo.Opt, error) {
 	for own, shown := range t.shown {
 		own.Changed = shown.Changed
 	}
@@ -64,7 +64,7 @@ func (t *targetConnection) access(source *connection) ([]kgo.Opt, error) {
 	if len(t.brokers) == 0 {
 		return nil, usagef("--target-config %s has no bootstrap.servers; add it, or set --target-brokers", t.file)
 	}
-	options, err := t.connection.access()
+	options, err := t.connection.access(waits)
 	return options, t.explain(err)
 }
 

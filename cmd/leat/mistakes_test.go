@@ -407,7 +407,7 @@ func TestFailedDialNamesCauseAndRemedy(t *testing.T) {
 		"mistyped host":      {&net.DNSError{Err: "no such host", IsNotFound: true}, "other:9092", "topic list", []string{"does not resolve", "check the spelling"}},
 		"firewall":           {context.DeadlineExceeded, "other:9092", "topic list", []string{"no connection can be made", "firewall"}},
 		"advertised, admin":  {&net.DNSError{Err: "no such host", IsNotFound: true}, "seed:9092", "topic create x", []string{"cannot connect to broker ", "--advertise"}},
-		"advertised, wait":   {&net.DNSError{Err: "no such host", IsNotFound: true}, "seed:9092", "consume t", []string{"warning: this machine cannot connect to broker 1", "--advertise"}},
+		"advertised, wait":   {&net.DNSError{Err: "no such host", IsNotFound: true}, "seed:9092", "consume t", []string{"warning: still waiting: this machine cannot connect to broker 1", "--advertise"}},
 		"advertised, record": {&net.DNSError{Err: "no such host", IsNotFound: true}, "seed:9092", "produce t", []string{"cannot connect to broker ", "--advertise"}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/leattest"
 )
 
 // unsafeName has an escape sequence, line ends, a tab, DEL, a C1 control and a bidirectional override.
@@ -105,6 +106,24 @@ func TestCommandsEscapeNames(t *testing.T) {
 			assertEscaped(t, s.run(t, testContext(t), g, kafkatest.NewProxy(t, g.addr), unsafeName), "argument")
 		}
 	})
+}
+
+func TestJSONOfRecordsEscapesControls(t *testing.T) {
+	t.Parallel()
+	brokers := leattest.ServeKafka(t, withTopicAndTable(t, newLog(t)))
+	value := strings.Repeat("é"+unsafeName, 5000) // longer than the buffers of the output
+	record, err := json.Marshal(map[string]any{"key": unsafeName, "value": value, "headers": []map[string]string{{"key": unsafeName, "value": unsafeName}}})
+	require.NoError(t, err)
+	mustLeat(t, string(record), "produce", "rows", "-i", "json", "--brokers", brokers)
+	for _, args := range [][]string{
+		{"consume", "rows", "-e", "-o", "-1", "--json"}, {"consume", "rows", "-e", "-o", "-1", "--output", "json"},
+		{"table", "scan", "rows", "--prefix", "x", "--json"}, {"table", "get", "rows", unsafeName, "--json"},
+	} {
+		out := mustLeat(t, "", append(args, "--brokers", brokers)...)
+		require.True(t, isSafe(strings.TrimSuffix(out, "\n")), args)
+		got := parse[map[string]any](t, out)
+		require.True(t, got["key"] == unsafeName && got["value"] == value, args)
+	}
 }
 
 func TestCompletionOmitsUnsafeNames(t *testing.T) {

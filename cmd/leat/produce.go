@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,9 +13,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
@@ -244,9 +241,6 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 	if p.warning != "" {
 		fmt.Fprintf(a.stderr, "hint: %s\n", p.warning)
 	}
-	if _, stalled := errors.AsType[*stallError](err); stalled || errors.Is(err, kgo.ErrRecordTimeout) || errors.Is(err, kgo.ErrRecordRetries) || errors.Is(err, kerr.KafkaStorageError) {
-		err = withFullDisks(ctx, client, topic, partitions, err)
-	}
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		err = errInterrupted // run would replace the whole message, with its counts
 	}
@@ -396,7 +390,7 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 		for {
 			r, at, err := reader.next()
 			// Ctrl-C also ends the writer of a pipe, usually within a line, and the signal can arrive later.
-			if reader.partial && !errors.Is(err, io.EOF) && base.Sleep(reading, base.SystemClock{}, signalDelay) != nil {
+			if reader.partial && len(reader.ahead) == 0 && !errors.Is(err, io.EOF) && base.Sleep(reading, base.SystemClock{}, signalDelay) != nil {
 				return
 			}
 			select {
@@ -509,7 +503,7 @@ func payloadBytes(r *kgo.Record) int64 {
 
 func (a *app) printStored(r *kgo.Record) error {
 	if a.json {
-		return json.NewEncoder(a.stdout).Encode(stored{r.Topic, r.Partition, r.Offset})
+		return a.jsonEncoder().Encode(stored{r.Topic, r.Partition, r.Offset})
 	}
 	_, err := fmt.Fprintf(a.stdout, "%d\t%d\n", r.Partition, r.Offset)
 	return err
@@ -526,9 +520,6 @@ func (a *app) endInput(ended <-chan struct{}) {
 	}
 	<-ended
 }
-
-// diagnosisTimeout bounds the search for the cause of a stall.
-const diagnosisTimeout = 2 * time.Second
 
 // stallError is returned when the brokers stop acknowledging records. kgo would retry some errors
 // forever.
@@ -582,29 +573,4 @@ func (p *production) awaitStall(ctx context.Context, limit time.Duration) error 
 			return &stallError{p.topic, limit}
 		}
 	}
-}
-
-// withFullDisks adds to err the nearly full disks that the brokers report for a topic's replicas.
-// kgo does not pass on the message of an error that it retries.
-func withFullDisks(ctx context.Context, client *kgo.Client, topic string, partitions int, err error) error {
-	ctx, cancel := context.WithTimeout(ctx, diagnosisTimeout)
-	defer cancel()
-	req := kmsg.NewPtrDescribeLogDirsRequest()
-	req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: topic}}
-	for n := range int32(partitions) {
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, n)
-	}
-	for _, shard := range client.RequestSharded(ctx, req) {
-		resp, ok := shard.Resp.(*kmsg.DescribeLogDirsResponse)
-		if !ok || shard.Err != nil {
-			continue
-		}
-		for _, d := range resp.Dirs {
-			if d.TotalBytes > 0 && d.UsableBytes >= 0 && d.UsableBytes < min(d.TotalBytes/8, 1<<30) {
-				err = fmt.Errorf("%w; the disk of broker %d is nearly full: %q has %d of %d bytes free",
-					err, shard.Meta.NodeID, d.Dir, d.UsableBytes, d.TotalBytes)
-			}
-		}
-	}
-	return err
 }

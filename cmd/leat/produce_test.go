@@ -129,6 +129,38 @@ func readRecords(t *testing.T, c produceConfig, stdin string) (records []string,
 	}
 }
 
+func TestProduceBlankLines(t *testing.T) {
+	t.Parallel()
+	plain, keyed := produceConfig{input: "lines"}, produceConfig{input: "lines", keySeparator: ":"}
+	nulls, utf16 := produceConfig{input: "lines", emptyNull: true}, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM)
+	for name, tt := range map[string]struct {
+		config               produceConfig
+		stdin, want, warning string
+	}{
+		"last":                    {plain, "a\n\n", "=a", ""},
+		"several":                 {plain, "a\n\n \t\n\n ", "=a", ""},
+		"only":                    {plain, "\n", "", ""},
+		"CRLF":                    {plain, "a\r\n\r\n", "=a", ""},
+		"UTF-16":                  {plain, encoded(t, utf16, "a\r\n\r\n"), "=a", ""},
+		"byte-order mark":         {plain, "a\n\ufeff\n", "=a", ""},
+		"between records":         {plain, "a\n\n \nb\n\n", "=a|=|= |=b", "line 2 of the input is blank, and was stored as a record"},
+		"keys":                    {keyed, "\na:1\n\nb:\n \n", "a=1|b=", ""},
+		"empty spreadsheet row":   {produceConfig{input: "lines", keySeparator: `\t`}, "a\t1\n\t\n", "a=1", ""},
+		"JSON":                    {produceConfig{input: "json"}, `{"value":"a"}` + "\n\n \n", "=a", ""},
+		"after the delimiter":     {produceConfig{input: "lines", delimiter: ";", hasDelimiter: true}, "a;b;\n", "=a|=b", ""},
+		"binary":                  {produceConfig{input: "lines", encoding: encodingBinary}, "a\n\t\n\n", "=a|=\t", ""},
+		"no tombstone at the end": {nulls, "a\n\n", "=a", ""},
+		"a tombstone alone":       {nulls, "\n", "=", ""},
+	} {
+		records, warning, err := readRecords(t, tt.config, tt.stdin)
+		require.NoError(t, err, name)
+		require.Equal(t, tt.want, strings.Join(records, "|"), name)
+		require.Equal(t, tt.warning, warning, name)
+	}
+	_, _, err := readRecords(t, keyed, "a:1\n\nb\n")
+	require.ErrorContains(t, err, "line 3 of the input has no key separator")
+}
+
 func TestProduceMarkInsideRecord(t *testing.T) {
 	t.Parallel()
 	lines, json := produceConfig{input: "lines", keySeparator: ","}, produceConfig{input: "json"}
@@ -380,7 +412,7 @@ func TestProduceNamesFullDisk(t *testing.T) {
 	disk.Occupy()
 	require.Eventually(t, func() bool { return l.Metrics().Storage.DiskFull }, time.Minute, 10*time.Millisecond)
 
-	require.Contains(t, stalledProduce(t, ln.Addr().String(), "is nearly full", "v\n"), `"/volume"`)
+	require.Contains(t, stalledProduce(t, ln.Addr().String(), "disk full", "v\n"), "/volume")
 }
 
 // Ctrl-C also ends the writer of a pipe, and the end of the input can arrive before the signal.

@@ -108,7 +108,7 @@ func TestFindClusterWithFaultyResponses(t *testing.T) {
 	t.Parallel()
 	g := oneNode(t)
 	find := func(p *kafkatest.Proxy) (c serveConfig, err error) {
-		a := &app{client: connection{brokers: []string{p.Addr()}, timeout: defaultTimeout}}
+		a := &app{client: connection{brokers: []string{p.Addr()}, timeout: defaultTimeout}, waits: newWaitReporter()}
 		c.cluster.nodeID = 2
 		return c, a.findCluster(testContext(t), &c)
 	}

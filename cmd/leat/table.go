@@ -156,7 +156,7 @@ func (a *app) tableGetCommand() *cobra.Command {
 	}
 	flags.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		a.running = true // runE would drop a key that equals the table's name
+		a.begin(cmd) // runE would drop a key that equals the table's name
 		return a.tableGet(cmd.Context(), args[0], args[1], &flags)
 	}
 	return cmd

@@ -6,14 +6,12 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -69,7 +67,7 @@ func (a *app) unreachable(ctx context.Context, err error) error {
 		// The text of err is kgo's guess at the cause, so the last verb wraps it without printing it.
 		return hintf(fmt.Errorf("cannot reach a broker at %s%.0w", strings.Join(causes, "; at "), err), "%s", strings.Join(hints, ". "))
 	}
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+	if isClosedByPeer(err) {
 		return hintf(wrapped, "the broker closed the connection: it may require SASL (--user) or a client certificate (--tls-cert), "+
 			"be at its limit of connections, or not be a Kafka listener")
 	}
@@ -115,8 +113,7 @@ func (c *connection) diagnose(ctx context.Context) (causes, hints []string) {
 // dialTracker is a client hook that records the brokers whose advertised addresses cannot be reached. kgo retries them
 // without a word: a command would report only its timeout, and one without a timeout would wait in silence.
 type dialTracker struct {
-	stderr   io.Writer     // gets a warning for each outage; nil for none
-	patience time.Duration // how long an outage lasts before that
+	waits *waitReporter // gets a warning for each outage; nil for none
 
 	mu      sync.Mutex
 	outages map[int32]*outage // of the brokers whose last dial has failed
@@ -125,7 +122,7 @@ type dialTracker struct {
 type outage struct {
 	broker string // the id and the address
 	since  time.Time
-	warned bool
+	err    error // the warning
 }
 
 const outageAdvice = "this machine cannot connect to %s: start the broker or wait until it has started, or else correct the address " +
@@ -141,17 +138,17 @@ func (d *dialTracker) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration
 	defer d.mu.Unlock()
 	o := d.outages[broker.NodeID]
 	switch {
-	case conn != nil:
+	case conn != nil, isClosedByPeer(err):
 		delete(d.outages, broker.NodeID)
 	case o == nil:
 		if d.outages == nil {
 			d.outages = make(map[int32]*outage)
 		}
 		addr := net.JoinHostPort(broker.Host, strconv.Itoa(int(broker.Port)))
-		d.outages[broker.NodeID] = &outage{broker: fmt.Sprintf("broker %d at %s", broker.NodeID, printable(addr)), since: time.Now()}
-	case d.stderr != nil && !o.warned && time.Since(o.since) > d.patience:
-		o.warned = true
-		fmt.Fprintf(d.stderr, "warning: "+outageAdvice+"\n", o.broker)
+		name := fmt.Sprintf("broker %d at %s", broker.NodeID, printable(addr))
+		d.outages[broker.NodeID] = &outage{broker: name, since: time.Now(), err: fmt.Errorf(outageAdvice, name)}
+	case d.waits != nil && time.Since(o.since) >= faultMax:
+		d.waits.warn(o.err, o.err)
 	}
 }
 
