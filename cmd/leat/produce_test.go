@@ -329,7 +329,7 @@ func TestInterruptedProduceCountsRecords(t *testing.T) {
 				began := time.Now()
 				require.Equal(t, exitFailed, a.run(ctx, strings.Fields("produce t --create --brokers "+addr+" "+tc.flags)))
 				require.Less(t, time.Since(began), defaultTimeout+2*time.Second)
-				require.Regexp(t, "^leat produce: "+tc.want, stderr.String())
+				require.Regexp(t, "^(warning: still waiting: .*\nhint: .*\n)?leat produce: "+tc.want, stderr.String())
 			})
 		})
 	}

@@ -249,6 +249,9 @@ func TestTableQuota(t *testing.T) {
 		get := run("table", "get", "accounts", "a")
 		require.Equal(t, exitFailed, get.status, "a new connection does not escape the quota")
 		require.Contains(t, get.stderr, "THROTTLING_QUOTA_EXCEEDED")
-		require.Equal(t, result{exitOK, value + "\n", ""}, run("table", "get", "accounts", "a", "--timeout", "5m"))
+		get = run("table", "get", "accounts", "a", "--timeout", "5m")
+		require.Zero(t, get.status)
+		require.Equal(t, value+"\n", get.stdout)
+		require.Regexp(t, "^warning: still waiting: .* exceeded its quota", get.stderr)
 	})
 }
