@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -140,7 +141,11 @@ func (w *lineWriter) text(b []byte) {
 		}
 		w.piece.Reset()
 		_ = w.enc.Encode(string(b[:n])) // encoding a string to a bytes.Buffer cannot fail
-		w.raw(Escape(string(w.piece.Bytes()[1:w.piece.Len()-len("\"\n")]), ""))
+		encoded := w.piece.Bytes()[1 : w.piece.Len()-len("\"\n")]
+		if slices.Max(encoded) > '~' { // the encoder has escaped the controls below that
+			encoded = []byte(Escape(string(encoded), ""))
+		}
+		_, _ = w.out.Write(encoded)
 		b = b[n:]
 	}
 	w.raw(`"`)
