@@ -2,6 +2,7 @@ package topic
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,7 +16,7 @@ import (
 
 // The program opens its topics on every node at every stage of the conversion.
 func TestConversionToClusterRaisesNoAlert(t *testing.T) {
-	for name, factor := range map[string]int{"default factor": 0, "configured factor": 3} {
+	for name, tc := range map[string]struct{ seeds, factor int }{"three seeds": {3, 0}, "joins": {1, 0}, "joins with a configured factor": {1, 3}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx := t.Context()
@@ -24,7 +25,7 @@ func TestConversionToClusterRaisesNoAlert(t *testing.T) {
 					require.NoError(t, fixture.OnlyError(leat.OpenTable(ctx, l, "rows", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})))
 				}
 				var logged fixture.LogBuffer
-				c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+				c := leattest.NewCluster(t, tc.seeds, leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
 					if node == 1 {
 						alone := *cfg
 						alone.Cluster = nil
@@ -33,18 +34,23 @@ func TestConversionToClusterRaisesNoAlert(t *testing.T) {
 						declare(l)
 						require.NoError(t, l.Close())
 					}
-					cfg.Cluster = &leat.ClusterConfig{ReplicationFactor: factor, ShardsPerFactor: 2}
+					cfg.Cluster = &leat.ClusterConfig{ReplicationFactor: tc.factor, ShardsPerFactor: 2}
 					cfg.Logger = slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelWarn}))
 				}))
 				for range 200 {
-					for node := 1; node <= 3; node++ {
+					for node := 1; node <= c.Len(); node++ {
 						declare(c.Node(node))
 						require.Empty(t, c.Node(node).Alerts(), "node %d", node)
+					}
+					if c.Len() < 3 {
+						c.AddNode()
 					}
 					time.Sleep(50 * time.Millisecond)
 				}
 				require.Equal(t, 3, fixture.Topic(t, c.Node(1), "events").Config().ReplicationFactor)
-				require.Empty(t, logged.String())
+				for line := range strings.Lines(logged.String()) {
+					require.Contains(t, line, "the seeds name no other node", "only the seeds of a node that began alone need a change")
+				}
 			})
 		})
 	}
