@@ -182,7 +182,7 @@ func (r IndexRange[K, V, I]) Page(ctx context.Context, n int) ([]IndexRow[K, V],
 }
 
 // ScanTx iterates over the rows of the range as a transaction sees them when the iteration starts, including its writes so far. It first yields
-// a [*DecodeError] for each row of the table that cannot be indexed, and the loop may continue after those. If it stops
+// a [*DecodeError] for each of up to 100 rows that cannot be indexed, and the loop may continue after those. If it stops
 // there, the transaction fails. Any other error ends the iteration.
 //
 // The transaction then depends on the whole table, so no row can enter the range before it commits. After a write to any row,

@@ -32,7 +32,7 @@ func (r Range) Page(ctx context.Context, n int) ([]Match, error) {
 		if err != nil {
 			return nil, err
 		}
-		q := query{ctx: ctx, index: r.index, selected: selected, rows: rows, newest: rows.Newest, limit: min(n, proposalsMax), mayScan: attempt == snapshotsMax}
+		q := query{ctx: ctx, index: r.index, selected: selected, rows: rows, newest: rows.Newest, limit: min(n, proposalsMax), mayScan: attempt == snapshotsMax, invalidLeft: 1}
 		p := page{order: selected}
 		err = func() (err error) {
 			defer func() { err = cmp.Or(err, rows.Close()) }() // also if a codec panics

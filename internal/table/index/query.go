@@ -38,17 +38,20 @@ type query struct {
 	newest   []base.Offset // the snapshot's last offset in each partition
 	limit    int           // how many entries to take from the index at first
 	mayScan  bool          // otherwise the query fails with errNoHistory
+	// invalidLeft is how many more rows that cannot be indexed the query reports. A table can consist of such rows.
+	invalidLeft int
 
 	extra   []string // proposals that do not come from the follower
 	scanned bool     // extra has all entries of the snapshot that the query needs
 	packer  packer
 }
 
-// proposals yields the entries of the rows that cannot be indexed, and then those in the selected span, in its order. They
-// include all that the snapshot has. An error ends the iteration.
+// proposals yields the entries of the rows that cannot be indexed, while invalidLeft is positive. It then yields those in the
+// selected span, in its order, which include all that the snapshot has. An error ends the iteration.
 func (q *query) proposals() iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		for _, rest := range []span{q.index.invalid(), q.selected} {
+	spans:
+		for i, rest := range []span{q.index.invalid(), q.selected} {
 			for limit := q.limit; !rest.isEmpty(); limit = min(4*limit, proposalsMax) {
 				var entries []string
 				var err error
@@ -60,6 +63,9 @@ func (q *query) proposals() iter.Seq2[string, error] {
 				for _, entry := range entries {
 					if !yield(entry, nil) {
 						return
+					}
+					if i == 0 && q.invalidLeft <= 0 {
+						continue spans
 					}
 				}
 			}
@@ -148,6 +154,9 @@ func (q *query) read(entry string) (p proposedRow, err error) {
 	}
 	p.record = record
 	p.row, p.packed, p.invalid = q.evaluate(record)
+	if p.invalid != nil {
+		q.invalidLeft--
+	}
 	return p, nil
 }
 

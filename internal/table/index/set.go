@@ -125,6 +125,26 @@ func (s *Set) Metrics() (m Metrics) {
 	return m
 }
 
+// Alerts names the indexes that have found a row which cannot be indexed, as of their table's last query.
+func (s *Set) Alerts() (alerts []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, f := range s.followers {
+		f.mu.RLock()
+		if f.state != nil && f.table.Topic.Err() == nil {
+			for _, x := range f.state.indexes {
+				for range f.state.entries[x.number].within(x.invalid()) {
+					alerts = append(alerts, fmt.Sprintf("index %q of table %q has rows that it cannot decode, so its queries return a DecodeError; "+
+						"correct the codec or the index's function, or replace those rows", x.name, f.table.Topic.Name))
+					break
+				}
+			}
+		}
+		f.mu.RUnlock()
+	}
+	return alerts
+}
+
 // Sync builds the index, or brings it up to date.
 func (x *Index) Sync(ctx context.Context) error {
 	if x.err != nil {

@@ -6,7 +6,10 @@ import (
 	"github.com/leatlog/leat/internal/tx/update"
 )
 
-// Scan yields the matches that a transaction sees. It first yields the error of each row that cannot be indexed, and
+// invalidMax limits the rows that Scan reports because they cannot be indexed.
+const invalidMax = 100
+
+// Scan yields the matches that a transaction sees. It first yields the errors of rows that cannot be indexed, and
 // continues after those. Any other error ends the iteration.
 func (r Range) Scan(tx *update.Tx) iter.Seq2[Match, error] {
 	return func(yield func(Match, error) bool) {
@@ -26,7 +29,7 @@ func (r Range) scan(tx *update.Tx, yield func(Match, error) bool) error {
 		return err
 	}
 	const limit = 32 // many loops end after a few rows
-	q := query{ctx: tx.Context(), index: r.index, selected: selected, rows: rows, newest: rows.Newest, limit: limit, mayScan: true}
+	q := query{ctx: tx.Context(), index: r.index, selected: selected, rows: rows, newest: rows.Newest, limit: limit, mayScan: true, invalidLeft: invalidMax}
 	for own, err := range rows.Written() {
 		if err != nil {
 			return err

@@ -1,11 +1,13 @@
 package index
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -311,5 +313,47 @@ func TestProcessWaitsForAnUndecodableRow(t *testing.T) {
 			return nil
 		}, leat.StartAt(leat.Earliest), leat.WithRetry(leat.RetryConfig{MaxAttempts: 2}), leat.WithDeadLetters(""))
 		require.True(t, succeeded, "the record was given up: %v", err)
+	})
+}
+
+func TestUndecodableRowsRaiseAnAlertAtBoundedCost(t *testing.T) {
+	everywhere(t, func(t *testing.T, logs [3]*leat.Log) {
+		ctx, theirs := t.Context(), openDocs(t, logs[0], 1)
+		putMany(t, logs[0], theirs, "k", 300, tagged("a"))
+		var decoded atomic.Int64
+		strict := leat.NewCodec(leat.JSONCodec[doc]().Encode, func(b []byte) (d doc, err error) {
+			decoded.Add(1)
+			if bytes.Contains(b, []byte(`"a"`)) {
+				return d, errors.New("old format")
+			}
+			return d, json.Unmarshal(b, &d)
+		})
+		l := logs[2]
+		ours, err := leat.OpenTable(ctx, l, "docs", leat.StringCodec(), strict, leat.TopicConfig{RowTTL: time.Hour, DeleteRetention: leat.AtOnce})
+		require.NoError(t, err)
+		require.NoError(t, ours.Put(ctx, "valid", tagged("b")))
+		x := leat.NewIndex(ours, "strict", leat.StringCodec(), tagsOf)
+		require.NoError(t, x.Sync(ctx))
+		const alert = `index "strict" of table "docs" has rows that it cannot decode`
+		require.Contains(t, strings.Join(l.Alerts(), "\n"), alert)
+
+		decoded.Store(0)
+		rows, err := x.All().Page(ctx, 10)
+		require.ErrorAs(t, err, new(*leat.DecodeError))
+		require.Len(t, rows, 1)
+		require.EqualValues(t, 2, decoded.Load())
+		require.NoError(t, l.View(ctx, func(tx *leat.Tx) error {
+			var last string
+			yielded := 0
+			for row := range x.All().ScanTx(tx) {
+				last, yielded = row.Key, yielded+1
+			}
+			require.Equal(t, []any{"valid", 101}, []any{last, yielded})
+			return nil
+		}))
+
+		putMany(t, logs[0], theirs, "k", 300, tagged("b"))
+		require.NoError(t, x.Sync(ctx))
+		require.NotContains(t, strings.Join(l.Alerts(), "\n"), alert)
 	})
 }
