@@ -15,14 +15,20 @@ var errAcked = errors.New("leatwatermill: message acked")
 // A message's context limits the handler, and middleware can cancel it before the output is stored:
 // Timeout leaves a canceled context in the message, and InstantAck's ack can cancel it at any
 // moment. A write that failed for either reason would fail on every redelivery too, or lose the
-// output. So a context that is already done is replaced by the delivery's context, and an ack never
-// cancels a write.
+// output. So a context that is already done is ignored, and an ack never cancels a write. Nor does
+// the end of a subscription, until its grace period is over.
 func write(m *message.Message, fn func(ctx context.Context) error) error {
 	bound := m.Context()
 	ctx, cancel := context.WithCancel(context.WithoutCancel(bound))
 	defer cancel()
-	if d := deliveryOf(bound); d != nil && bound.Err() != nil {
-		bound = d.ctx
+	cancelFor := func(ended context.Context) {
+		if !isAcked(m, ended) && errors.Is(ended.Err(), context.Canceled) {
+			cancel()
+		}
+	}
+	d := deliveryOf(bound)
+	if d != nil && d.held.Err() == nil {
+		defer context.AfterFunc(d.held, func() { cancelFor(d.held) })()
 	}
 	if bound.Err() == nil {
 		if deadline, ok := bound.Deadline(); ok {
@@ -31,14 +37,20 @@ func write(m *message.Message, fn func(ctx context.Context) error) error {
 			defer stop()
 		}
 		defer context.AfterFunc(bound, func() {
-			select {
-			case <-m.Acked(): // subscribers of other Pub/Subs do not set a cause
-			default:
-				if errors.Is(bound.Err(), context.Canceled) && !errors.Is(context.Cause(bound), errAcked) {
-					cancel()
-				}
+			if d == nil || d.ctx.Err() == nil {
+				cancelFor(bound)
 			}
 		})()
 	}
 	return fn(ctx)
+}
+
+// isAcked reports whether m is acked, or ctx has ended with the ack of the message that m derives from.
+func isAcked(m *message.Message, ctx context.Context) bool {
+	select {
+	case <-m.Acked(): // subscribers of other Pub/Subs do not set a cause
+		return true
+	default:
+		return errors.Is(context.Cause(ctx), errAcked)
+	}
 }

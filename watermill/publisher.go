@@ -41,14 +41,19 @@ func NewPublisher(log *leat.Log, cfg PublisherConfig) (*Publisher, error) {
 // Publish stores the messages in order and blocks until they are durable. The topic must exist,
 // unless the Log has AutoCreateTopics set. In a compacted topic, a nil payload is a tombstone.
 //
-// If the first message's context is canceled during the call, other than by an ack, Publish returns
-// the context's error, and the messages may still be stored. A context that was done before the
-// call is ignored, because Watermill's Timeout middleware leaves one in every message; the
-// producer's delivery timeout still applies. After any error, some of the messages may have been
-// stored.
+// If the first message's context is canceled during the call, other than by an ack or the end of
+// its subscription, Publish returns the context's error. A context that was done before the call is
+// ignored, because Watermill's Timeout middleware leaves one in every message; the producer's
+// delivery timeout still applies. After any error, some of the messages may have been stored.
+//
+// Publish rejects a message from Watermill's PoisonQueue middleware if its handler has failed during
+// a shutdown, a rebalance or a restart of the Log's server. The message is then redelivered.
 func (p *Publisher) Publish(topic string, messages ...*message.Message) error {
 	if len(messages) == 0 {
 		return nil
+	}
+	if isPoisonedUnfairly(messages[0]) {
+		return errInterrupted
 	}
 	records, err := p.records(topic, messages)
 	if err != nil {
@@ -119,7 +124,7 @@ func (p *Publisher) Transactional(next message.HandlerFunc) message.HandlerFunc 
 		}
 		err = write(m, func(ctx context.Context) error {
 			// After a nack or the loss of the partition, the record is delivered again.
-			if err := context.Cause(from.ctx); err != nil && !errors.Is(err, errAcked) {
+			if err := context.Cause(from.held); err != nil && !errors.Is(err, errAcked) {
 				return err
 			}
 			return p.log.Update(ctx, func(tx *leat.Tx) error {
@@ -129,6 +134,7 @@ func (p *Publisher) Transactional(next message.HandlerFunc) message.HandlerFunc 
 				return tx.Mark(from.member, from.record)
 			})
 		})
+		from.refused.Store(errors.Is(err, leat.ErrNotAssigned) || errors.Is(err, leat.ErrMemberLost))
 		if err != nil {
 			return nil, fmt.Errorf("leatwatermill: storing the output of %s/%d@%d: %w", from.record.Topic, from.record.Partition, from.record.Offset, err)
 		}

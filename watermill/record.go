@@ -48,10 +48,14 @@ func newMessage(r *leat.Record) *message.Message {
 
 // delivery is the per-delivery state stored in a message's context.
 type delivery struct {
-	ctx    context.Context // the message's original context, before any middleware
-	record leat.Record
-	member *leat.ConsumerGroup // nil without a group
-	stored atomic.Bool         // Transactional has committed the ack and the handler's output
+	ctx context.Context // the message's original context, before any middleware
+	// held is canceled when the message is acked or nacked, or its ack no longer counts. Unlike ctx, it lasts
+	// through the grace period of a subscription that is ending.
+	held    context.Context
+	refused atomic.Bool // Transactional has failed because the member has lost the partition
+	record  leat.Record
+	member  *leat.ConsumerGroup // nil without a group
+	stored  atomic.Bool         // Transactional has committed the ack and the handler's output
 }
 
 type deliveryKey struct{}

@@ -193,7 +193,9 @@ func (s *subscription) deliver(l *lane, r *leat.Record) (acked, again bool) {
 	d := &delivery{record: *r, member: s.member}
 	ctx, cancel := context.WithCancelCause(context.WithValue(s.ctx, deliveryKey{}, d))
 	defer cancel(nil)
-	d.ctx = ctx
+	held, release := context.WithCancelCause(l.lost)
+	defer release(nil)
+	d.ctx, d.held = ctx, held
 	m := newMessage(r)
 	m.SetContext(ctx)
 	if l.ending.Err() != nil { // check first, because select chooses randomly among ready cases
@@ -206,6 +208,7 @@ func (s *subscription) deliver(l *lane, r *leat.Record) (acked, again bool) {
 	}
 	select {
 	case <-m.Acked():
+		release(errAcked)
 		cancel(errAcked)
 		if s.member != nil {
 			s.member.Mark(*r)
