@@ -158,7 +158,9 @@ func (r *rows) Rows(in engine.Partition, keys store.KeyRange) iter.Seq2[store.Ro
 	return func(yield func(store.Row, error) bool) {
 		if v, stored := r.viewFor(p); v != nil {
 			for row, err := range v.Rows(stored, keys) {
-				if err != nil && core.IsReplicaUnavailable(err) {
+				if errors.Is(err, store.ErrPartitionDropped) && !p.Topic.Deleted() { // as a cause, it would mean a deleted topic
+					err = &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "was moved off this node during the read: read again"}
+				} else if err != nil && core.IsReplicaUnavailable(err) {
 					err = &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "was rebuilt on this node during the read: read again", Err: err}
 				}
 				if !yield(row, err) || err != nil {
