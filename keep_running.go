@@ -2,7 +2,6 @@ package leat
 
 import (
 	"context"
-	"errors"
 
 	"github.com/leatlog/leat/internal/engine/restart"
 	"github.com/leatlog/leat/internal/queue/worker"
@@ -29,7 +28,7 @@ func (l *Log) KeepRunning(ctx context.Context, run func() error) error {
 	}
 	isTemporary := func(err error) bool {
 		// A full disk can also fail the storage, and the error then matches both.
-		return (l.updates.IsOutage(err) || errors.Is(err, ErrNoQuorum)) && !worker.IsPermanent(err)
+		return l.updates.IsOutage(err) && !worker.IsPermanent(err)
 	}
 	return restart.Run(ctx, restart.Options{Stopping: l.calls.Stopping(), Clock: l.cfg.Clock, Logger: l.cfg.Logger, IsTemporary: isTemporary}, run)
 }

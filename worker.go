@@ -19,7 +19,8 @@ import (
 //
 // If fn returns nil, the job is acknowledged. An error or a panic retries the job after a backoff. After the
 // last attempt, the job becomes a dead letter; see [Log.Redrive].
-// [RetryAfter], [Snooze] and [Reject] choose another outcome.
+// [RetryAfter], [Snooze] and [Reject] choose another outcome. An error that [Log.KeepRunning] considers temporary,
+// such as [ErrUnavailable], costs no attempt.
 //
 // A job can run twice, for example after a crash. Use [Tx.Ack] for writes that must happen exactly once.
 //

@@ -24,6 +24,8 @@ const (
 	// diskFullDelay is how long a job and its goroutine wait after a full disk has failed the call. Even the
 	// outcomes of a backlog that fails at full speed would take the space that recovery needs.
 	diskFullDelay = 10 * time.Second
+	// outageDelay is how long a job waits after the Log has failed its call.
+	outageDelay = time.Second
 )
 
 var (
@@ -162,9 +164,24 @@ func (w *Worker) outcomeOf(j *Job, err, cause error) queue.Ack {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.reportLocked(&w.failures, j, outcome.Error)
-		return queue.Ack{Type: queue.Return, DelayMillis: time.Second.Milliseconds()}
+		return queue.Ack{Type: queue.Return, DelayMillis: outageDelay.Milliseconds()}
+	case w.isOutage(outcome, err):
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return w.excuseLocked(j, outcome)
 	}
 	return outcome
+}
+
+// isOutage reports whether a job has failed because the Log was unavailable, as while its server restarts.
+func (w *Worker) isOutage(outcome queue.Ack, err error) bool {
+	return outcome.Type != queue.Accept && outcome.Type != queue.Return && w.set.o.Updates.IsOutage(err) && !errors.Is(err, store.ErrDiskFull)
+}
+
+// excuseLocked reports a failure that is due to an outage, and returns an outcome that costs no attempt.
+func (w *Worker) excuseLocked(j *Job, failure queue.Ack) queue.Ack {
+	w.reportLocked(&w.failures, j, failure.Error)
+	return queue.Ack{Type: queue.Return, DelayMillis: max(failure.DelayMillis, outageDelay.Milliseconds())}
 }
 
 // isDueToShutdown reports whether a call has failed because the program is stopping. Before the call's own

@@ -225,7 +225,11 @@ func (w *Worker) Finish(ctx context.Context, outcome error, n int, job func(i in
 	default:
 	}
 	for i := range n {
-		if j := job(i); !w.finishLocked(j, ack, call) {
+		j, ack := job(i), ack
+		if w.isOutage(ack, outcome) {
+			ack = w.excuseLocked(j, ack)
+		}
+		if !w.finishLocked(j, ack, call) {
 			call.report(lockLost(j))
 		}
 	}
