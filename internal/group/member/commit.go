@@ -232,13 +232,19 @@ func (m *Member) dirty(tps []base.TopicPartition) []coordinator.OffsetCommit {
 
 // commitInBackground implements WithAutoCommit.
 func (m *Member) commitInBackground() {
-	if err := m.lockRequests(m.ctx); err != nil {
+	if m.opts.IdleCommits {
+		select {
+		case m.requestLock <- struct{}{}:
+		default:
+			return
+		}
+	} else if err := m.lockRequests(m.ctx); err != nil {
 		return // closing; Close commits
 	}
 	defer m.unlockRequests()
 	ctx, cancel := context.WithTimeout(m.backgroundLimits())
 	defer cancel()
-	if err := m.sendCommit(ctx, m.dirty(nil)); err != nil && m.ctx.Err() == nil && !errors.Is(err, ErrLost) {
+	if err := m.sendCommit(ctx, m.dirty(nil)); err != nil && m.ctx.Err() == nil && !errors.Is(err, ErrLost) && !m.opts.IdleCommits {
 		m.report(err)
 	}
 }

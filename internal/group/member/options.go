@@ -59,6 +59,9 @@ type Options struct {
 	RebalanceTimeout time.Duration // 0: derived from MaxPollInterval
 	MaxPollInterval  time.Duration
 	AutoCommit       time.Duration // disabled if not positive
+	// IdleCommits makes AutoCommit yield to other requests, and keep its errors from polls. It is for a program that
+	// commits with CommitWith, which leaves only the offsets without a record to AutoCommit.
+	IdleCommits bool
 	// ToleratedTimeouts is how many consecutive heartbeats may time out before a poll returns an error.
 	ToleratedTimeouts int
 }

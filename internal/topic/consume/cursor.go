@@ -63,6 +63,12 @@ func (p *Cursor) Past(next base.Offset) base.Offset {
 	return next
 }
 
+// seek moves the position for the program, which may want the records that a reset has skipped. The caller holds Consumer.mu.
+func (p *Cursor) seek(to base.Offset) {
+	p.empty.Store(nil)
+	p.position.Store(int64(to))
+}
+
 // noteEmpty records that [from, to) has no record to deliver. The caller holds Consumer.mu.
 func (p *Cursor) noteEmpty(from, to base.Offset) {
 	if from >= to {

@@ -194,6 +194,7 @@ func (c *Consumer) readLocked(p *Cursor, at base.Offset) (moved bool, err error)
 	if pc.fetch.Committed {
 		next = max(at, min(next, pc.fetch.LastStable))
 	}
+	p.noteEmpty(at, next)
 	p.position.CompareAndSwap(int64(at), int64(next))
 	return true, nil
 }
@@ -218,6 +219,7 @@ func (c *Consumer) failedLocked(p *Cursor, at base.Offset, err error) (moved boo
 				to = min(to, first)
 			}
 		}
+		p.noteEmpty(at, to)
 		p.position.CompareAndSwap(int64(at), int64(to))
 		c.env.Metrics.SkippedOffsets.Add(int64(max(0, to-at)))
 		c.env.Logger.Warn("consumer position reset", "topic", p.tp.Topic, "partition", p.tp.Partition,

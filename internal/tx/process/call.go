@@ -159,7 +159,7 @@ func (p *Call) Run() (err error) {
 // configure adapts the program's options for the member.
 func (p *Call) configure(o member.Options) member.Options {
 	onAssigned, onRevoked := o.OnAssigned, o.OnRevoked
-	o.AutoCommit = 0
+	o.AutoCommit, o.IdleCommits = member.DefaultOptions().AutoCommit, true
 	o.ToleratedTimeouts = 5 // an error ends Process, and a failover must not
 	if p.env.Member.Groups.Dialed() {
 		o.ToleratedTimeouts = math.MaxInt // nor must a slow connection, on which heartbeats wait behind records
