@@ -115,10 +115,16 @@ func nodeAlerts(s *snapshot) (out []alert) {
 }
 
 func groupAlerts(s *snapshot, samples []sample) (out []alert) {
-	var idle, slow int
+	var overtaken, idle, slow int
 	for _, g := range s.Groups {
 		switch {
 		case g.Lag <= 0, g.Mirror() != "":
+		case g.deleted > 0:
+			overtaken++
+			if overtaken <= alertsMax {
+				out = append(out, alert{true, fmt.Sprintf("Group %s has not read %s that the log no longer has.", g.Name, plural(g.deleted, "offset", "offsets")),
+					"Reset the group's offsets to continue, and raise the retention if the group needs more time.", link("group", "name", g.Name)})
+			}
 		case g.Idle():
 			idle++
 			if idle <= alertsMax {
@@ -133,7 +139,7 @@ func groupAlerts(s *snapshot, samples []sample) (out []alert) {
 			}
 		}
 	}
-	if more := max(idle-alertsMax, 0) + max(slow-alertsMax, 0); more > 0 {
+	if more := max(overtaken-alertsMax, 0) + max(idle-alertsMax, 0) + max(slow-alertsMax, 0); more > 0 {
 		out = append(out, alert{false, plural(more, "more group has", "more groups have") + " lag.", "See the Groups page.", link("groups")})
 	}
 	return out

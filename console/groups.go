@@ -147,7 +147,7 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 		if p := s.find(tp); p != nil {
 			l.End = p.End
 			if l.Committed >= 0 || g.Err == nil {
-				l.Lag = p.lag(max(l.Committed, 0))
+				l.Lag = s.lags.Of(g.unread(tp.Topic, p))
 			}
 		}
 		d.Lines = append(d.Lines, l)

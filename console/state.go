@@ -70,6 +70,7 @@ type snapshot struct {
 	hidden *wire.HiddenPartitions // nil if the brokers do not report it
 	topics map[string]*topic
 	groups map[string]*group
+	lags   admin.Lags
 	slow   time.Time     // when log start offsets and disk usage were fetched
 	asked  time.Time     // when it was fetched; At is later if nothing has changed since
 	took   time.Duration // how long fetching took
@@ -145,7 +146,7 @@ func (p *partition) Replicas() []int32 { return p.on.replicas }
 func (p *partition) ISR() []int32      { return p.on.inSync }
 
 // Records returns an upper bound on the number of records, or unknown.
-func (p *partition) Records() int64 { return p.lag(0) }
+func (p *partition) Records() int64 { return admin.Lag(0, p.Start, p.End) }
 
 // Behind reports whether the partition is under-replicated.
 func (p *partition) Behind() bool { return len(p.on.inSync) < len(p.on.replicas) }
@@ -157,6 +158,7 @@ type group struct {
 	Err               error    // why commits may be incomplete
 
 	commits    commits
+	deleted    int64 // the part of Lag that was deleted before the group read it
 	membersErr error // why Topics may lack assigned topics
 
 	mirrored map[base.TopicPartition]*mirrorStatus // nil unless a mirror has committed its status

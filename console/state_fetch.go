@@ -91,7 +91,7 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 	for _, t := range s.Topics {
 		t.addOffsets(starts, ends)
 	}
-	s.countLag()
+	s.countLag(whole, client)
 	s.Gaps = s.gaps()
 	s.took = time.Since(s.At)
 	return s, nil
@@ -413,47 +413,4 @@ func (s *snapshot) find(tp base.TopicPartition) *partition {
 		return nil
 	}
 	return t.Partitions[at]
-}
-
-// lag returns the number of offsets between from and the end, or unknown.
-func (p *partition) lag(from int64) int64 {
-	if p == nil {
-		return unknown
-	}
-	return admin.Lag(from, p.Start, p.End)
-}
-
-// lagIn returns the lag of a group in a topic, or unknown. A partition without a committed offset counts
-// from its log start. Offsets of a deleted topic do not count.
-func (s *snapshot) lagIn(g *group, topic string) (lag int64) {
-	t := s.topics[topic]
-	switch {
-	case g.Err != nil || t != nil && t.Err != nil:
-		return unknown
-	case t == nil:
-		return 0
-	}
-	if list := g.commits[topic]; len(list) > 0 && int(list[len(list)-1].partition) >= len(t.Partitions) {
-		return unknown // the metadata is older than the commit
-	}
-	for _, p := range t.Partitions {
-		at, _ := g.commits.of(base.TopicPartition{Topic: topic, Partition: p.Number})
-		lag = sum(lag, p.lag(at))
-	}
-	return lag
-}
-
-func (s *snapshot) countLag() {
-	for _, g := range s.Groups {
-		if g.Err != nil || g.membersErr != nil {
-			g.Lag = unknown
-		}
-		g.Topics = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(g.Topics, maps.Keys(g.commits)))))
-		for _, topic := range g.Topics {
-			g.Lag = sum(g.Lag, s.lagIn(g, topic))
-		}
-		if g.CheckpointsOf() != "" { // sorts last, and raises no alert
-			g.Lag = 0
-		}
-	}
 }

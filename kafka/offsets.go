@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // Special ListOffsets timestamps.
@@ -80,6 +81,9 @@ func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kms
 				onlyStable(one.at.Replica, timestamp, o)
 			}
 		}
+		if err == nil {
+			err = countRecords(one.at.Replica, &req.Topics[one.topic].Partitions[one.partition], req.IsolationLevel, o)
+		}
 		o.ErrorCode = int16(c.code(err))
 	}
 	return resp
@@ -133,6 +137,20 @@ func (c *conn) listOffset(ctx context.Context, r Replica, timestamp int64, epoch
 		return c.offsetForTime(ctx, r, timestamp, o)
 	}
 	return nil
+}
+
+// countRecords responds to wire.AskCount.
+func countRecords(r Replica, p *kmsg.ListOffsetsRequestTopicPartition, isolation int8, o *kmsg.ListOffsetsResponseTopicPartition) error {
+	from, to, asked := wire.AskedCount(p)
+	counter, ok := r.(recordCounter)
+	if !asked || !ok {
+		return nil
+	}
+	n, _, err := counter.CountRecords(base.Offset(from), base.Offset(to), isolation == isolationCommitted)
+	if err == nil {
+		wire.SetCount(o, n)
+	}
+	return err
 }
 
 // onlyStable adjusts a result for read_committed, where the log ends at the last stable offset.

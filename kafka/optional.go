@@ -12,6 +12,7 @@ type (
 	redriver      = optional.Redriver
 	queueOperator = optional.QueueOperator
 	rowReader     = optional.RowReader
+	recordCounter = optional.RecordCounter
 	tieredReplica = optional.TieredReplica
 	tieredTopic   = optional.TieredTopic
 )

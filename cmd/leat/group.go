@@ -42,6 +42,7 @@ type describedGroup struct {
 	Coordinator int32            `json:"coordinator"`
 	Lag         int64            `json:"lag"`         // sum over the partitions whose lag is known
 	LagUnknown  int              `json:"lag_unknown"` // number of partitions whose lag is unknown
+	LagDeleted  int64            `json:"lag_deleted"` // the part of the lag that was deleted before the group read it
 	Members     []admin.Member   `json:"members"`
 	Partitions  []groupPartition `json:"partitions"`
 }
@@ -156,17 +157,24 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 	}
 	topicErrs := findLeaders(ctx, client, leaders)
 	bounds := listBounds(ctx, client, leaders)
-	var unknown unknownOffsets
+	var unread []admin.Unread
 	for _, tp := range slices.SortedFunc(maps.Keys(leaders), base.TopicPartition.Compare) {
-		start, end, err := bounds.Of(tp)
-		p := groupPartition{Topic: tp.Topic, Partition: tp.Partition, Member: owners[tp], LogStart: knownOffset(start), End: knownOffset(end)}
-		o, ok := commits.Lookup(tp.Topic, tp.Partition)
-		if ok {
-			p.Committed = knownOffset(o.At)
+		u := admin.Unread{TopicPartition: tp, Leader: leaders[tp], Committed: -1}
+		u.Start, u.End, _ = bounds.Of(tp) // the next loop reports the error
+		if o, ok := commits.Lookup(tp.Topic, tp.Partition); ok {
+			u.Committed = o.At
 		}
+		unread = append(unread, u)
+	}
+	lags := admin.CountLags(ctx, client, unread)
+	var unknown unknownOffsets
+	for _, u := range unread {
+		tp := u.TopicPartition
+		start, end, err := bounds.Of(tp)
+		p := groupPartition{Topic: tp.Topic, Partition: tp.Partition, Member: owners[tp], Committed: knownOffset(u.Committed), LogStart: knownOffset(start), End: knownOffset(end)}
 		if err == nil {
-			p.Lag = new(admin.Lag(o.At, start, end))
-			g.Lag += *p.Lag
+			p.Lag = new(lags.Of(u))
+			g.Lag, g.LagDeleted = g.Lag+*p.Lag, g.LagDeleted+u.Deleted()
 		} else if g.LagUnknown++; !errors.Is(topicErrs[tp.Topic], kerr.UnknownTopicOrPartition) { // a deleted topic is no fault
 			unknown.add(cmp.Or(topicErrs[tp.Topic], err))
 		}
@@ -289,6 +297,9 @@ func (g *describedGroup) write(w io.Writer) {
 	}
 	if uncommitted > 0 {
 		fmt.Fprintf(w, "%d partitions have no committed offset; their lag counts from the log start\n", uncommitted)
+	}
+	if g.LagDeleted > 0 {
+		fmt.Fprintf(w, "%d offsets were deleted before the group read them; they count as lag until \"leat group reset\" or a consumer skips them\n", g.LagDeleted)
 	}
 	if len(g.Members) > 0 {
 		fmt.Fprintln(w)

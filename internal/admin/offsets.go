@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // Special ListOffsets timestamps.
@@ -33,6 +34,7 @@ type Listed struct {
 	At, Time int64 // At is -1 without an error if no record is at or after the requested time
 
 	partition, leader int32
+	count             *recordCount // what CountLags asks for, or nil
 }
 
 // Offset returns -1 both if the offset is unknown and if there is none; check Err to distinguish
@@ -103,6 +105,9 @@ func (o Offsets) add(req *kmsg.ListOffsetsRequest, result kmsg.Response, err err
 				if asked := req.Topics[0].Partitions[0].Timestamp; l.Err == nil && l.At < 0 && (asked == Latest || asked == Earliest) {
 					l.Err = kerr.OffsetNotAvailable
 				}
+				if l.count != nil {
+					l.count.records = wire.Count(p, l.count.records)
+				}
 			}
 		}
 	}
@@ -121,12 +126,17 @@ const listedAtOnce = 1000
 // gets an error at once, and one whose leader does not respond gets an error when ctx ends. Neither affects
 // the others.
 func ListOffsets(ctx context.Context, client *kgo.Client, leaders iter.Seq2[base.TopicPartition, int32], time int64, committed bool) Offsets {
-	out, brokers := make(Offsets), make(map[int32]bool)
+	out := newOffsets(leaders)
+	out.list(ctx, client, time, committed)
+	return out
+}
+
+// newOffsets returns the partitions to list, without results.
+func newOffsets(leaders iter.Seq2[base.TopicPartition, int32]) Offsets {
+	out := make(Offsets)
 	for tp, leader := range leaders {
 		l := Listed{Err: ErrNoResult, partition: tp.Partition, leader: leader}
-		if leader >= 0 {
-			brokers[leader] = true
-		} else if leader != anyLeader {
+		if leader < 0 && leader != anyLeader {
 			l.Err = kerr.LeaderNotAvailable
 		}
 		out[tp.Topic] = append(out[tp.Topic], l)
@@ -134,29 +144,41 @@ func ListOffsets(ctx context.Context, client *kgo.Client, leaders iter.Seq2[base
 	for _, list := range out {
 		slices.SortFunc(list, func(a, b Listed) int { return cmp.Compare(a.partition, b.partition) })
 	}
+	return out
+}
+
+// list sets the results.
+func (o Offsets) list(ctx context.Context, client *kgo.Client, time int64, committed bool) {
+	brokers := make(map[int32]bool)
+	for _, list := range o {
+		for _, l := range list {
+			if l.leader >= 0 {
+				brokers[l.leader] = true
+			}
+		}
+	}
 	// Query each leader directly, because kgo would first refresh its metadata.
-	var mu sync.Mutex // guards the results in out
+	var mu sync.Mutex // guards the results in o
 	var inFlight sync.WaitGroup
 	for leader := range brokers {
 		inFlight.Go(func() {
-			for req := range out.requests(time, committed, func(l *Listed) bool { return l.leader == leader }) {
+			for req := range o.requests(time, committed, func(l *Listed) bool { return l.leader == leader }) {
 				result, err := client.Broker(int(leader)).RetriableRequest(ctx, req)
 				mu.Lock()
-				out.add(req, result, err)
+				o.add(req, result, err)
 				mu.Unlock()
 			}
 		})
 	}
 	inFlight.Wait()
 	// kgo finds the leaders that the caller did not know, and those that have changed.
-	for req := range out.requests(time, committed, func(l *Listed) bool { return !l.final() && ctx.Err() == nil }) {
+	for req := range o.requests(time, committed, func(l *Listed) bool { return !l.final() && ctx.Err() == nil }) {
 		for _, shard := range client.RequestSharded(ctx, req) {
 			if part, ok := shard.Req.(*kmsg.ListOffsetsRequest); ok {
-				out.add(part, shard.Resp, shard.Err)
+				o.add(part, shard.Resp, shard.Err)
 			}
 		}
 	}
-	return out
 }
 
 // AtAnyLeader returns the argument of [ListOffsets] for partitions whose leaders the caller does not know.
@@ -198,6 +220,9 @@ func (o Offsets) requests(time int64, committed bool, wanted func(*Listed) bool)
 				}
 				rp := kmsg.NewListOffsetsRequestTopicPartition()
 				rp.Partition, rp.Timestamp = l.partition, time
+				if l.count != nil {
+					wire.AskCount(&rp, l.count.from, l.count.to)
+				}
 				rt.Partitions = append(rt.Partitions, rp)
 				partitions++
 				if partitions%listedAtOnce == 0 {
@@ -233,13 +258,4 @@ func (b Bounds) Of(tp base.TopicPartition) (start, end int64, err error) {
 		err = fmt.Errorf("topic %q partition %d: %w", tp.Topic, tp.Partition, err)
 	}
 	return first.Offset(), last.Offset(), err
-}
-
-// Lag returns the number of offsets in [start, end) that a group has not consumed, or -1 if start or end is
-// unknown. Without a committed offset, or with one that retention has deleted, it counts from start.
-func Lag(committed, start, end int64) int64 {
-	if start < 0 || end < 0 {
-		return -1
-	}
-	return max(end-max(committed, start), 0)
 }

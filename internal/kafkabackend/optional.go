@@ -16,5 +16,6 @@ var (
 	_ optional.QueueOperator                    = (*backend)(nil)
 
 	_ optional.RowReader     = engine.Replica{}
+	_ optional.RecordCounter = engine.Replica{}
 	_ optional.TieredReplica = engine.Replica{}
 )

@@ -225,6 +225,15 @@ func (p *partition) StableEnd(ctx context.Context) (base.Offset, error) {
 	return r.LastStable(), nil
 }
 
+func (p *partition) CountRecords(ctx context.Context, from, to base.Offset, committed bool) (int64, error) {
+	r, err := p.local(ctx)
+	if err != nil {
+		return 0, err
+	}
+	n, _, err := r.CountRecords(from, to, committed)
+	return n, err
+}
+
 func (p *partition) OffsetForTime(ctx context.Context, ms int64) (base.Offset, time.Time, error) {
 	r, err := p.local(ctx)
 	if err != nil {

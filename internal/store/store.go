@@ -62,6 +62,8 @@ type Store struct {
 	bulkShares  bulkShares
 	// rangeDeletions counts those in the mutable memtable; see limitRangeDeletions.
 	rangeDeletions atomic.Int64
+	// counting is held by countInBatch, so that monitoring keeps at most one batch decompressed.
+	counting sync.Mutex
 
 	direct *batchPool // for writeDirectly and Apply
 	format formatMark

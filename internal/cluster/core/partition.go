@@ -167,6 +167,27 @@ func (p *Partition) StableEnd(ctx context.Context) (end base.Offset, err error) 
 	return end, err
 }
 
+// CountRecords implements engine.Partition.
+func (p *Partition) CountRecords(ctx context.Context, from, to base.Offset, committed bool) (n int64, err error) {
+	if local := p.Complete(); local != nil && local.HighWatermark() >= to && !p.Bypassed() {
+		if n, _, err = local.CountRecords(from, to, committed); !IsReplicaUnavailable(err) {
+			return n, err
+		}
+	}
+	err = p.AskLeader(ctx, func() (err error) {
+		local := p.Here()
+		if local == nil {
+			return p.c.NotLeader(p.Shard)
+		}
+		n, _, err = local.CountRecords(from, to, committed)
+		return err
+	}, func(ctx context.Context, node base.NodeID) (err error) {
+		n, err = p.c.Peers.CountRecords(ctx, node, p.Ref(), from, to, committed)
+		return err
+	})
+	return n, err
+}
+
 // OffsetForTime implements engine.Partition.
 func (p *Partition) OffsetForTime(ctx context.Context, ms int64) (base.Offset, time.Time, error) {
 	if local := p.Current(ctx); local != nil {

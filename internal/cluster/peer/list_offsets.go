@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // Special timestamps for ListOffsets.
@@ -20,6 +21,8 @@ type ListOffsetsPartition struct {
 	// Timestamp is in Unix milliseconds, or is OffsetLatest or OffsetEarliest.
 	Timestamp   int64
 	LeaderEpoch base.LeaderEpoch // as in FetchPartition
+
+	from, to base.Offset // the range whose records to count, or an empty one
 }
 
 // LastStable requests the last stable offset from a partition's leader.
@@ -34,11 +37,26 @@ func (p *Pool) LastStable(ctx context.Context, id base.NodeID, tp PartitionRef) 
 	return got[0].Offset, nil
 }
 
+// CountRecords requests the number of records in [from, to) from a partition's leader.
+func (p *Pool) CountRecords(ctx context.Context, id base.NodeID, tp PartitionRef, from, to base.Offset, committed bool) (int64, error) {
+	var isolation int8
+	if committed {
+		isolation = 1
+	}
+	got, err := p.listOffsets(ctx, id, []ListOffsetsPartition{{PartitionRef: tp, Timestamp: OffsetLatest, LeaderEpoch: -1, from: from, to: to}}, isolation)
+	if err != nil {
+		return 0, err
+	}
+	return got[0].records, got[0].Err
+}
+
 // ListedOffset is the first record at or after a timestamp.
 type ListedOffset struct {
 	Offset    base.Offset // -1 if there is none
 	Timestamp int64       // of the record, in Unix milliseconds; -1 unless the lookup was by timestamp
 	Err       error       // an *Error
+
+	records int64 // in the requested range
 }
 
 // ListOffsets looks up offsets on the leader of the partitions. The results are in the order of
@@ -61,6 +79,9 @@ func (p *Pool) listOffsets(ctx context.Context, id base.NodeID, parts []ListOffs
 		for _, j := range index.topics[i].indexes {
 			o := kmsg.NewListOffsetsRequestTopicPartition()
 			o.Partition, o.Timestamp, o.CurrentLeaderEpoch = parts[j].Partition, parts[j].Timestamp, int32(parts[j].LeaderEpoch)
+			if parts[j].from < parts[j].to {
+				wire.AskCount(&o, int64(parts[j].from), int64(parts[j].to))
+			}
 			t.Partitions = append(t.Partitions, o)
 		}
 		req.Topics = append(req.Topics, t)
@@ -73,7 +94,8 @@ func (p *Pool) listOffsets(ctx context.Context, id base.NodeID, parts []ListOffs
 	for _, t := range resp.Topics {
 		for _, o := range t.Partitions {
 			if k := index.match(t.Topic, [16]byte{}, o.Partition, o.ErrorCode); k >= 0 {
-				out[k] = ListedOffset{Offset: base.Offset(o.Offset), Timestamp: o.Timestamp, Err: index.errs[k]}
+				out[k] = ListedOffset{Offset: base.Offset(o.Offset), Timestamp: o.Timestamp, Err: index.errs[k],
+					records: wire.Count(&o, int64(parts[k].to-parts[k].from))}
 			}
 		}
 	}

@@ -96,6 +96,14 @@ func (p *partition) StableEnd(ctx context.Context) (base.Offset, error) {
 	return end, err
 }
 
+func (p *partition) CountRecords(ctx context.Context, from, to base.Offset, committed bool) (int64, error) {
+	n, err := callAt(ctx, p, protocol.CountRecords, protocol.CountRequest{From: from, To: to, Committed: committed})
+	if errors.Is(err, errors.ErrUnsupported) { // an older server
+		return int64(to - from), nil
+	}
+	return n, err
+}
+
 func (p *partition) OffsetForTime(ctx context.Context, ms int64) (base.Offset, time.Time, error) {
 	r, err := callAt(ctx, p, protocol.OffsetForTime, ms)
 	return r.Offset, r.Time, err

@@ -234,3 +234,9 @@ type (
 	// QueueTopic names a topic of a queue.
 	QueueTopic struct{ Group, Topic string }
 )
+
+// CountRequest has the arguments of engine.Partition.CountRecords.
+type CountRequest struct {
+	From, To  base.Offset
+	Committed bool
+}

@@ -86,6 +86,8 @@ const (
 	Fetch    Op[FetchRequest, []Fetched] = 29 | Polling
 	// Verify reports whether a partition has lost records that the client has seen in an earlier session.
 	Verify Op[At[History], bool] = 19 | Repeatable | Urgent
+	// CountRecords is not supported by release 0.6.0.
+	CountRecords Op[At[CountRequest], int64] = 18 | Query
 )
 
 // The operations on tables and transactions.

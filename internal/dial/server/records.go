@@ -32,6 +32,12 @@ func (s *Server) handleRecords() {
 		}
 		return r, err
 	})
+	onPartition(s, protocol.CountRecords, aclDescribe, func(c *call, p *catalog.Partition, q protocol.CountRequest) (int64, error) {
+		if q.From < 0 || q.From > q.To {
+			return 0, protocol.ErrMalformed
+		}
+		return p.At.CountRecords(c.Ctx, q.From, q.To, q.Committed)
+	})
 	onPartition(s, protocol.DeleteRecords, aclDelete, func(c *call, p *catalog.Partition, before base.Offset) (none, error) {
 		return none{}, c.Operator.DeleteRecords(c.Ctx, p, before)
 	})

@@ -91,14 +91,12 @@ func (a *Admin) measureLag(ctx context.Context, lags map[base.TopicPartition]*Pa
 				continue
 			}
 			p := lags[tp]
-			switch low, hw, err := a.boundsOf(ctx, tp); {
+			switch err := a.measure(ctx, p); {
 			case catalog.IsGone(err):
 				delete(lags, tp) // deleted concurrently
 			case err != nil:
 				p.LogStart, p.HighWatermark, p.Lag = -1, -1, -1
 				unknown, first = unknown+1, cmp.Or(first, err)
-			default:
-				p.LogStart, p.HighWatermark, p.Lag = low, hw, max(0, int64(hw-max(p.Committed, low)))
 			}
 		}
 	}
@@ -118,10 +116,19 @@ func (a *Admin) measureLag(ctx context.Context, lags map[base.TopicPartition]*Pa
 	return out, nil
 }
 
-func (a *Admin) boundsOf(ctx context.Context, tp base.TopicPartition) (low, hw base.Offset, err error) {
-	p, err := a.Catalog.Find(tp)
+// measure sets a partition's offsets and lag.
+func (a *Admin) measure(ctx context.Context, lag *PartitionLag) error {
+	p, err := a.Catalog.Find(lag.TopicPartition)
 	if err != nil {
-		return 0, 0, err
+		return err
 	}
-	return p.LeaderBounds(ctx) // a replica that lags would understate the lag
+	lag.LogStart, lag.HighWatermark, err = p.LeaderBounds(ctx) // a replica that lags would understate the lag
+	if err != nil {
+		return err
+	}
+	lag.Lag, err = p.CountRecords(ctx, max(lag.Committed, lag.LogStart), lag.HighWatermark, true)
+	if lag.Committed >= 0 {
+		lag.Lag += int64(max(0, lag.LogStart-lag.Committed))
+	}
+	return err
 }

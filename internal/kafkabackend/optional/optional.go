@@ -79,3 +79,8 @@ type TieredReplica interface {
 type TieredTopic interface {
 	IsTiered() bool
 }
+
+// RecordCounter is a Replica that has store.Partition.CountRecords.
+type RecordCounter interface {
+	CountRecords(from, to base.Offset, committed bool) (n, open int64, err error)
+}

@@ -120,6 +120,9 @@ type Info struct {
 	UnreadRecords int64
 }
 
+// Lag is queue.Info.Lag without the unread offsets that have no record.
+func (i *Info) Lag() int64 { return i.Info.Lag() - (i.Unread - i.Skipped) + i.UnreadRecords }
+
 // Local is the Leader on the node that leads the partition.
 type Local struct {
 	m *Manager

@@ -57,6 +57,16 @@ func (p *Partition) End(ctx context.Context, committed bool) (base.Offset, error
 	return end, p.MapError(err)
 }
 
+// CountRecords returns the number of records in [from, to), without transaction markers and, if committed is set,
+// aborted records. It overestimates a long range.
+func (p *Partition) CountRecords(ctx context.Context, from, to base.Offset, committed bool) (int64, error) {
+	if from >= to {
+		return 0, nil
+	}
+	n, err := p.At.CountRecords(ctx, from, to, committed)
+	return n, p.MapError(err)
+}
+
 // OffsetForTime returns the offset and timestamp of the first record at or after t, or else the high watermark
 // and the zero time.
 func (p *Partition) OffsetForTime(ctx context.Context, t time.Time) (base.Offset, time.Time, error) {

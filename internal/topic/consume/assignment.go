@@ -372,7 +372,7 @@ func (c *Consumer) Seek(tp base.TopicPartition, o base.Offset) error {
 	if o < 0 {
 		return negativeOffset(tp, ps[0].r, o)
 	}
-	ps[0].position.Store(int64(o))
+	ps[0].seek(o)
 	ps[0].AtLogStart.Store(false)
 	ps[0].failure = nil
 	c.wakeUp()
@@ -418,7 +418,7 @@ func (c *Consumer) SeekTo(ctx context.Context, tps []base.TopicPartition, start 
 	}
 	for i, p := range ps {
 		if c.assigned[p.tp] == p { // not removed meanwhile
-			p.position.Store(int64(targets[i]))
+			p.seek(targets[i])
 			p.failure = nil
 		}
 	}
@@ -435,22 +435,4 @@ func (c *Consumer) Position(tp base.TopicPartition) (base.Offset, error) {
 		return 0, err
 	}
 	return ps[0].Position(), nil
-}
-
-// Lag returns, for each partition, the number of offsets from the position to the end that the consumer may read.
-func (c *Consumer) Lag() map[base.TopicPartition]int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.closed {
-		c.followLocked()
-	}
-	lag := make(map[base.TopicPartition]int64, len(c.rotation))
-	for _, p := range c.rotation {
-		end := p.r.HighWatermark()
-		if first, open := p.r.Unstable(); open && !c.opts.Uncommitted {
-			end = min(end, first)
-		}
-		lag[p.tp] = max(0, int64(end)-p.position.Load())
-	}
-	return lag
 }

@@ -82,7 +82,7 @@ func TestConsumersReadCommitted(t *testing.T) {
 			require.Equal(t, []string{"0:3=b", "0:4=c"}, <-got, "also for a consumer that started at the end")
 		}
 		require.Equal(t, []string{"a", "b", "c"}, toEnd())
-		require.Equal(t, int64(2), c.Lag()[tp], "the markers")
+		require.Zero(t, c.Lag()[tp], "only markers are left")
 		fixture.Produce(t, l, "t", 0, "d")
 		rs, err = c.Poll(t.Context(), 0)
 		require.NoError(t, err)

@@ -108,6 +108,7 @@ func samples(t testing.TB) []sample {
 		sampleOf(protocol.DescribePartition, in, describeIn),
 		sampleOf(protocol.Bounds, in, describeIn),
 		sampleOf(protocol.StableEnd, in, describeIn),
+		sampleOf(protocol.CountRecords, at("in", protocol.CountRequest{To: 1, Committed: true}), describeIn),
 		sampleOf(protocol.OffsetForTime, at("in", int64(0)), describeIn),
 		sampleOf(protocol.ProducerIDs, none{}, writeIn),
 		sampleOf(protocol.Append, protocol.AppendRequest{Batches: list(at("out", batch))}, "write topic out"),
