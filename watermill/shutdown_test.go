@@ -31,13 +31,18 @@ func TestShutdownPoisonsNoMessage(t *testing.T) {
 		"context":    func(d deployment) error { d.cancel(); return nil },
 	}
 	// The first call of the handler does one of these.
-	interrupted := map[string]func(*leat.Log, *message.Message) error{
-		"succeeds":        func(_ *leat.Log, m *message.Message) error { <-m.Context().Done(); return nil },
-		"exceeds grace":   func(*leat.Log, *message.Message) error { time.Sleep(10 * time.Second); return nil },
-		"loses its owner": func(*leat.Log, *message.Message) error { return fmt.Errorf("scan: %v", leat.ErrUnavailable) },
-		"calls the Log": func(log *leat.Log, m *message.Message) error {
-			<-m.Context().Done()
-			return log.Update(m.Context(), func(*leat.Tx) error { return nil })
+	interrupted := map[string]func(context.Context, *leat.Log, message.Subscriber) error{
+		"succeeds": func(ctx context.Context, _ *leat.Log, _ message.Subscriber) error { <-ctx.Done(); return nil },
+		"exceeds grace": func(ctx context.Context, _ *leat.Log, sub message.Subscriber) error {
+			<-ctx.Done()
+			return sub.Close() // waits for the grace period
+		},
+		"loses its owner": func(context.Context, *leat.Log, message.Subscriber) error {
+			return fmt.Errorf("scan: %v", leat.ErrUnavailable)
+		},
+		"calls the Log": func(ctx context.Context, log *leat.Log, _ message.Subscriber) error {
+			<-ctx.Done()
+			return log.Update(ctx, func(*leat.Tx) error { return nil })
 		},
 	}
 	for stopName, stop := range stops {
@@ -67,7 +72,7 @@ func TestShutdownPoisonsNoMessage(t *testing.T) {
 							sub := newSubscriber(t, log, leatwatermill.SubscriberConfig{Group: "g", GracePeriod: time.Second})
 							router.AddHandler("h", "in", sub, "out", pub, func(m *message.Message) (_ []*message.Message, err error) {
 								if !called.Swap(true) {
-									err = first(log, m)
+									err = first(m.Context(), log, sub)
 								}
 								return []*message.Message{message.NewMessage("2", nil)}, err
 							}).AddMiddleware(poison, pub.Transactional)
