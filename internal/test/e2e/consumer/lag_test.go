@@ -3,6 +3,7 @@ package consumer
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"testing"
 	"testing/synctest"
@@ -17,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/mirror"
 )
 
 // lagCases has the lag at each position of the topics that fillLagTopics creates.
@@ -105,6 +107,20 @@ func checkLag(t *testing.T, logs map[string]*leat.Log, connect ...kgo.Opt) {
 	}
 }
 
+func checkMirrorLag(t *testing.T, source *leat.Log) {
+	target := fixture.Open(t, leat.Config{AutoCreateTopics: true})
+	m, err := mirror.New(mirror.Local(source), mirror.Local(fixture.Server(target)), mirror.Config{Name: "m", Logger: slog.New(slog.DiscardHandler),
+		Topics: map[string]string{"transactions": "transactions", "compacted": "compacted"}})
+	require.NoError(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ended := make(chan error, 1)
+	go func() { ended <- m.Run(ctx) }()
+	assert.NoError(t, m.Flush(ctx))
+	assert.Zero(t, m.Status().Lag(), "mirror")
+	cancel()
+	require.NoError(t, <-ended)
+}
+
 func TestLagCountsOnlyRecords(t *testing.T) {
 	connect := func(dial func(context.Context, string, string) (net.Conn, error), addrs ...string) []kgo.Opt {
 		return []kgo.Opt{kgo.SeedBrokers(addrs...), kgo.Dialer(dial)}
@@ -115,6 +131,7 @@ func TestLagCountsOnlyRecords(t *testing.T) {
 			addr, dial := leattest.ServeKafkaInMemory(t, l)
 			fillLagTopics(t, l, 1, connect(dial, addr)...)
 			checkLag(t, map[string]*leat.Log{"embedded": l, "dialed": leattest.Dial(t, l)}, connect(dial, addr)...)
+			checkMirrorLag(t, l)
 		})
 	})
 	t.Run("cluster", func(t *testing.T) {
