@@ -26,13 +26,15 @@ func (c Codec[T]) bound(topic, method string, v T, prefix []byte, encode func(T)
 	if err = cmp.Or(c.checkOrdered(topic, method), err); err != nil {
 		return nil, err
 	}
-	// A loop over pages passes its last key to From, and has only the zero value for the first page.
-	firstPage := method == "From" && reflect.ValueOf(&v).Elem().IsZero() && bytes.Compare(b, prefix) < 0
-	if !bytes.HasPrefix(b, prefix) && !firstPage {
+	switch {
+	case bytes.HasPrefix(b, prefix):
+		return b, nil
+	case method == "From" && reflect.ValueOf(&v).Elem().IsZero(): // a loop over pages has no last key for its first page
+		return prefix, nil
+	default:
 		return nil, topicError(topic, &ConfigError{Property: method, Value: fmt.Sprintf("%+v", v),
 			Rule: "must start with the range's prefix: a bound is a whole key or value, so repeat the prefix in it"})
 	}
-	return b, nil
 }
 
 // prefix encodes the arguments of a Prefix method. what is "key" or "value", and encode is c.Encode with the caller's errors.

@@ -28,6 +28,7 @@ type Index[K, V, I any] struct {
 	topic  string
 	name   string
 	values Codec[I]
+	keys   Codec[K]
 }
 
 // NewIndex declares an index of a table. fn returns the values of a row: none, one or several. It must be pure, and safe
@@ -66,7 +67,7 @@ func NewIndex[K, V, I any](t *TypedTable[K, V], name string, values Codec[I], fn
 	}
 	topic := t.table.topic
 	inner := topic.log.indexes.Declare(t.table.rows, name, values.shape+"/"+t.topic.keys.shape, rowDecoder[K, V]{t.topic}, derive, invalid)
-	return &Index[K, V, I]{inner, topic.entry.Name, name, values}
+	return &Index[K, V, I]{inner, topic.entry.Name, name, values, t.topic.keys}
 }
 
 // rowDecoder implements index.Decoder. Its rows are of the type *TypedRecord[K, V].
@@ -101,7 +102,7 @@ var ErrIndexTooLarge = index.ErrTooLarge
 type IndexRange[K, V, I any] struct {
 	index  *Index[K, V, I]
 	inner  index.Range
-	prefix []byte // the encoded argument of Prefix or Equal
+	prefix []byte // the encoded arguments of Prefix
 	equal  bool
 }
 
@@ -120,8 +121,7 @@ func (x *Index[K, V, I]) All() IndexRange[K, V, I] {
 
 // Equal selects the rows that have a value.
 func (x *Index[K, V, I]) Equal(value I) IndexRange[K, V, I] {
-	encoded, err := x.encode(value)
-	return IndexRange[K, V, I]{x, x.inner.Equal(encoded, err), bytes.Clone(encoded), true}
+	return IndexRange[K, V, I]{index: x, inner: x.inner.Equal(x.encode(value)), equal: true}
 }
 
 // Prefix selects the rows with a value that starts with the arguments, which are as in [TypedTable.Prefix].
@@ -140,22 +140,30 @@ func (x *Index[K, V, I]) encode(value I) ([]byte, error) {
 
 // From removes the values below value from the range.
 func (r IndexRange[K, V, I]) From(value I) IndexRange[K, V, I] {
-	r.inner = r.inner.From(r.index.values.bound(r.index.topic, "From", value, r.prefix, r.index.encode))
+	r.inner = r.inner.From(r.bound("From", value))
 	return r
 }
 
 // To removes value and the values above it from the range.
 func (r IndexRange[K, V, I]) To(value I) IndexRange[K, V, I] {
-	r.inner = r.inner.To(r.index.values.bound(r.index.topic, "To", value, r.prefix, r.index.encode))
+	r.inner = r.inner.To(r.bound("To", value))
 	return r
+}
+
+func (r IndexRange[K, V, I]) bound(method string, value I) ([]byte, error) {
+	if r.equal {
+		return nil, topicError(r.index.topic, &ConfigError{Property: method, Value: fmt.Sprint(value), Rule: "cannot follow Equal: start from All or Prefix"})
+	}
+	return r.index.values.bound(r.index.topic, method, value, r.prefix, r.index.encode)
 }
 
 // Reverse selects descending order. It does not change the meaning of From and To.
 func (r IndexRange[K, V, I]) Reverse() IndexRange[K, V, I] {
-	r.inner = r.inner.Reverse()
-	if !r.equal { // rows with one value are ordered by their keys
-		r.inner = r.inner.Fail(r.index.values.checkOrdered(r.index.topic, "Reverse"))
+	checkOrdered := r.index.values.checkOrdered
+	if r.equal { // rows with one value are ordered by their keys
+		checkOrdered = r.index.keys.checkOrdered
 	}
+	r.inner = r.inner.Reverse().Fail(checkOrdered(r.index.topic, "Reverse"))
 	return r
 }
 

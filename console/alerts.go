@@ -118,7 +118,7 @@ func groupAlerts(s *snapshot, samples []sample) (out []alert) {
 	var overtaken, idle, slow int
 	for _, g := range s.Groups {
 		switch {
-		case g.Lag <= 0, g.Mirror() != "":
+		case g.Lag <= 0 && g.deleted == 0, g.Mirror() != "":
 		case g.deleted > 0:
 			overtaken++
 			if overtaken <= alertsMax {

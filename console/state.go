@@ -158,7 +158,7 @@ type group struct {
 	Err               error    // why commits may be incomplete
 
 	commits    commits
-	deleted    int64 // the part of Lag that was deleted before the group read it
+	deleted    int64 // offsets that were deleted before the group read it
 	membersErr error // why Topics may lack assigned topics
 
 	mirrored map[base.TopicPartition]*mirrorStatus // nil unless a mirror has committed its status

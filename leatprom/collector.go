@@ -105,7 +105,6 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	}
 	if c.groups {
 		out <- groupLag.desc
-		out <- groupDeleted.desc
 		out <- queueJobs.desc
 		out <- queueRetrying.desc
 		out <- queuePaused.desc
@@ -323,17 +322,13 @@ func (c *Collector) collectLag(ctx context.Context, group string, out chan<- pro
 	defer cancel()
 	lags, err := c.log.GroupLag(ctx, group)
 	for len(lags) > 0 { // lags is sorted by topic
-		topic, sum, deleted, known := lags[0].Topic, int64(0), leat.Offset(0), true
+		topic, sum, known := lags[0].Topic, int64(0), true
 		for len(lags) > 0 && lags[0].Topic == topic {
 			sum, known = sum+lags[0].Lag, known && lags[0].Lag >= 0
-			if lags[0].Committed >= 0 {
-				deleted += max(0, lags[0].LogStart-lags[0].Committed)
-			}
 			lags = lags[1:]
 		}
 		if known {
 			out <- prometheus.MustNewConstMetric(groupLag.desc, groupLag.kind, float64(sum), groupLabel(group), topic)
-			out <- prometheus.MustNewConstMetric(groupDeleted.desc, groupDeleted.kind, float64(deleted), groupLabel(group), topic)
 		}
 	}
 	return err

@@ -40,9 +40,9 @@ type describedGroup struct {
 	Type        string           `json:"type"` // consumer (KIP-848) or classic
 	Assignor    string           `json:"assignor"`
 	Coordinator int32            `json:"coordinator"`
-	Lag         int64            `json:"lag"`         // sum over the partitions whose lag is known
-	LagUnknown  int              `json:"lag_unknown"` // number of partitions whose lag is unknown
-	LagDeleted  int64            `json:"lag_deleted"` // the part of the lag that was deleted before the group read it
+	Lag         int64            `json:"lag"`             // sum over the partitions whose lag is known
+	LagUnknown  int              `json:"lag_unknown"`     // number of partitions whose lag is unknown
+	Deleted     int64            `json:"deleted_offsets"` // offsets that were deleted before the group read them
 	Members     []admin.Member   `json:"members"`
 	Partitions  []groupPartition `json:"partitions"`
 }
@@ -174,7 +174,7 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 		p := groupPartition{Topic: tp.Topic, Partition: tp.Partition, Member: owners[tp], Committed: knownOffset(u.Committed), LogStart: knownOffset(start), End: knownOffset(end)}
 		if err == nil {
 			p.Lag = new(lags.Of(u))
-			g.Lag, g.LagDeleted = g.Lag+*p.Lag, g.LagDeleted+u.Deleted()
+			g.Lag, g.Deleted = g.Lag+*p.Lag, g.Deleted+u.Deleted()
 		} else if g.LagUnknown++; !errors.Is(topicErrs[tp.Topic], kerr.UnknownTopicOrPartition) { // a deleted topic is no fault
 			unknown.add(cmp.Or(topicErrs[tp.Topic], err))
 		}
@@ -298,8 +298,8 @@ func (g *describedGroup) write(w io.Writer) {
 	if uncommitted > 0 {
 		fmt.Fprintf(w, "%d partitions have no committed offset; their lag counts from the log start\n", uncommitted)
 	}
-	if g.LagDeleted > 0 {
-		fmt.Fprintf(w, "%d offsets were deleted before the group read them; they count as lag until \"leat group reset\" or a consumer skips them\n", g.LagDeleted)
+	if g.Deleted > 0 {
+		fmt.Fprintf(w, "%d offsets were deleted before the group read them; to skip them, run \"leat group reset\"\n", g.Deleted)
 	}
 	if len(g.Members) > 0 {
 		fmt.Fprintln(w)

@@ -181,7 +181,7 @@ func TestCommandsSayWhyTheyWait(t *testing.T) {
 				t.Parallel()
 				synctest.Test(t, func(t *testing.T) {
 					addr, dial := tc.broker(t)
-					stderr := stderrAfter(t, 8*time.Second, addr, dial, command)
+					stderr := stderrAfter(t, 9*time.Second, addr, dial, command) // a broker may hold the fetch of bench for 5 s
 					t.Log(stderr)
 					require.Regexp(t, tc.want, stderr)
 					require.LessOrEqual(t, strings.Count(stderr, "warning:"), 4, "a cause is reported once")

@@ -23,12 +23,13 @@ type Unread struct {
 	Start, End int64 // of the partition; -1 if unknown
 }
 
-// Deleted returns the number of offsets that were deleted before the group read them.
+// Deleted returns the number of offsets that were deleted before the group read them. A single one does not count,
+// because a Kafka client that has read a whole transaction stays at its marker.
 func (u Unread) Deleted() int64 {
-	if u.Committed < 0 {
+	if u.Committed < 0 || u.Start-u.Committed <= 1 {
 		return 0
 	}
-	return max(u.Start-u.Committed, 0)
+	return u.Start - u.Committed
 }
 
 func (u Unread) offsets() int64 { return Lag(u.Committed, u.Start, u.End) }
@@ -39,12 +40,9 @@ type Lags map[Unread]int64
 // Of returns a group's lag, like leat.PartitionLag.Lag. It counts offsets unless a broker has counted the records.
 func (l Lags) Of(u Unread) int64 {
 	if records, counted := l[u]; counted {
-		return u.Deleted() + records
+		return records
 	}
-	if u.offsets() < 0 {
-		return -1
-	}
-	return u.Deleted() + u.offsets()
+	return u.offsets()
 }
 
 // CountLags asks the leaders for the number of unread records. Only leat's brokers can tell.

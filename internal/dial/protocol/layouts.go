@@ -34,6 +34,8 @@ func (c *coder) layout(p any) bool {
 		c.fields(&v.Member.ID, &v.MaxRecords, &v.MaxBytes, &v.Suspect, &v.NextLock, &v.Acks, &v.Leave)
 	case *share.Result:
 		c.fields(&v.AckErrs, &v.Deliveries, &v.Unreceived, &v.ReadErr, &v.More, &v.Suspects)
+	case *queueapi.Request:
+		c.fields(&v.Op, &v.Group, &v.State, &v.Page, &v.Limit, &v.Key, &v.All, &v.Job, &v.At, &v.Topic, &v.Schedule)
 	case *queueapi.Response:
 		c.fields(&v.Jobs, &v.Schedules, &v.Next, &v.State, &v.Totals)
 	default:

@@ -127,8 +127,5 @@ func (a *Admin) measure(ctx context.Context, lag *PartitionLag) error {
 		return err
 	}
 	lag.Lag, err = p.CountRecords(ctx, max(lag.Committed, lag.LogStart), lag.HighWatermark, true)
-	if lag.Committed >= 0 {
-		lag.Lag += int64(max(0, lag.LogStart-lag.Committed))
-	}
 	return err
 }

@@ -173,9 +173,10 @@ func (w *Worker) outcomeOf(j *Job, err, cause error) queue.Ack {
 	return outcome
 }
 
-// isOutage reports whether a job has failed because the Log was unavailable, as while its server restarts.
+// isOutage reports whether a job has failed because the Log was unavailable, as while its server restarts. Reject
+// remains the program's decision.
 func (w *Worker) isOutage(outcome queue.Ack, err error) bool {
-	return outcome.Type != queue.Accept && outcome.Type != queue.Return && w.set.o.Updates.IsOutage(err) && !errors.Is(err, store.ErrDiskFull)
+	return outcome.Type == queue.Release && w.set.o.Updates.IsOutage(err) && !IsPermanent(err) && !errors.Is(err, store.ErrDiskFull)
 }
 
 // excuseLocked reports a failure that is due to an outage, and returns an outcome that costs no attempt.

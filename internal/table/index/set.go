@@ -134,7 +134,7 @@ func (s *Set) Alerts() (alerts []string) {
 		if f.state != nil && f.table.Topic.Err() == nil {
 			for _, x := range f.state.indexes {
 				for range f.state.entries[x.number].within(x.invalid()) {
-					alerts = append(alerts, fmt.Sprintf("index %q of table %q has rows that it cannot decode, so its queries return a DecodeError; "+
+					alerts = append(alerts, fmt.Sprintf("index %q of table %q had rows that it could not decode at its last query, which returned a DecodeError; "+
 						"correct the codec or the index's function, or replace those rows", x.name, f.table.Topic.Name))
 					break
 				}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestParseRejects(t *testing.T) {
-	for _, text := range []string{"", "int", "time", "[4]byte", "()", "(A)", "(A bytes)", "(A string", "(A string,B string)", "(A [-1]byte)", "(A [01]byte)", "(A 4)", "(<b> string)"} {
+	for _, text := range []string{"", "int", "float16", "[4]byte", "()", "(A)", "(A bytes)", "(A string", "(A string,B string)", "(A [-1]byte)", "(A [01]byte)", "(A 4)", "(<b> string)"} {
 		s, ok := Parse(text)
 		require.False(t, ok, text)
 		require.Zero(t, s, text)

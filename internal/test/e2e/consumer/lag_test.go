@@ -28,7 +28,7 @@ var lagCases = map[string][]int64{
 	// a batch that has lost all but its second record, and two holes
 	"compacted": {1, 1, 0, 0, 0, 0},
 	// two deleted offsets, and c
-	"deleted": {3, 2, 1, 0},
+	"deleted": {1, 1, 1, 0},
 }
 
 func fillLagTopics(t *testing.T, l *leat.Log, replicas int, connect ...kgo.Opt) {
@@ -86,7 +86,7 @@ func checkLag(t *testing.T, logs map[string]*leat.Log, connect ...kgo.Opt) {
 				c := fixture.NewConsumer(t, l, leat.Assign(topic))
 				require.NoError(t, c.Seek(tp, leat.Offset(at)))
 				synctest.Wait()
-				assert.Equal(t, want, c.Lag()[tp], "Consumer.Lag, %s, %s at %d", name, topic, at)
+				assert.Equal(t, want+max(0, start-int64(at)), c.Lag()[tp], "Consumer.Lag, %s, %s at %d", name, topic, at)
 				require.NoError(t, c.Close())
 			}
 		}
@@ -170,7 +170,7 @@ func TestIdleMemberCommitsPastEmptyOffsets(t *testing.T) {
 		for _, group := range []string{"reads", "skips"} {
 			lags, err := l.GroupLag(ctx, group)
 			require.NoError(t, err)
-			assert.Zero(t, lags[0].Lag, group)
+			assert.EqualValues(t, 3, lags[0].Committed, group)
 		}
 		cancel()
 		require.ErrorIs(t, <-ended, context.Canceled)

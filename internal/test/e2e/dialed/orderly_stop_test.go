@@ -190,11 +190,13 @@ func TestFinishWithAnOutageCostsNoAttempt(t *testing.T) {
 		fixture.Produce(t, s.log, "in", 0, "valid")
 		w, err := s.dial("a").NewWorker(t.Context(), "work", list("in"))
 		require.NoError(t, err)
-		for _, outcome := range list(leat.ErrUnavailable, leat.ErrOutcomeUnknown, leat.Reject(leat.ErrUnavailable), nil) {
+		for _, outcome := range list(leat.ErrUnavailable, leat.ErrOutcomeUnknown, leat.Reject(leat.ErrOutcomeUnknown)) {
 			jobs, err := w.Take(t.Context(), 1)
 			require.NoError(t, err)
 			require.Equal(t, 1, jobs[0].Attempt)
 			require.NoError(t, w.Finish(t.Context(), outcome, jobs...))
 		}
+		time.Sleep(10 * time.Second)
+		require.Equal(t, list("valid"), fixture.CommittedValues(t, s.log, "dlq.work"), "Reject is the program's decision")
 	})
 }

@@ -334,7 +334,7 @@ func TestUndecodableRowsRaiseAnAlertAtBoundedCost(t *testing.T) {
 		require.NoError(t, ours.Put(ctx, "valid", tagged("b")))
 		x := leat.NewIndex(ours, "strict", leat.StringCodec(), tagsOf)
 		require.NoError(t, x.Sync(ctx))
-		const alert = `index "strict" of table "docs" has rows that it cannot decode`
+		const alert = `index "strict" of table "docs" had rows that it could not decode`
 		require.Contains(t, strings.Join(l.Alerts(), "\n"), alert)
 
 		decoded.Store(0)

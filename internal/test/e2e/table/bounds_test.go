@@ -180,10 +180,13 @@ func TestBoundsGiveRightRowsOrError(t *testing.T) {
 	} {
 		checkBounds(t, leat.TupleCodec[order](), orders, c.bounds, c.want)
 	}
+	type message struct{ Chat, Seq int }
+	messages := []message{{-5, -1}, {-5, 1}}
+	checkBounds(t, leat.TupleCodec[message](), messages, bounds[message]{prefix: []any{-5}, from: &message{}}, messages)
 	checkBounds(t, leat.StringCodec(), []string{"ann/1"}, bounds[string]{prefix: []any{"ann/"}, to: new("2")}, outside)
 }
 
-func TestIndexEqualNeedsNoOrder(t *testing.T) {
+func TestIndexEqualIsOrderedByKeys(t *testing.T) {
 	ctx, l := t.Context(), fixture.New(t)
 	numbers := openNumbers(t, l)
 	byValue := leat.NewIndex(numbers, "value", leat.JSONCodec[float64](), func(_ string, n float64) []float64 { return []float64{n} })
@@ -191,4 +194,10 @@ func TestIndexEqualNeedsNoOrder(t *testing.T) {
 	rows, err := byValue.Equal(1).Reverse().Page(ctx, 1)
 	require.NoError(t, err)
 	require.Equal(t, "b", rows[0].Key)
+	require.ErrorContains(t, fixture.OnlyError(byValue.Equal(1).To(2).Page(ctx, 1)), "cannot follow Equal")
+
+	unordered, err := leat.OpenTable(ctx, l, "t", leat.JSONCodec[int](), leat.StringCodec(), leat.TopicConfig{})
+	require.NoError(t, err)
+	byText := leat.NewIndex(unordered, "text", leat.StringCodec(), func(_ int, text string) []string { return []string{text} })
+	require.ErrorContains(t, fixture.OnlyError(byText.Equal("a").Reverse().Page(ctx, 1)), "preserves order")
 }
