@@ -9,6 +9,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/topic/policy"
 )
 
@@ -24,7 +25,8 @@ type TypedTopic[K, V any] struct {
 }
 
 // OpenTopic returns a typed topic, and creates the topic with cfg if it does not exist. Several goroutines
-// and nodes may open a topic at once.
+// and nodes may open a topic at once. A new topic stores the shape of keys that are numbers, times or tuples, so that the
+// commands and the console can show them. Only a table checks it.
 //
 // An existing topic keeps its config, except for the fields that cfg.AlterExisting applies. Without AlterExisting, OpenTopic
 // returns a [*ConfigError] if cfg sets CleanupPolicy, Retention, RetentionBytes, DeleteRetention, MinCompactionLag or RowTTL to
@@ -34,7 +36,11 @@ type TypedTopic[K, V any] struct {
 // OpenTopic also returns a [*ConfigError] for an invalid codec, the errors of [Log.CreateTopic]
 // other than ErrTopicExists, and with AlterExisting those of [Log.AlterTopic].
 func OpenTopic[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig) (*TypedTopic[K, V], error) {
-	t, err := openTopic(ctx, l, name, keys, values, cfg)
+	created := cfg
+	if shape, _ := keyshape.Parse(keys.shape); shape.Converts() {
+		created = cfg.withKeyShape(keys.shape)
+	}
+	t, err := openTopic(ctx, l, name, keys, values, created)
 	if err != nil {
 		return nil, err
 	}

@@ -89,6 +89,7 @@ func TestTopicConfigShowsWhatItDeletes(t *testing.T) {
 			{table, "leat.row.ttl.ms=30d", `older than 30 days will be deleted.* 2 records`},
 			{table, "leat.row.ttl.ms=-1", `leat-expires-at header has passed will be deleted`},
 			{table, "leat.table", `New value false The table's rows will be deleted`},
+			{table, "leat.key.shape=int64", `No key is converted`},
 			{compact, "retention.ms=30", `deletes no records`},
 			{forever, "max.message.bytes=2048", `New value 2 KiB \(2048\) This change deletes no records`},
 		} {

@@ -127,6 +127,8 @@ func (c *Console) addDeletions(ctx context.Context, client *kgo.Client, q *quest
 		if value != "0" && before == "0" {
 			say("Rows whose leat-expires-at header has passed will be deleted.")
 		}
+	case "leat.key.shape":
+		say("No key is converted. A program whose key codec has another shape cannot open the topic as a table, and this console would misread its keys.")
 	case "leat.table":
 		if value != "true" && before == "true" {
 			say("The table's rows will be deleted, so programs can no longer look them up. The topic keeps its records.")

@@ -23,16 +23,18 @@ const (
 // describeRows serves a DescribeProducers request that has the field of package tableapi.
 func describeRows(ctx context.Context, c *conn, backend tableReader, field []byte) kmsg.Response {
 	page, err := c.readRows(ctx, backend, field)
-	if err != nil {
-		return c.extensionError(err)
-	}
 	resp := kmsg.NewPtrDescribeProducersResponse()
-	page.Finish(resp)
+	if err == nil {
+		page.Finish(resp)
+	} else {
+		resp = c.extensionError(err)
+	}
+	page.AddKeyShape(resp)
 	return resp
 }
 
 // extensionError returns the response to a DescribeProducers request whose tagged field has failed.
-func (c *conn) extensionError(err error) kmsg.Response {
+func (c *conn) extensionError(err error) *kmsg.DescribeProducersResponse {
 	resp, p := kmsg.NewPtrDescribeProducersResponse(), kmsg.DescribeProducersResponseTopicPartition{Partition: -1}
 	p.ErrorCode, p.ErrorMessage = c.describe(err)
 	resp.Topics = []kmsg.DescribeProducersResponseTopic{{Partitions: []kmsg.DescribeProducersResponseTopicPartition{p}}}

@@ -76,7 +76,7 @@ func (c *cluster) create(ctx context.Context, name string, sources []*topic) (*t
 	if err == nil {
 		maps.Copy(configs, deletionConfigs(sources, defaults))
 		shape := source.configs[keyShape]
-		if shape != "" && !slices.ContainsFunc(sources, func(s *topic) bool { return !s.isTable() || s.configs[keyShape] != shape }) {
+		if shape != "" && !slices.ContainsFunc(sources, func(s *topic) bool { return s.configs[keyShape] != shape }) {
 			configs[keyShape] = shape
 		}
 		err = create(false)

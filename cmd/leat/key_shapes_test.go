@@ -88,7 +88,7 @@ func TestCommandsPrintKeysByShape(t *testing.T) {
 
 	// A copy keeps the bytes, even if they are also the text of another key.
 	g.must(t, "", "topic create from"+createShaped+"uint8")
-	g.must(t, "", "topic create to"+createShaped+"uint8")
+	g.must(t, "", "topic create to -p 5"+createShaped+"uint8")
 	g.must(t, "0:a\n52:b\n200:c\n", "produce from -K :")
 	g.must(t, g.output(t, "consume from -e --json"), "produce to -i json")
 	require.Equal(t, "0\ta\n52\tb\n200\tc\n", g.output(t, "table scan to"))
@@ -131,4 +131,27 @@ func TestJobSelectionParsesKeyByShape(t *testing.T) {
 	}
 	g.must(t, "", "queue detach q plain")
 	require.Contains(t, failLeat(t, exitFailed, "queue", "cancel", "q", "--key", "text", "--brokers", g.addr), "shape uint8")
+}
+
+func TestTypedTopicHasKeyShape(t *testing.T) {
+	t.Parallel()
+	ctx, log := t.Context(), newLog(t)
+	g := target{addr: leattest.ServeKafka(t, log)}
+	reports, err := leat.OpenTopic(ctx, log, "reports", leat.IntCodec[int64](), leat.StringCodec(), leat.TopicConfig{})
+	require.NoError(t, err)
+	_, err = reports.Produce(ctx, -5, "a")
+	require.NoError(t, err)
+	g.must(t, "7:b\n", "produce reports -K :")
+	g.must(t, `{"value":"no key"}`, "produce reports -i json")
+	require.Equal(t, "<-5><7><>", strings.ReplaceAll(g.output(t, "consume reports -e --format <%k>"), "\n", ""))
+	w, err := log.NewWorker(ctx, "q", []string{"reports"})
+	require.NoError(t, err)
+	require.NoError(t, w.Close())
+	require.Contains(t, g.output(t, "queue cancel q --key=-5 --json"), `"changed": 1`)
+
+	other, err := leat.OpenTopic(ctx, log, "reports", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})
+	require.NoError(t, err, "only a table checks its shape")
+	_, err = other.Produce(ctx, "text", "c")
+	require.NoError(t, err)
+	require.Empty(t, log.Alerts())
 }

@@ -229,7 +229,7 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 			r.Key = key
 		}
 		r.Headers = append(r.Headers, headers...)
-		if c.partition >= 0 {
+		if c.partition >= 0 || rules.isTable { // the key of a row decides, whichever partition it came from
 			r.Partition = c.partition
 		}
 		if int(r.Partition) >= partitions {

@@ -33,7 +33,7 @@ func (a *app) tableCommand() *cobra.Command {
 
 // keyShapeHelp documents the encoding admin.AutoKeys, and keyHelp adds what applies to an argument.
 const (
-	keyShapeHelp = "If a program has opened a table with a codec such as IntCodec or TupleCodec, a key is its fields with commas\n" +
+	keyShapeHelp = "If a program has created a topic or table with a codec such as IntCodec or TupleCodec, a key is its fields with commas\n" +
 		"between them, such as 42 or alice,2026-01-31T12:00:00Z. Other keys are text."
 	keyHelp = keyShapeHelp + "\nPut -- before a key that starts with a minus sign."
 )
@@ -224,7 +224,7 @@ func (a *app) tableScanCommand() *cobra.Command {
 			"--format accepts these placeholders: " + formatHelp,
 		Example: "  leat table scan accounts --limit 20\n" +
 			"  leat table scan orders --prefix alice/ --reverse --limit 1\n" +
-			"  leat table scan readings --from 2026-01 --to 2026-02 --json",
+			"  leat table scan readings --from 2026-01-01 --to 2026-02-01 --json",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeTopic,
 	}
@@ -273,16 +273,16 @@ func (a *app) tableScan(ctx context.Context, topic string, c *scanConfig) error 
 
 // keyRange returns the keys that satisfy --prefix, --from and --to together, or a usageError.
 func (c *scanConfig) keyRange(syntax admin.Keys) (tableapi.Range, error) {
-	bound := func(flag, text string) ([]byte, error) {
-		key, err := syntax.Prefix(text)
+	bound := func(flag, text string, parse func(string) ([]byte, error)) ([]byte, error) {
+		key, err := parse(text)
 		if err != nil {
 			return nil, usagef("%s %q %w", flag, text, err)
 		}
 		return key, nil
 	}
-	prefix, prefixErr := bound("--prefix", c.prefix)
-	from, fromErr := bound("--from", c.from)
-	to, toErr := bound("--to", c.to)
+	prefix, prefixErr := bound("--prefix", c.prefix, syntax.Prefix)
+	from, fromErr := bound("--from", c.from, syntax.Bound)
+	to, toErr := bound("--to", c.to, syntax.Bound)
 	if err := cmp.Or(prefixErr, fromErr, toErr); err != nil {
 		return tableapi.Range{}, err
 	}

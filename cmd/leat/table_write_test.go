@@ -79,6 +79,8 @@ func TestTableScanBounds(t *testing.T) {
 		require.NoError(t, err)
 		_, err = leat.OpenTable(ctx, log, "floats", leat.FloatCodec[float64](), leat.StringCodec(), leat.TopicConfig{})
 		require.NoError(t, err)
+		_, err = leat.OpenTable(ctx, log, "days", leat.TimeCodec(), leat.StringCodec(), leat.TopicConfig{})
+		require.NoError(t, err)
 		_, err = leat.OpenTable(ctx, log, "names", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})
 		require.NoError(t, err)
 		run := inMemory(t, log)
@@ -92,6 +94,8 @@ func TestTableScanBounds(t *testing.T) {
 			"json --reverse":              "need ordered keys",
 			"names --prefix ann --from b": "must start with --prefix",
 			"names --prefix ann --to a":   "must start with --prefix",
+			"days --prefix 2026-01-31":    "must have a whole time",
+			"floats --from 4,5":           "must be a decimal number",
 			"floats --from NaN":           "must be a decimal number",
 		} {
 			got := run(strings.Fields("table scan " + args)...)

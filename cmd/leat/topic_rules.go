@@ -23,6 +23,7 @@ type topicRules struct {
 	topic         string
 	batchBytesMax int32 // 0 if unknown
 	needsKeys     bool
+	isTable       bool
 	shape         keyshape.Shape
 	appendTime    bool // the broker replaces timestamps
 	// before and after are how many milliseconds a timestamp may be behind or ahead of the broker's
@@ -46,6 +47,8 @@ func (a *app) topicRules(ctx context.Context, client *kgo.Client, topic string) 
 			rules.batchBytesMax = int32(min(n, math.MaxInt32))
 		case p.Key == "cleanup.policy":
 			rules.needsKeys = strings.Contains(value, "compact")
+		case p.Key == "leat.table":
+			rules.isTable = value == "true"
 		case p.Key == "message.timestamp.type":
 			rules.appendTime = value == "LogAppendTime"
 		case p.Key == "message.timestamp.before.max.ms" && isNumber:
@@ -70,7 +73,7 @@ func (t *topicRules) check(r *kgo.Record, now time.Time) error {
 		return hintf(annotate(kerr.InvalidRecord, "record has no key, which a compacted topic requires", "topic %q", t.topic),
 			"use --key-separator to split lines into key and value, or --key to set one key for all records")
 	}
-	if err := t.shape.Check(r.Key); err != nil && r.Value != nil {
+	if err := t.shape.Check(r.Key); err != nil && r.Key != nil && r.Value != nil {
 		return annotate(kerr.InvalidRecord, err.Error(), "topic %q", t.topic)
 	}
 	if r.Timestamp.IsZero() || t.appendTime {

@@ -71,6 +71,14 @@ func (k Keys) Prefix(text string) ([]byte, error) {
 	return k.Key(text)
 }
 
+// Bound is like Prefix for an end of a range.
+func (k Keys) Bound(text string) ([]byte, error) {
+	if k.Shape.Converts() {
+		return k.Shape.Bound(text)
+	}
+	return k.Key(text)
+}
+
 // Format is the inverse of Key.
 func (k Keys) Format(key []byte) string {
 	switch k.Encoding {

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
 
-// KeyShape returns the shape by which users type and see the keys of any topic. It is zero if the topic is not a table,
+// KeyShape returns the shape by which users type and see the keys of any topic. It is zero if the topic has none,
 // if the brokers have no tables, or if the client may neither read nor write the topic.
 func KeyShape(ctx context.Context, client *kgo.Client, topic string, timeout time.Duration) (shape keyshape.Shape, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -184,7 +184,7 @@ func (t *Table) ask(ctx context.Context, broker *kgo.Broker, req tableapi.Reques
 	}
 	p := &resp.Topics[0].Partitions[0]
 	if p.ErrorCode == kerr.InvalidConfig.Code {
-		return tableapi.Page{}, ErrNotTable
+		return tableapi.Page{KeyShape: tableapi.KeyShape(&resp.UnknownTags)}, ErrNotTable
 	}
 	return tableapi.Page{}, cmp.Or(errortext.OfCode(p.ErrorCode, p.ErrorMessage), ErrNoResult)
 }

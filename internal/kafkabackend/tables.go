@@ -28,6 +28,9 @@ func (b *backend) readPage(ctx context.Context, req *tableapi.Request, page *tab
 	if err != nil {
 		return err
 	}
+	if req.Op == tableapi.Check {
+		page.SetKeyShape(topic.Given().KeyShape())
+	}
 	t, err := b.o.Tables.Open(ctx, topic)
 	if err != nil {
 		return err
@@ -36,8 +39,6 @@ func (b *backend) readPage(ctx context.Context, req *tableapi.Request, page *tab
 		return page.Add(r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers)
 	}
 	switch req.Op {
-	case tableapi.Check:
-		page.SetKeyShape(topic.Given().KeyShape())
 	case tableapi.Get:
 		r, ok, err := t.Get(ctx, req.Key, table.Current)
 		if ok {

@@ -100,7 +100,7 @@ func (t topic) Rules() kafka.Rules {
 			MaxBatchBytes: c.MaxMessageBytes,
 			RequireKeys:   c.CleanupPolicy.Compacts(),
 			RejectExpiry:  c.Table && c.RowTTL == 0,
-			KeyShape:      t.entry.KeyShape(),
+			KeyShape:      t.entry.RowKeyShape(),
 			LogAppendTime: c.TimestampType == topicconfig.LogAppendTime,
 		},
 		Recompress: c.Compression != topicconfig.ProducerCompression,

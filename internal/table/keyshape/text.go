@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -58,7 +59,11 @@ func (f field) format(b []byte) (text string, rest []byte) {
 	case kindUnsigned:
 		return strconv.FormatUint(bigEndian(b), 10), rest
 	case kindFloat:
-		return strconv.FormatFloat(DecodeFloat(b), 'g', -1, 8*f.size), rest
+		n, format := DecodeFloat(b), byte('f')
+		if size := math.Abs(n); size >= 1e21 || size < 1e-6 { // as in JSON
+			format = 'g'
+		}
+		return strconv.FormatFloat(n, format, -1, 8*f.size), rest
 	case kindTime:
 		seconds, nanos := int64(bigEndian(b[:8])-signBit(8)), int64(bigEndian(b[8:]))
 		return time.Unix(seconds, nanos).UTC().Format(time.RFC3339Nano), rest
@@ -79,8 +84,17 @@ func quoteIfNeeded(s string) string {
 // Key returns the key that text stands for. An error is worded to follow the text, as in `"x" must have ...`.
 func (s Shape) Key(text string) ([]byte, error) { return s.parse(text, len(s.fields)) }
 
-// Prefix is like Key, but text may have only the leading fields, or be empty.
+// Prefix is like Bound, but rejects a date as the last field. It would select one instant, although it looks like a whole day.
 func (s Shape) Prefix(text string) ([]byte, error) {
+	values, _ := split(text) // Bound returns the error
+	if last := len(values) - 1; last >= 0 && last < len(s.fields) && s.fields[last].kind == kindTime && len(values[last]) == len(time.DateOnly) {
+		return nil, errors.New("must have a whole time, because a prefix matches whole fields; for a day, use --from and --to of leat table scan")
+	}
+	return s.Bound(text)
+}
+
+// Bound is like Key, but text may have only the leading fields, or be empty.
+func (s Shape) Bound(text string) ([]byte, error) {
 	if text == "" {
 		return []byte{}, nil
 	}
@@ -102,6 +116,9 @@ func (s Shape) parse(text string, fieldsMin int) ([]byte, error) {
 	values, err := split(text)
 	if err != nil {
 		return nil, err
+	}
+	if s.fields[0].name == "" {
+		values = []string{strings.Join(values, ",")} // so that the error of 4,5 explains the number
 	}
 	if len(values) < fieldsMin || len(values) > len(s.fields) {
 		return nil, fmt.Errorf("must have the shape %s, with commas between fields", s)

@@ -42,7 +42,7 @@ func (c *Catalog) set(t *Topic, r *engine.Topic) {
 	s.config = c.Effective(own)
 	s.config.Partitions = len(r.Parts)
 	shape, _ := keyshape.Parse(s.given.KeyShape())
-	if s.config.Table && shape.Restricts() {
+	if shape.Restricts() {
 		s.keyShape = &shape
 	}
 	old := t.state.Load()
@@ -66,7 +66,7 @@ func (c *Catalog) set(t *Topic, r *engine.Topic) {
 	t.producerView.Set(&produce.State{
 		Parts: r.Parts, MaxMessageBytes: cfg.MaxMessageBytes, NeedsKeys: cfg.CleanupPolicy.Compacts(), Table: cfg.Table, RejectExpiry: cfg.Table && cfg.RowTTL == 0,
 		Recompress: cfg.Compression != topicconfig.ProducerCompression, Codec: cfg.Compression.Codec(), AppendTime: cfg.TimestampType == topicconfig.LogAppendTime,
-		BeforeMax: max(0, cfg.MessageTimestampBeforeMax), AfterMax: max(0, cfg.MessageTimestampAfterMax), Ahead: cfg.TimestampAhead(), KeyShape: s.keyShape,
+		BeforeMax: max(0, cfg.MessageTimestampBeforeMax), AfterMax: max(0, cfg.MessageTimestampAfterMax), Ahead: cfg.TimestampAhead(), KeyShape: t.RowKeyShape(),
 	})
 }
 
@@ -82,8 +82,16 @@ func (t *Topic) Config() *topicconfig.Config { return &t.state.Load().config }
 // Given returns the explicit settings. The caller must not modify them.
 func (t *Topic) Given() *topicconfig.Config { return &t.state.Load().given }
 
-// KeyShape returns the shape of a table's keys, or nil if any key is valid.
+// KeyShape returns the shape of the keys, or nil if it would fit any key.
 func (t *Topic) KeyShape() *keyshape.Shape { return t.state.Load().keyShape }
+
+// RowKeyShape is KeyShape for a table, which rejects other keys. It is nil for another topic.
+func (t *Topic) RowKeyShape() *keyshape.Shape {
+	if s := t.state.Load(); s.config.Table {
+		return s.keyShape
+	}
+	return nil
+}
 
 // Created returns the time of the topic's creation.
 func (t *Topic) Created() time.Time { return t.state.Load().created }

@@ -47,7 +47,7 @@ var Topics = []Property{
 		"The number of Raft groups dedicated to this topic's partitions, or -1 for none. It takes effect at "+
 			"topic creation."),
 	stored("leat.key.shape", String, "", "",
-		"The type of a table's keys, such as int64 or (User string, At time). OpenTable sets it, and rejects a key codec with another shape.").old(),
+		"The type of the keys, such as int64 or (User string, At time), by which leat's tools show and parse them. A table rejects other keys.").old(),
 	used("leat.partition.shards", List, "",
 		"The Raft group of each partition."),
 	stored("leat.remote.storage.disabled", Boolean, "false", "",

@@ -112,13 +112,17 @@ func (b *Builder) Interrupt() bool {
 // Size returns the encoded size of the page.
 func (b *Builder) Size() int { return len(b.field) }
 
-// SetKeyShape makes Finish add the table's property leat.key.shape, unless that is empty.
+// SetKeyShape sets the topic's property leat.key.shape, for AddKeyShape.
 func (b *Builder) SetKeyShape(shape string) { b.keyShape = shape }
 
 // Finish adds the page to a response.
 func (b *Builder) Finish(resp *kmsg.DescribeProducersResponse) {
 	resp.UnknownTags.Set(tag, b.field)
-	if b.keyShape != "" {
+}
+
+// AddKeyShape adds the shape to a response, even to the error of a topic that is not a table. b may be nil.
+func (b *Builder) AddKeyShape(resp *kmsg.DescribeProducersResponse) {
+	if b != nil && b.keyShape != "" {
 		resp.UnknownTags.Set(keyShapeTag, []byte(b.keyShape))
 	}
 }

@@ -37,8 +37,8 @@ func checkOrder[T any](t *testing.T, c leat.Codec[T], shape string, values []T, 
 }
 
 func TestFloatAndTimeCodecsPreserveOrder(t *testing.T) {
-	checkOrder(t, leat.FloatCodec[float64](), "float64", []float64{math.Inf(-1), -1500, -7.5, -5e-324, 0, 5e-324, 19.99, 120, math.Inf(1)},
-		"-Inf", "-1500", "-7.5", "-5e-324", "0", "5e-324", "19.99", "120", "+Inf")
+	checkOrder(t, leat.FloatCodec[float64](), "float64", []float64{math.Inf(-1), -1500, -7.5, -5e-324, 0, 5e-324, 19.99, 15e5, math.Inf(1)},
+		"-Inf", "-1500", "-7.5", "-5e-324", "0", "5e-324", "19.99", "1500000", "+Inf")
 	type celsius float32
 	checkOrder(t, leat.FloatCodec[celsius](), "float32", []celsius{-math.MaxFloat32, -0.1, 0, 36.6}, "-3.4028235e+38", "-0.1", "0", "36.6")
 	checkOrder(t, leat.TimeCodec(), "time", []time.Time{{}, time.Unix(-1, 5e8).UTC(), time.Unix(0, 0).UTC(), time.Unix(0, 1).UTC()},
