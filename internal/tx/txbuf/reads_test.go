@@ -45,7 +45,7 @@ func TestReadSetKeepsRowsReadBeforeTheLimit(t *testing.T) {
 	}
 	seen := u.appendReadSet(engine.Seen{})
 	require.Len(t, seen.Ranges, 1)
-	require.Equal(t, rowsReadMax+1, len(seen.Rows))
+	require.Equal(t, rowsReadMax, len(seen.Rows))
 	for i, r := range seen.Rows {
 		require.Equal(t, read[i], r.Offset)
 	}
