@@ -26,8 +26,10 @@ final class Share {
         for (String mode : List.of("explicit", "implicit")) {
             String group = topic + "-" + mode;
             // In a cluster, a dead letter's transaction would add a marker to the topic, and so move the offsets that are checked below.
-            var noDeadLetters = new AlterConfigOp(new ConfigEntry("errors.deadletterqueue.topic.name", ""), AlterConfigOp.OpType.SET);
-            admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, group), List.of(noDeadLetters))).all().get();
+            if (admin.describeCluster().nodes().get().size() > 1) {
+                var noDeadLetters = new AlterConfigOp(new ConfigEntry("errors.deadletterqueue.topic.name", ""), AlterConfigOp.OpType.SET);
+                admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, group), List.of(noDeadLetters))).all().get();
+            }
             admin.alterShareGroupOffsets(group, Map.of(partition, (long) START)).all().get();
             var config = Env.client(Map.of("group.id", group, "share.acknowledgement.mode", mode, "max.poll.records", 10));
             try (var consumer = new KafkaShareConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
