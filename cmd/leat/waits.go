@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 	"sync"
 	"time"
 
@@ -121,7 +122,14 @@ func (w *waitReporter) responded(addr string, resp kmsg.Response, delay time.Dur
 	} else {
 		delete(w.faults, request)
 	}
+	if produced, ok := resp.(*kmsg.ProduceResponse); ok && len(w.faults) == 0 && !slices.ContainsFunc(produced.Topics, hasFailed) {
+		return // reflection would slow down a producer to many partitions
+	}
 	w.inspectLocked(reflect.ValueOf(resp).Elem(), "the "+kmsg.NameForKey(resp.Key())+" request", delay)
+}
+
+func hasFailed(t kmsg.ProduceResponseTopic) bool {
+	return slices.ContainsFunc(t.Partitions, func(p kmsg.ProduceResponseTopicPartition) bool { return p.ErrorCode != 0 })
 }
 
 // inspectLocked finds the error codes in a part of a response. kmsg gives their fields, and those of topics and partitions,
