@@ -84,7 +84,11 @@ func (r *recordReader) next() (rec *kgo.Record, at int64, err error) {
 		}
 	}
 	piece := r.ahead[0]
-	r.ahead = r.ahead[1:]
+	if len(r.ahead) == 1 {
+		r.ahead = r.ahead[:0] // keeps the capacity
+	} else {
+		r.ahead = r.ahead[1:]
+	}
 	if len(piece) > r.bytesMax {
 		return nil, r.read, r.tooLong()
 	}
@@ -165,11 +169,14 @@ func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
 		if !ok {
 			return nil, fmt.Errorf("has no key separator %q", r.separator)
 		}
-		encoded, err := r.shape.Key(string(key))
-		if err != nil {
-			return nil, fmt.Errorf("has the key %q, which %w", key, err)
+		rec.Key, rec.Value = key, value
+		if r.shape.Converts() {
+			encoded, err := r.shape.Key(string(key))
+			if err != nil {
+				return nil, fmt.Errorf("has the key %q, which %w", key, err)
+			}
+			rec.Key = encoded
 		}
-		rec.Key, rec.Value = encoded, value
 	}
 	if r.emptyNull && len(rec.Value) == 0 {
 		rec.Value = nil
