@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 
+	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/recordjson"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -51,9 +52,19 @@ func (c *Console) newRecordReader() *recordReader {
 	return &recordReader{c, make(map[string]askedShape)}
 }
 
+// read decodes a record. The key of a dead letter has the shape of the topic that it came from.
 func (rr *recordReader) read(ctx context.Context, topic string, r *recordbatch.Record) readable {
 	f := &rr.console.formats
-	return readable{r, rr.key(ctx, topic, r.Key), f.decode(ctx, f.topics[topic].value, r.Value)}
+	from := topic
+	for name, value := range r.AllHeaders() {
+		_, known := rr.shapes[string(value)]
+		if string(name) == leat.DeadLetterTopicHeader && f.topics[topic].key == nil && (known || len(rr.shapes) < admin.KeyShapesMax) {
+			from = string(value)
+		}
+	}
+	key := rr.key(ctx, from, r.Key)
+	key.foreign = from != topic
+	return readable{r, key, f.decode(ctx, f.topics[topic].value, r.Value)}
 }
 
 func (rr *recordReader) key(ctx context.Context, topic string, b []byte) readableKey {
@@ -79,9 +90,10 @@ func (rr *recordReader) key(ctx context.Context, topic string, b []byte) readabl
 // readableKey is a key with its readable forms.
 type readableKey struct {
 	recordjson.Decoded
-	bytes []byte
-	shape keyshape.Shape
-	text  []byte // by the shape; nil if none converts the key
+	bytes   []byte
+	shape   keyshape.Shape
+	text    []byte // by the shape; nil if none converts the key
+	foreign bool   // the shape is that of another topic
 }
 
 // shown returns the form that pages show, as JSON does for a value.

@@ -102,3 +102,22 @@ func TestJobsWithoutRightToDeadLetters(t *testing.T) {
 		require.NotContains(t, text, "dlq.mailer", "ada may not describe the topic")
 	}
 }
+
+func TestDeadLetterHasKeyShapeOfItsTopic(t *testing.T) {
+	ctx, log := t.Context(), leattest.New(t)
+	reports, err := leat.OpenTopic(ctx, log, "reports", leat.IntCodec[int64](), leat.StringCodec(), leat.TopicConfig{})
+	require.NoError(t, err)
+	letter, err := reports.Encode(-1234, "lamp")
+	require.NoError(t, err)
+	letter.Topic, letter.Headers = "dlq.q", []leat.Header{{Key: leat.DeadLetterTopicHeader, Value: []byte("reports")}}
+	_, err = log.CreateTopic(ctx, "dlq.q", leat.TopicConfig{})
+	require.NoError(t, err)
+	require.NoError(t, log.Update(ctx, func(tx *leat.Tx) error { return tx.Produce(letter) }))
+
+	v := visit(t, "/", newConsole(t, log, console.WithSharedTemplates()))
+	page := words(v.see("record?topic=dlq.q&partition=0&offset=0"))
+	require.Contains(t, page, "Key -1234")
+	require.Contains(t, page, "key_base64", "the command that produces it again has the bytes")
+	_, last := v.find("topic=dlq.q&where=key&text=-1234")
+	require.Equal(t, 1, last.Found)
+}

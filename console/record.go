@@ -99,7 +99,7 @@ func newRecordData(t *topic, partition int32, rec readable, view string) *record
 	}
 	fits := len(rec.Key)+len(rec.Value) <= commandBytes && len(rec.RawHeaders) <= 4*commandBytes && rec.NumHeaders <= headersMax
 	again := &kgo.Record{Topic: t.Name, Key: rec.Key, Value: rec.Value}
-	if rec.key.text != nil {
+	if rec.key.text != nil && !rec.key.foreign {
 		again.Key = rec.key.text // as leat produce reads it
 	}
 	for key, value := range rec.AllHeaders() {

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/recordjson"
 )
 
@@ -130,7 +131,7 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 	if c.count > 0 {
 		total = c.count
 	}
-	p := &recordPrinter{config: c, write: write, shapes: decoder.shapes, out: bufio.NewWriterSize(a.stdout, 64<<10), bar: a.progress(total, "records", a.stdout), isRead: watchReader(a.stdout),
+	p := &recordPrinter{config: c, shapes: decoder.shapes, out: bufio.NewWriterSize(a.stdout, 64<<10), bar: a.progress(total, "records", a.stdout), isRead: watchReader(a.stdout),
 		budget: newDecodeBudget(c.batchBytesMax), timeout: a.client.timeout, stopped: a.dir.stopped != nil, waits: a.waits}
 	defer p.bar.end()
 	life, abandon := context.WithCancel(context.WithoutCancel(ctx))
@@ -143,6 +144,14 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 		defer time.AfterFunc(a.client.timeout, abandon).Stop() // leaving a group waits for a join in progress
 		client.CloseAllowingRebalance()
 	}()
+	p.write = func(w *bufio.Writer, r *kgo.Record) error {
+		if n := len(p.shapes); n > 0 && n < admin.KeyShapesMax { // there are none unless keys are printed
+			if err := a.loadShapes(life, client, p.shapes, keyTopic(r)); err != nil {
+				return err
+			}
+		}
+		return write(w, r)
+	}
 	if err = p.run(ctx, client); errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		err = errInterrupted // app.run would replace the whole message, with a failed commit
 	}

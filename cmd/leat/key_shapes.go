@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/table/keyshape"
 )
@@ -20,6 +21,16 @@ func (a *app) loadShapes(ctx context.Context, client *kgo.Client, shapes keyShap
 		}
 	}
 	return err
+}
+
+// keyTopic returns the topic whose shape a record's key has: for a dead letter, the one that it came from.
+func keyTopic(r *kgo.Record) string {
+	for _, h := range r.Headers {
+		if h.Key == leat.DeadLetterTopicHeader {
+			return string(h.Value)
+		}
+	}
+	return r.Topic
 }
 
 // text returns a key by its table's shape, or "" if there is no key or no shape converts it.

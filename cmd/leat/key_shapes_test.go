@@ -121,6 +121,9 @@ func TestJobSelectionParsesKeyByShape(t *testing.T) {
 		return err == nil && q.Dead == 0
 	}, time.Minute, time.Millisecond)
 
+	letters := strings.Fields(g.output(t, "consume dlq.q -e --format %k\\n"))
+	require.ElementsMatch(t, []string{"4", "4", "52", "52"}, letters, "each has the shape of its own topic")
+
 	require.Contains(t, g.output(t, "queue cancel q --key text --json"), `"changed": 0`, "only plain can have this key")
 	require.Contains(t, g.output(t, "queue cancel q --key 4 --json"), `"changed": 4`)
 	left, _, err := log.Jobs(t.Context(), "q", leat.JobQuery{})

@@ -56,7 +56,7 @@ func (d *recordDecoder) parts(r *kgo.Record) (key, value recordjson.Decoded) {
 	switch {
 	case d == nil || d.decode == nil:
 		return key, value
-	case d.shapes[r.Topic].Converts(): // a small integer starts like a schema id
+	case d.shapes[keyTopic(r)].Converts(): // a small integer starts like a schema id
 		return key, d.decode(r.Value)
 	}
 	return d.decode(r.Key), d.decode(r.Value)
@@ -67,7 +67,7 @@ func (d *recordDecoder) keyText(r *kgo.Record) string {
 	if d == nil {
 		return ""
 	}
-	return d.shapes.text(r.Topic, r.Key)
+	return d.shapes.text(keyTopic(r), r.Key)
 }
 
 // textRecord is a record whose key and value are replaced with their JSON, if they have any.
