@@ -33,7 +33,7 @@ func keyTopic(r *kgo.Record) string {
 	return r.Topic
 }
 
-// text returns a key by its table's shape, or "" if there is no key or no shape converts it.
+// text returns a key by its topic's shape, or "" if there is no key or no shape converts it.
 func (s keyShapes) text(topic string, key []byte) string {
 	if key == nil || !s[topic].Converts() {
 		return ""

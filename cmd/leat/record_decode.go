@@ -62,7 +62,7 @@ func (d *recordDecoder) parts(r *kgo.Record) (key, value recordjson.Decoded) {
 	return d.decode(r.Key), d.decode(r.Value)
 }
 
-// keyText returns a record's key by its table's shape, or "".
+// keyText returns a record's key by its topic's shape, or "".
 func (d *recordDecoder) keyText(r *kgo.Record) string {
 	if d == nil {
 		return ""

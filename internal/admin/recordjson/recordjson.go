@@ -28,7 +28,7 @@ type Record struct {
 	Partition   *int32     `json:"partition,omitempty"`
 	Offset      *int64     `json:"offset,omitempty"`
 	Timestamp   *time.Time `json:"timestamp,omitempty"`
-	KeyText     string     `json:"key_text,omitempty"` // by a table's key shape
+	KeyText     string     `json:"key_text,omitempty"` // by the topic's key shape
 	Key         *string    `json:"key"`                // null means no key
 	KeyBase64   []byte     `json:"key_base64,omitempty"`
 	Value       *string    `json:"value"` // null is a tombstone
