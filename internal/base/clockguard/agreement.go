@@ -27,13 +27,12 @@ type agreement struct {
 	// partial is set if the poll had only one vote, or a tie. It is then repeated soon.
 	partial bool
 	// guessed is set if no other node has voted, and this node's clock cannot stand in for them. The history then waits.
-	guessed  bool
-	alert    string
-	borrowed Corrections // see borrow
+	guessed bool
+	alert   string
 }
 
-// agree evaluates a poll. unstepped is this node's time without the steps since it started.
-func agree(own Vote, steady int64, p Poll, old *agreement, unstepped int64) *agreement {
+// agree evaluates a poll.
+func agree(own Vote, steady int64, p Poll, old *agreement) *agreement {
 	votes := append(slices.Clone(p.Votes), own)
 	slices.SortFunc(votes, func(a, b Vote) int { return cmp.Compare(a.Wall, b.Wall) })
 	lower, upper := votes[(len(votes)-1)/2], votes[len(votes)/2]
@@ -69,14 +68,6 @@ func agree(own Vote, steady int64, p Poll, old *agreement, unstepped int64) *agr
 
 	alone := len(votes) == 1 && p.Peers > 0
 	switch {
-	case alone && p.Unsupported > 0:
-		// This is the first upgraded node, and the others cannot vote. It trusts its clock unless that steps ahead.
-		a.verified = now <= unstepped+tolerance
-		if !a.verified {
-			a.guessed = true
-			confirmed = min(confirmed, unstepped)
-			a.alert = "clock stepped ahead, and no other node can confirm it; correct the clock, or finish the upgrade"
-		}
 	case alone && known:
 		// The node is cut off, and continues the last agreement by monotonic time.
 		now, confirmed = expected, min(own.Wall, expected-old.lag)

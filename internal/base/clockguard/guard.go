@@ -3,7 +3,6 @@ package clockguard
 import (
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -73,9 +72,6 @@ func (g *Guard) Read() Reading {
 		r = a.overrule(r, g.steady)
 	}
 	r.Corrections = g.history.corrections(r.Wall)
-	if a != nil && len(a.borrowed) > 0 {
-		r.Corrections = slices.Concat(r.Corrections, a.borrowed)
-	}
 	return r
 }
 

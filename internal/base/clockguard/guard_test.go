@@ -241,17 +241,17 @@ func TestRunSavesProgress(t *testing.T) {
 
 func TestOneWrongClockInCluster(t *testing.T) {
 	for name, c := range map[string]struct {
-		reachable, unsupported int
-		by                     time.Duration
+		reachable int
+		by        time.Duration
 	}{
-		"ahead": {2, 0, year}, "behind": {2, 0, -year}, "ahead, one node down": {1, 0, year}, "behind, one node down": {1, 0, -year},
-		"isolated": {0, 0, year}, "the only upgraded node": {0, 2, year},
+		"ahead": {2, year}, "behind": {2, -year}, "ahead, one node down": {1, year}, "behind, one node down": {1, -year},
+		"isolated": {0, year},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, peer := newMachine(t, memStore{}), newMachine(t, memStore{})
-			reachable := 2 - c.unsupported
+			reachable := 2
 			m.Join(func(bool) Poll {
-				return Poll{Votes: []Vote{peer.Vote(), peer.Vote()}[:reachable], Peers: 2, Unsupported: c.unsupported}
+				return Poll{Votes: []Vote{peer.Vote(), peer.Vote()}[:reachable], Peers: 2}
 			})
 			reachable = c.reachable
 			m.clock.Jump(c.by)

@@ -3,19 +3,20 @@ package clockguard
 import "slices"
 
 // Release 0.5.0 has the same window, but no history. It keeps a list of fixed corrections for clocks that were behind,
-// and a list of setbacks that a later jump ahead turns into corrections. This file converts in both directions, for
-// upgrades, rollbacks, and clusters that run both releases.
+// and a list of setbacks that a later jump ahead turns into corrections. This file converts that
+// state, which directories and buckets may still have.
 
 // legacySetbacksMax is the most setbacks that release 0.5.0 stores.
 const legacySetbacksMax = 16
 
-// legacyState has the fields of Setting that only release 0.5.0 needs.
+// legacyState has the fields of Setting that release 0.5.0 wrote in place of a history.
 type legacyState struct {
 	Corrections Corrections     `json:"corrections,omitempty"`
 	Setbacks    []legacySetback `json:"setbacks,omitempty"`
 	Uncorrected legacySpan      `json:"uncorrected,omitzero"` // the timestamps that the next step ahead corrects
 	Ahead       Corrections     `json:"ahead,omitempty"`      // of clocks that were ahead
-	Tie         *Correction     `json:"tie,omitempty"`        // see legacyVote
+	// Tie is set while two nodes cannot decide between their clocks. It corrects the timestamps of the earlier clock.
+	Tie *Correction `json:"tie,omitempty"`
 }
 
 type legacySpan struct {
@@ -30,43 +31,6 @@ type legacySetback struct {
 	Low     int64 `json:"low"`
 	Reached int64 `json:"reached"`
 	Age     int64 `json:"age"`
-}
-
-// legacyVote has the fields of a Vote that only release 0.5.0 needs.
-type legacyVote struct {
-	Behind Corrections `json:"behind,omitempty"` // the corrections of clocks that were behind
-	// Tie is set while two nodes cannot decide between their clocks. It corrects the timestamps of the earlier clock,
-	// and applies once the cluster's time has reached its End.
-	Tie *Correction `json:"tie,omitempty"`
-}
-
-// legacyCorrections returns the corrections that make timestamps later. Release 0.5.0 would keep any other after the
-// clock has reached its timestamps, and then delete new data.
-func legacyCorrections(h *history) Corrections {
-	out := h.Inherited
-	for _, c := range h.translations() {
-		if c.By > tolerance && c.From <= c.End {
-			out = out.with(c.onlyLater())
-		}
-	}
-	return out
-}
-
-func newLegacyState(h *history) legacyState {
-	current := legacySpan{From: max(h.From, 0), To: max(h.Wall, h.To)}
-	s := legacyState{Corrections: legacyCorrections(h), Uncorrected: current}
-	lead, behind := h.smallestCatchUp()
-	if !behind || h.Setback == 0 {
-		return s
-	}
-	// The clock may be behind now, and be corrected after a rollback. Release 0.5.0 cannot tell the stretches apart,
-	// so it gets one setback from the time 0, whose correction starts all lifetimes again.
-	all := legacySetback{legacySpan: legacySpan{To: current.To}, Reached: h.Wall + lead, Age: grace}
-	for _, s := range h.Stretches {
-		all.To = max(all.To, s.To)
-	}
-	s.Setbacks = []legacySetback{all}
-	return s
 }
 
 func (l *legacyState) valid() bool {
@@ -108,37 +72,4 @@ func (s *stored) upgrade() {
 func (c Correction) extended() Correction {
 	c.End = c.To + c.By
 	return c
-}
-
-// newLegacyVote returns what a node of release 0.5.0 needs to keep the data that h protects. a may be nil.
-func newLegacyVote(h *history, a *agreement) legacyVote {
-	v := legacyVote{Behind: legacyCorrections(h)}
-	if a != nil && !a.verified && !near(a.median, a.highest) {
-		v.Tie = &Correction{From: max(h.From, 0), To: a.median + agreementAgeMax, By: a.highest - a.median, End: a.highest}
-	}
-	return v
-}
-
-// borrow returns the corrections in the votes that have no history. They are not stored, because each node of release
-// 0.5.0 stores those of all nodes, and inherits them when it is upgraded. old is the previous agreement, or nil.
-func borrow(votes []Vote, a, old *agreement) (borrowed Corrections) {
-	if len(votes) == 0 && old != nil {
-		return old.borrowed
-	}
-	for _, v := range votes {
-		if v.History != nil {
-			continue
-		}
-		for _, c := range v.Behind {
-			// If End is in the future, the node has mistaken a step ahead of its own clock for a correction.
-			if c.End <= a.median+tolerance {
-				borrowed = borrowed.with(c)
-			}
-		}
-		laterClockWon := v.Tie != nil && a.verified && v.Tie.End <= a.median+tolerance
-		if laterClockWon {
-			borrowed = borrowed.with(v.Tie.extended())
-		}
-	}
-	return borrowed
 }

@@ -1,7 +1,6 @@
 package clockguard
 
 import (
-	"encoding/json"
 	"testing"
 	"time"
 
@@ -17,8 +16,6 @@ const (
 	storedCorrected = `{"wall":1893715200000,"corrections":[{"from":1862006340000,"to":1862092800000,"by":31536000000,"end":1893628800000}],"swept":1893456000000,"steady":259200000}`
 	storedAhead     = `{"wall":1925251800000,"gaps":[{"from":1925251140000,"size":31536000000,"age":600000,"step":true}],"corrections":[{"from":1862006340000,"to":1862092800000,"by":31536000000,"end":1893628800000}],"swept":1893456000000,"steady":259800000}`
 	storedWasAhead  = `{"wall":1893715800000,"corrections":[{"from":1862006340000,"to":1862092800000,"by":31536000000,"end":1893628800000}],"ahead":[{"from":1925251140000,"to":1925251860000,"by":0,"end":1893715800000}],"swept":1893456000000,"steady":259800000}`
-
-	voteCorrected = `{"wall":1893715200000,"age":3600000,"behind":[{"from":1862006340000,"to":1862092800000,"by":31536000000,"end":1893628800000}],"no_setback":true}`
 )
 
 // stampBehind is the first timestamp of the clock that was behind.
@@ -69,82 +66,6 @@ func TestUpgradeExpiresTimestampsOfAClockThatWasAhead(t *testing.T) {
 	require.False(t, m.Due(start.Add(3*day+year), day+time.Second))
 }
 
-// without returns a JSON object without some fields.
-func without(t *testing.T, object []byte, names ...string) string {
-	var fields map[string]json.RawMessage
-	require.NoError(t, json.Unmarshal(object, &fields))
-	for _, name := range names {
-		delete(fields, name)
-	}
-	out, err := json.Marshal(fields)
-	require.NoError(t, err)
-	return string(out)
-}
-
-func TestRollbackFindsItsFields(t *testing.T) {
-	m := newMachine(t, memStore{})
-	saved := func() string {
-		m.Save()
-		return without(t, m.disk.value, "history", "dip", "uncorrected")
-	}
-	m.run(day)
-	m.step(-year)
-	m.run(day)
-	require.JSONEq(t, `{"wall":1862092800000,"swept":1893456000000,"steady":172800000,
-		"setbacks":[{"from":0,"to":1893542400000,"low":0,"reached":1893628800000,"age":3600000}]}`, saved())
-	m.step(year)
-	m.run(day)
-	require.JSONEq(t, storedCorrected, saved())
-
-	// Release 0.5.0 discards the whole value if a list is too long, or a gap is negative.
-	m = upgradedMachine(t, storedCorrected, m.clock.Now())
-	for range 2 * correctionsMax {
-		m.step(-time.Hour)
-		m.step(day)
-		m.run(time.Second)
-	}
-	var s stored
-	require.NoError(t, json.Unmarshal([]byte(saved()), &s))
-	require.True(t, s.window.valid())
-	require.True(t, s.legacyState.valid())
-	require.GreaterOrEqual(t, s.Corrections.Latest(stampBehind.UnixMilli()), start.Add(day).UnixMilli())
-}
-
-func TestVoteHasTheFieldsOfOldNodes(t *testing.T) {
-	c := newCluster(t)
-	c.run(day)
-	c.setClocks(-year)
-	c.run(day)
-	c.setClocks(0)
-	c.run(day)
-	encoded, err := json.Marshal(c.nodes[0].Vote())
-	require.NoError(t, err)
-	require.JSONEq(t, `{"wall":1893715200000,"age":3600000,"standing":1,
-		"behind":[{"from":1862006220000,"to":1862092920000,"by":31536000000,"end":1893628800000}]}`, without(t, encoded, "history"))
-}
-
-func TestNodeUsesTheCorrectionsOfOldNodes(t *testing.T) {
-	var old Vote
-	require.NoError(t, json.Unmarshal([]byte(voteCorrected), &old))
-	g, votes := New(fakeclock.NewManual(start.Add(3*day)), nil), 2
-	g.Join(func(bool) Poll { return Poll{Votes: []Vote{old, old}[:votes], Peers: 2} })
-	for range 2 {
-		require.True(t, g.Due(stampBehind, 2*day))
-		require.False(t, g.Due(stampBehind, 2*day+time.Second))
-		votes = 0
-		g.renew(g.agreed.Load())
-	}
-}
-
-func TestNodeIgnoresOldCorrectionThatEndsInTheFuture(t *testing.T) {
-	var old Vote
-	require.NoError(t, json.Unmarshal([]byte(voteCorrected), &old))
-	right := Vote{Wall: start.UnixMilli(), Age: grace}
-	g := New(fakeclock.NewManual(start), nil)
-	g.Join(func(bool) Poll { return Poll{Votes: []Vote{old, right}, Peers: 2} })
-	require.True(t, g.Due(stampBehind, 300*day))
-}
-
 func TestWipedNodeInheritsOldCorrections(t *testing.T) {
 	c := newCluster(t)
 	c.run(3 * day)
@@ -157,15 +78,4 @@ func TestWipedNodeInheritsOldCorrections(t *testing.T) {
 		c.start(n)
 	}
 	c.requireAge(stampBehind, 2*day)
-}
-
-func TestTieCorrectsTimestampsAcrossReleases(t *testing.T) {
-	behind, right := Vote{Wall: start.Add(-year).UnixMilli()}, Vote{Wall: start.UnixMilli()}
-	tied := New(fakeclock.NewManual(start), nil)
-	tied.Join(func(bool) Poll { return Poll{Votes: []Vote{behind}, Peers: 2} })
-	right.legacyVote = tied.Vote().legacyVote
-
-	third := New(fakeclock.NewManual(start), nil)
-	third.Join(func(bool) Poll { return Poll{Votes: []Vote{behind, right}, Peers: 2} })
-	require.Equal(t, right.Wall, third.Read().Latest(behind.Wall))
 }

@@ -20,9 +20,8 @@ type Vote struct {
 	Standing standing `json:"standing,omitempty"`
 	// Unverified is set while the node has no verified agreement, and may therefore stamp data with its own time.
 	Unverified bool `json:"unverified,omitempty"`
-	// History is the node's history of the cluster's time. It is nil in release 0.5.0.
+	// History is the node's history of the cluster's time.
 	History *history `json:"history,omitempty"`
-	legacyVote
 }
 
 // standing is what a node knows about its own clock. A higher value is better, and 0 is no knowledge.
@@ -36,8 +35,8 @@ const (
 // Poll is the result of asking the other nodes for their votes.
 type Poll struct {
 	Votes []Vote
-	// Peers is the number of other nodes. Unsupported counts those that run a release without votes.
-	Peers, Unsupported int
+	// Peers is the number of other nodes.
+	Peers int
 }
 
 // Join makes the Guard follow the clocks of a cluster, and polls them. poll must return within about a second. Unless
@@ -58,7 +57,7 @@ func (g *Guard) Vote() Vote {
 	if a == nil { // see apply
 		h = g.opened
 	}
-	v.History, v.legacyVote = &h, newLegacyVote(&h, a)
+	v.History = &h
 	return v
 }
 
@@ -117,9 +116,7 @@ func (g *Guard) apply(p Poll, began int64, old *agreement) *agreement {
 	for i := range p.Votes { // each was cast at some time during the poll
 		p.Votes[i].Wall += max(0, min(own.Wall-p.Votes[i].Wall, g.steady-began))
 	}
-	unstepped := g.source.start.UnixMilli() + g.steady - g.started
-	a := agree(own, g.steady, p, old, unstepped)
-	a.borrowed = borrow(p.Votes, a, old)
+	a := agree(own, g.steady, p, old)
 
 	unseen := g.steady - g.started
 	if old != nil {

@@ -128,7 +128,7 @@ func (g *Guard) SaveWith(set func(name string, value []byte) error) {
 	if steps != g.saved.steps {
 		set = g.store.Set
 	}
-	s := stored{window: g.window, History: &g.history, Swept: g.swept, legacyState: newLegacyState(&g.history)}
+	s := stored{window: g.window, History: &g.history, Swept: g.swept}
 	if g.source.manual {
 		s.Steady = &g.steady
 	}

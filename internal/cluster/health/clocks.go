@@ -2,14 +2,12 @@ package health
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
-	"github.com/leatlog/leat/replication"
 )
 
 // clockPollTimeout limits a poll, for which deletions may wait.
@@ -44,16 +42,13 @@ func (cl *Clocks) poll(all bool) (p clockguard.Poll) {
 		}
 		calls.Go(func() {
 			vote, err := rpc.Ask[clockguard.Vote](ctx, cl.core.Transport, cl.core.RaftAddr(b.ID), rpc.KindClock, struct{}{})
+			if err != nil {
+				cl.core.Logger.Debug("clock poll failed", "peer", b.ID, "err", err)
+				return
+			}
 			mu.Lock()
 			defer mu.Unlock()
-			switch remote, _ := errors.AsType[*replication.RemoteError](err); {
-			case err == nil:
-				p.Votes = append(p.Votes, vote)
-			case remote != nil && remote.Code != rpc.CodeRetry:
-				p.Unsupported++
-			default:
-				cl.core.Logger.Debug("clock poll failed", "peer", b.ID, "err", err)
-			}
+			p.Votes = append(p.Votes, vote)
 		})
 	}
 	calls.Wait()
