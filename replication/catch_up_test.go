@@ -136,7 +136,6 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 		batches, size int
 		isolated      bool // the follower keeps running
 		restart       bool // the other nodes restart meanwhile
-		earlier       bool // the follower returns with protocol version 2
 	}{
 		{name: "large", batches: testenv.Size(36, 100), size: 256 << 10},
 		{name: "large after restarts", batches: testenv.Size(20, 300), size: 64 << 10, restart: true},
@@ -144,7 +143,6 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 		{name: "small after isolation", batches: testenv.Size(400, 40_000), size: 400, isolated: true},
 		{name: "tiny", batches: testenv.Size(600, 80_000), size: 1},
 		{name: "short", batches: testenv.Size(300, 50_000), size: 130},
-		{name: "tiny to an earlier version", batches: testenv.Size(300, 80_000), size: 1, earlier: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) { // one at a time, because the disks are in memory
 			synctest.Test(t, func(t *testing.T) {
@@ -168,9 +166,6 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 				leader := a.dataLeader().data
 
 				a.away.received.Store(0)
-				if tt.earlier {
-					a.versions = versions{2, 2}
-				}
 				if tt.isolated {
 					a.net.Rejoin(name)
 				} else {
@@ -179,9 +174,6 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 				var stop atomic.Bool
 				var live sync.WaitGroup
 				uncompressed := 0 // batches; grows with the reconnect delay, which is random
-				if tt.earlier {
-					uncompressed = tt.batches
-				}
 				live.Go(func() {
 					for ; !stop.Load(); time.Sleep(20 * time.Millisecond) {
 						began := time.Now()

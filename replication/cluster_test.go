@@ -20,12 +20,11 @@ import (
 
 // cluster is an in-process cluster with in-memory disks and a network that can be partitioned.
 type cluster struct {
-	t        testing.TB
-	net      *faultnet.Network
-	nodes    []*member
-	tune     func(*Config)
-	versions versions     // of the nodes opened from now on
-	mu       sync.RWMutex // guards the nodes' data fields against concurrent goroutines
+	t     testing.TB
+	net   *faultnet.Network
+	nodes []*member
+	tune  func(*Config)
+	mu    sync.RWMutex // guards the nodes' data fields against concurrent goroutines
 }
 
 // member is one node of a cluster. Its handles are nil while it is down.
@@ -49,7 +48,7 @@ func (m *member) addr() string { return fmt.Sprintf("node%d:7001", m.id) }
 
 func newCluster(t testing.TB, nodes int, tune func(*Config)) *cluster {
 	t.Helper()
-	c := &cluster{t: t, net: faultnet.New(1), tune: tune, versions: supportedVersions}
+	c := &cluster{t: t, net: faultnet.New(1), tune: tune}
 	for i := range nodes {
 		m := &member{c: c, id: base.NodeID(i + 1), disk: faultdisk.New(uint64(i)), fs: NewMemFS()}
 		c.nodes = append(c.nodes, m)
@@ -82,7 +81,6 @@ func (m *member) tryOpen() error {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.transport.versions = m.c.versions
 	if err := m.transport.Listen(); err != nil {
 		t.Fatal(err)
 	}

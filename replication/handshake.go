@@ -29,10 +29,7 @@ type versions struct{ oldest, newest uint16 }
 
 // supportedVersions gains a version whenever the protocol after the handshake changes, and keeps
 // the versions of all builds from which a rolling upgrade is supported.
-var supportedVersions = versions{oldest: 2, newest: versionResume}
-
-// versionResume adds frameOffer, frameHeld, framePause and framePacked.
-const versionResume = 3
+var supportedVersions = versions{oldest: 3, newest: 3}
 
 // common returns the newest version in both ranges, or 0 if there is none.
 func (v versions) common(other versions) uint16 {

@@ -78,7 +78,6 @@ func (c *conn) clientHandshake(ctx context.Context, addr string, p purpose) erro
 		return err
 	}
 	h := newHello(p, c.t.self())
-	h.versions = c.t.versions
 	began := time.Now()
 	if err := c.send(frameHello, h.append(nil)); err != nil {
 		return err
@@ -125,7 +124,7 @@ func (c *conn) serverHandshake() (hello, error) {
 	if err != nil {
 		return hello{}, err
 	}
-	c.peer, c.version = h.peer, c.t.versions.common(h.versions)
+	c.peer, c.version = h.peer, supportedVersions.common(h.versions)
 	refused := c.t.admit(&h)
 	if _, err := io.WriteString(c.c, preamble); err != nil {
 		return hello{}, err
@@ -165,9 +164,9 @@ func (t *Transport) finishHandshake(c *conn, p purpose) error {
 func (t *Transport) admit(h *hello) *RefusedError {
 	self := t.self()
 	switch {
-	case t.versions.common(h.versions) == 0:
+	case supportedVersions.common(h.versions) == 0:
 		return &RefusedError{Reason: RefusedVersion,
-			Detail: fmt.Sprintf("this node speaks versions %v of the nodes' protocol, not %v", t.versions, h.versions)}
+			Detail: fmt.Sprintf("this node speaks versions %v of the nodes' protocol, not %v", supportedVersions, h.versions)}
 	case h.raftTypes != raftio.TransportBinVersion:
 		return &RefusedError{Reason: RefusedVersion,
 			Detail: fmt.Sprintf("this node uses Raft message format version %d, not %d", raftio.TransportBinVersion, h.raftTypes)}

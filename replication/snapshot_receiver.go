@@ -37,12 +37,8 @@ func (c *conn) serveSnapshots() error {
 		return ErrClosed
 	}
 	defer r.end()
-	types := []frameType{frameShard, frameChunk}
-	if c.version >= versionResume {
-		types = append(types, frameOffer, framePause)
-	}
 	for {
-		h, err := r.header(r.t.timeouts.idle, c.t.cfg.MaxFrameBytes, types...)
+		h, err := r.header(r.t.timeouts.idle, c.t.cfg.MaxFrameBytes, frameShard, frameChunk, frameOffer, framePause)
 		if err != nil {
 			return err
 		}

@@ -153,39 +153,33 @@ func TestTransferResumesAfterInterruptions(t *testing.T) {
 	})
 }
 
-// A replica beyond the retained log receives what it missed, unless a node has the older protocol.
+// A replica beyond the retained log receives what it missed.
 func TestTransferToLaggingReplica(t *testing.T) {
 	t.Parallel()
-	for _, newest := range []uint16{2, versionResume} {
-		synctest.Test(t, func(t *testing.T) {
-			const had, missed, batch = 100, 50, 2000
-			c := newDataCluster(t, 1, shortLog)
-			c.createPartition(100)
-			c.produce(100, 0, had, batch)
-			away := c.addLearner(2)
-			away.startLearner()
-			away.awaitReplica()
-			away.close()
-			time.Sleep(catchUpMin)
-			c.produce(100, had, missed, batch)
-			if err := c.dataLeader().data.CompactLogTo(t.Context(), had+missed); err != nil {
-				t.Fatal(err)
-			}
-			c.versions = versions{2, newest}
-			away.open()
-			away.startLearner()
-			away.awaitReplica()
-			away.requireBatches(100, had+missed)
-			c.requireEqual()
-			want := int64(missed * batch)
-			if newest < versionResume {
-				want += had * batch
-			}
-			if _, got := away.transport.TransferredBytes(); got < want || got > want*12/10 {
-				t.Errorf("version %d: received %d bytes, want %d", newest, got, want)
-			}
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		const had, missed, batch = 100, 50, 2000
+		c := newDataCluster(t, 1, shortLog)
+		c.createPartition(100)
+		c.produce(100, 0, had, batch)
+		away := c.addLearner(2)
+		away.startLearner()
+		away.awaitReplica()
+		away.close()
+		time.Sleep(catchUpMin)
+		c.produce(100, had, missed, batch)
+		if err := c.dataLeader().data.CompactLogTo(t.Context(), had+missed); err != nil {
+			t.Fatal(err)
+		}
+		away.open()
+		away.startLearner()
+		away.awaitReplica()
+		away.requireBatches(100, had+missed)
+		c.requireEqual()
+		want := int64(missed * batch)
+		if _, got := away.transport.TransferredBytes(); got < want || got > want*12/10 {
+			t.Errorf("received %d bytes, want %d", got, want)
+		}
+	})
 }
 
 func TestPausedTransferTimesOut(t *testing.T) {

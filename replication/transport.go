@@ -35,7 +35,6 @@ const acceptPause = 50 * time.Millisecond
 type Transport struct {
 	cfg       TransportConfig
 	timeouts  timeouts
-	versions  versions // supportedVersions, except in tests
 	logger    *slog.Logger
 	stateLog  *statelog.Log // unreachable peers, by address
 	clusterID atomic.Pointer[string]
@@ -69,7 +68,6 @@ func NewTransport(c TransportConfig) (*Transport, error) {
 	t := &Transport{
 		cfg:       c,
 		timeouts:  timeouts{dial: 5 * time.Second, idle: 5 * time.Minute, frame: 10 * time.Second},
-		versions:  supportedVersions,
 		logger:    c.Logger,
 		stateLog:  statelog.New(c.Logger, c.Clock),
 		limiter:   newLimiter(c.Clock, c.SnapshotBytesPerSecond),

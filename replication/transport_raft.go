@@ -182,7 +182,7 @@ func (r *raftTransport) connect(ctx context.Context, addr string, p purpose) (*s
 	}
 	r.t.stateLog.End(addr)
 	s := &sender{conn: c, ended: make(chan struct{})}
-	if p == purposeSnapshot && c.version >= versionResume {
+	if p == purposeSnapshot {
 		s.held = make(chan []byte, 1)
 	}
 	// Interrupt a blocked write when ctx ends.
@@ -265,7 +265,7 @@ func (m *messageConn) write(messages []pb.Message) error {
 		m.sender = s
 	}
 	return m.frames.each(messages, func(parts [][]byte) error {
-		if f := &m.frames; m.packs && m.version >= versionResume && f.size < min(f.items*packEntryBytes, maxPackedBytes) {
+		if f := &m.frames; m.packs && f.size < min(f.items*packEntryBytes, maxPackedBytes) {
 			if packed := s2.Encode(nil, slices.Concat(parts...)); len(packed) < f.size {
 				return m.send(framePacked, packed)
 			}
@@ -275,12 +275,8 @@ func (m *messageConn) write(messages []pb.Message) error {
 }
 
 func (c *conn) serveMessages() error {
-	types := []frameType{frameMessages}
-	if c.version >= versionResume {
-		types = append(types, framePacked)
-	}
 	for largest := int64(0); ; {
-		h, err := c.header(c.t.timeouts.idle, c.t.cfg.MaxFrameBytes, types...)
+		h, err := c.header(c.t.timeouts.idle, c.t.cfg.MaxFrameBytes, frameMessages, framePacked)
 		if err != nil {
 			return err
 		}

@@ -29,7 +29,7 @@ import (
 //
 // If the receiver lacks much, the streams are segments, and an empty framePause replaces the chunks.
 // Raft then finds the replica still behind, and starts another snapshot from a newer state, of which
-// little is missing. Before versionResume there is no offer, and the one stream has the whole shard.
+// little is missing.
 const (
 	// maxHeldBytes limits a frameHeld, which has less than 100 bytes for most partitions.
 	maxHeldBytes = 64 << 20
@@ -244,7 +244,7 @@ func (s *snapshotConn) sendMissing(c *pb.Chunk, v *store.View) error {
 		return err
 	}
 	missing, inSegments, err := x.Missing(v)
-	if err == nil && (s.held == nil || inSegments == 0 || s.transfer.continued && inSegments <= pauseSegments*segmentBytes) {
+	if err == nil && (inSegments == 0 || s.transfer.continued && inSegments <= pauseSegments*segmentBytes) {
 		if err := announce(missing); err != nil {
 			return err
 		}
@@ -256,17 +256,14 @@ func (s *snapshotConn) sendMissing(c *pb.Chunk, v *store.View) error {
 		err = x.SendSegments(pieceWriter{s}, announce)
 	}
 	// A new leader may not yet have applied all that its predecessor has sent.
-	if err != nil && (s.held == nil || !errors.Is(err, store.ErrAppliedRegressed)) {
+	if err != nil && !errors.Is(err, store.ErrAppliedRegressed) {
 		return err
 	}
 	return s.pause()
 }
 
-// offer returns what the receiver has of the shard, or nil if it is too old to report that.
+// offer returns what the receiver has of the shard.
 func (s *snapshotConn) offer(head []byte) ([]byte, error) {
-	if s.held == nil {
-		return nil, nil
-	}
 	if err := s.send(frameOffer, head); err != nil {
 		return nil, err
 	}
