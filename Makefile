@@ -99,7 +99,7 @@ CLIENTS ?=
 test-clients:
 	cd clients/run && go run . $(CLIENTS)
 
-# make test-upgrade OLD=COMMIT
+# OLD=COMMIT upgrades from that commit instead of the previous release.
 test-upgrade:
 	tools/upgrade.sh $(OLD)
 

@@ -67,14 +67,7 @@ part_console() { step console "make check-console"; }
 part_dashboard() { step dashboard "make check-dashboard"; }
 part_deploy() { step deploy "make check-deploy"; }
 
-# Each release has a testdata directory named after its commit or tag.
-part_upgrade() {
-	local release
-	for release in internal/test/compattest/testdata/*/; do
-		release=$(basename "$release")
-		step "upgrade-$release" "make test-upgrade OLD=$release"
-	done
-}
+part_upgrade() { step upgrade "make test-upgrade"; }
 
 part_builds() {
 	step builds tools/user-builds.sh

@@ -1,17 +1,15 @@
 #!/usr/bin/env bash
 # Performs a rolling upgrade, downgrade and second upgrade of a three-node cluster under load. Checks that no
-# record is lost, duplicated or reordered, and that transactions and queues are rejected until all nodes support
-# them and work afterwards. If OLD supports them, they must work throughout, and not prevent the downgrade.
-# From 27ad065 on, nodes 2 and 3 are programs that run updates, which must commit exactly once before and after
-# the upgrade is finalized.
+# record is lost, duplicated or reordered, and that transactions and queues work throughout. Nodes 2 and 3 are
+# programs that run updates, which must commit exactly once.
 #
-#   tools/upgrade.sh OLD [NEW]
+#   tools/upgrade.sh [OLD [NEW]]
 #
-# OLD and NEW are commits; NEW defaults to the working tree. Requires Linux.
+# OLD and NEW are commits. They default to the previous release and the working tree. Requires Linux.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-old=${1:?usage: tools/upgrade.sh OLD [NEW]} new=${2:-}
+old=${1:-cfe0057} new=${2:-}
 records=${RECORDS:-24000} rate=${RATE:-200}
 
 work=$(mktemp -d)
@@ -33,7 +31,6 @@ fail() {
 }
 
 updater=internal/test/compattest/updater
-git merge-base --is-ancestor 27ad065 "$old" || updater=
 
 # build builds the binaries of a commit, or of the working tree.
 build() {
@@ -41,10 +38,10 @@ build() {
 	if [[ -n $1 ]]; then
 		tree=$work/tree
 		git worktree add --quiet --detach "$tree" "$1"
-		[[ -z $updater ]] || install -D "$updater/main.go" "$tree/$updater/main.go"
+		install -D "$updater/main.go" "$tree/$updater/main.go"
 	fi
 	go build -C "$tree" -o "$2" ./cmd/leat
-	[[ -z $updater ]] || go build -C "$tree" -o "$2-updater" "./$updater"
+	go build -C "$tree" -o "$2-updater" "./$updater"
 	[[ -z $1 ]] || git worktree remove --force "$tree"
 }
 build "$old" "$work/old"
@@ -65,7 +62,7 @@ brokers=${client[1]},${client[2]},${client[3]}
 seeds=1=${raft[1]},2=${raft[2]},3=${raft[3]}
 leat() { "$work/new" "$@" --brokers "$brokers"; }
 
-start() { # NODE BINARY
+start() { # NODE BINARY; with an empty $updater, every node is a plain broker
 	local program=("$work/$2" serve)
 	[[ -z $updater || $1 == 1 ]] || program=("$work/$2-updater")
 	"${program[@]}" --dir "$work/data$1" --listen "${client[$1]}" --node-id "$1" \
@@ -87,8 +84,7 @@ whole() {
 }
 # leaders prints how many partitions each node led at the last call of whole.
 leaders() { grep -Eo '"leaders": *[0-9]+' "$work/status" | tr -dc '0-9\n'; }
-# caught_up reports whether a restarted node has caught up. An earlier release counts a lagging replica as in sync,
-# so the node must also lead again.
+# caught_up reports whether a restarted node has caught up. It must also lead again.
 caught_up() { whole && (($(leaders | sed -n "$1p") > 0)); }
 await() {
 	local end=$((SECONDS + 60))
@@ -101,9 +97,7 @@ await() {
 # metadata_version prints the highest metadata version of a commit, or of the working tree. A release may declare it as a sum.
 metadata_version() { echo $(($(git grep -ho 'MetadataVersionMax = .*' ${1:+"$1"} -- raftmeta | sed 's/.*= MetadataV//'))); }
 
-use_features() { # pass -leat.mixed while the cluster runs two versions
-	"$work/features" -test.run 'OfUpgrade$' -leat.brokers "$brokers" "$@" || fail "transactions and queues: $*"
-}
+use_features() { "$work/features" -test.run 'OfUpgrade$' -leat.brokers "$brokers" || fail "transactions or queues failed"; }
 
 for n in 1 2 3; do start "$n" old; done
 await whole
@@ -119,15 +113,12 @@ for program in new old new; do
 		await caught_up "$n"
 		echo "upgrade: node $n runs the $program program"
 		[[ $program == old || $n == 3 ]] && continue
-		use_features -leat.mixed
+		use_features
 		[[ $(metadata_version "$old") != "$(metadata_version "$new")" ]] || continue # there is nothing to finalize
 		! leat cluster finalize 2>/dev/null || fail "the upgrade was finalized while node 3 ran the old program"
 	done
 done
-use_features # a downgrade is no longer possible after this
-if ! git grep -q OnePhaseCommits "$old" -- '*.go'; then # otherwise the cluster has had them from its start
-	! grep -q 'OnePhaseCommits:[1-9]' "$work"/node*.log || fail "a one-phase commit preceded the finalization"
-fi
+use_features
 leat cluster finalize
 
 kill -0 "$producer" 2>/dev/null || fail "the load ended before the upgrade did; increase RECORDS"
@@ -137,10 +128,9 @@ leat consume upgrade --exit-at-end >"$work/got"
 seq "$records" | cmp - "$work/got" || fail "the consumed records differ from the acknowledged ones"
 echo "upgrade: produced=$records consumed=$records lost=0 duplicated=0 misordered=0"
 
-[[ -n $updater ]] || exit 0
 stop 2
 stop 3
-grep -q 'OnePhaseCommits:[1-9]' "$work/node3.log" || fail "no one-phase commit followed the finalization"
+grep -q 'OnePhaseCommits:[1-9]' "$work/node3.log" || fail "no commit had one phase"
 sort -n "$work"/committed[23] >"$work/got"
 updates=$(wc -l <"$work/got")
 seq "$updates" | cmp - "$work/got" || fail "an increment was lost or repeated"

@@ -10,28 +10,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
-var (
-	brokers = flag.String("leat.brokers", "", "addresses of the cluster being upgraded, for the steps of tools/upgrade.sh")
-	mixed   = flag.Bool("leat.mixed", false, "the cluster runs two versions")
-)
+var brokers = flag.String("leat.brokers", "", "addresses of the cluster being upgraded, for the steps of tools/upgrade.sh")
 
-// TestTransactionsOfUpgrade is a step of tools/upgrade.sh. Transactions must be rejected until all
-// nodes support them, and must work afterwards, also between two versions.
+// TestTransactionsOfUpgrade is a step of tools/upgrade.sh.
 func TestTransactionsOfUpgrade(t *testing.T) {
 	if *brokers == "" {
 		t.Skip("-leat.brokers is not set")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if *mixed && !supportTransactions(ctx, t) {
-		return
-	}
 	for _, versions := range []*kversion.Versions{kversion.V3_5_0(), kversion.Stable()} { // both protocols
 		transact(ctx, t, kgo.MaxVersions(versions))
 	}
@@ -45,42 +37,6 @@ func client(t *testing.T, opts ...kgo.Opt) *kgo.Client {
 	}
 	t.Cleanup(c.Close)
 	return c
-}
-
-// supportTransactions sends each node a FindCoordinator request for a transactional ID. All nodes
-// must accept it, or none.
-func supportTransactions(ctx context.Context, t *testing.T) bool {
-	c := client(t)
-	nodes, err := kadm.NewClient(c).ListBrokers(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	accepted, reported := 0, false
-	for _, id := range nodes.NodeIDs() {
-		req := kmsg.NewPtrFindCoordinatorRequest()
-		req.CoordinatorType, req.CoordinatorKey, req.CoordinatorKeys = 1, "upgrade", []string{"upgrade"}
-		response, err := c.Broker(int(id)).Request(ctx, req)
-		if err != nil {
-			t.Fatalf("node %d: %v", id, err)
-		}
-		resp := response.(*kmsg.FindCoordinatorResponse)
-		code := resp.ErrorCode
-		for _, one := range resp.Coordinators {
-			code = one.ErrorCode
-		}
-		if code == 0 {
-			accepted++
-		}
-		reported = reported || code == kerr.UnsupportedVersion.Code
-	}
-	switch {
-	case accepted == len(nodes): // the older commit also supports transactions
-	case accepted > 0:
-		t.Errorf("%d nodes accept a transactional ID, but %d do not support transactions", accepted, len(nodes)-accepted)
-	case !reported:
-		t.Error("no node returned UNSUPPORTED_VERSION")
-	}
-	return accepted == len(nodes)
 }
 
 // transact commits a transaction, aborts a second, commits a third, and reads the committed

@@ -1,5 +1,5 @@
 // Updater is a cluster node for tools/upgrade.sh, which builds it against two versions of leat. It may
-// therefore use only the API of 27ad065.
+// therefore use only the API of the previous release.
 //
 // Until SIGTERM, it increments a row and prints each value that it has committed. Every third increment
 // also produces its value to the topic "increments". On exit it logs its metrics.
@@ -41,13 +41,6 @@ func run(config leat.Config) error {
 	l, err := leat.Open(ctx, config)
 	if err != nil {
 		return err
-	}
-	// Earlier releases do not wait for the other nodes of a new cluster when they create a topic.
-	for info := (leat.ClusterInfo{}); len(info.Nodes) < len(config.Cluster.Seeds); time.Sleep(20 * time.Millisecond) {
-		info, err = l.ClusterInfo(stopped)
-		if err != nil {
-			return err
-		}
 	}
 	counters, err := leat.OpenTable(ctx, l, "counters", leat.StringCodec(), leat.JSONCodec[int](), leat.TopicConfig{})
 	if err != nil {
