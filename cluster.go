@@ -40,11 +40,6 @@ type ClusterInfo struct {
 	// is none. BackupPeriod is the period of its schedule, or 0.
 	LastBackup   time.Time
 	BackupPeriod time.Duration
-
-	// Troubles equals Alerts.
-	//
-	// Deprecated: Use Alerts.
-	Troubles []string
 }
 
 // NodeInfo describes a node.
@@ -161,7 +156,6 @@ func (l *Log) ClusterInfo(ctx context.Context) (ClusterInfo, error) {
 		info.Transfers = append(info.Transfers, TransferInfo(t))
 	}
 	info.Alerts = l.Alerts()
-	info.Troubles = info.Alerts
 	last := clusterinfo.LastBackup(l.engine)
 	info.LastBackup, info.BackupPeriod = last.Time, last.Every()
 	return info, nil
@@ -250,10 +244,9 @@ func (l *Log) SetDefaultReplicationFactor(ctx context.Context, factor int) error
 	return l.mapError(l.engine.SetDefaultReplicationFactor(ctx, factor))
 }
 
-// FinalizeUpgrade turns on the features of this release that a cluster does not turn on by itself, which is
-// currently the one-phase commit of [Log.Update]. It raises the metadata version to the latest, so the cluster
-// can no longer be rolled back to an earlier release. Call it on any node, once all nodes are upgraded. A
-// cluster that this release has formed does not need it, and repeating it has no effect.
+// FinalizeUpgrade raises the cluster's metadata version to the latest, so that the cluster can no longer be
+// rolled back to a release that lacks it. Call it on any node, once all nodes are upgraded. A cluster reaches the
+// version of the previous release by itself, which is currently also the latest. Repeating the call has no effect.
 //
 // It returns an error that matches [errors.ErrUnsupported] and names a node that runs an earlier release,
 // [ErrNoCluster], [ErrClosed] or the context's error.
@@ -360,26 +353,6 @@ type Recovery struct {
 	// Copy is the path of the hard-linked copy of the directory that Execute made before changing
 	// it.
 	Copy string
-
-	// Gone equals LostPartitions.
-	//
-	// Deprecated: Use LostPartitions.
-	Gone []TopicPartition
-
-	// Anew equals EmptiedPartitions.
-	//
-	// Deprecated: Use EmptiedPartitions.
-	Anew []TopicPartition
-
-	// Several equals SkippedPartitions.
-	//
-	// Deprecated: Use SkippedPartitions.
-	Several []TopicPartition
-
-	// Left equals OtherSurvivors.
-	//
-	// Deprecated: Use OtherSurvivors.
-	Left []uint64
 }
 
 // RemainingPartition describes a partition's replica on a surviving node.

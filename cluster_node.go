@@ -236,7 +236,6 @@ func recoveryOf(found *recovery.Report) (r Recovery, err error) {
 	r = Recovery{Node: uint64(found.Node), First: uint64(found.First), Next: numbers(found.Next), Copy: found.Copy,
 		LostPartitions: names(found.Gone), EmptiedPartitions: names(found.Anew), SkippedPartitions: names(found.Several),
 		OtherSurvivors: numbers(found.Left)}
-	r.Gone, r.Anew, r.Several, r.Left = r.LostPartitions, r.EmptiedPartitions, r.SkippedPartitions, r.OtherSurvivors
 	for _, s := range found.Shards {
 		for _, p := range s.Partitions {
 			has := RemainingPartition{TopicPartition: TopicPartition{Topic: p.Topic, Partition: p.Partition}, Records: p.Records}

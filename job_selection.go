@@ -27,8 +27,6 @@ type JobTotals struct {
 	// Changed is the number of jobs that were changed. ByState divides it by the state in which they were found.
 	Changed int64
 	ByState map[JobState]int64
-	// Skipped is 0, unless RunJobs is served by release 0.5.0, which finishes the dead letters that it cannot send.
-	Skipped int64
 	// Examined grows while the call searches. It may count a job several times.
 	Examined int64
 }
@@ -69,7 +67,7 @@ func (l *Log) changeJobs(ctx context.Context, op queueapi.Op, group string, s Jo
 		resp, err := l.operator.OperateQueue(ctx, req)
 		return resp, public(err)
 	}, func(t queueapi.Totals) bool {
-		totals = JobTotals{Changed: t.Sum(), ByState: make(map[JobState]int64), Skipped: t.Skipped, Examined: t.Examined}
+		totals = JobTotals{Changed: t.Sum(), ByState: make(map[JobState]int64), Examined: t.Examined}
 		for state, n := range t.Changed {
 			totals.ByState[JobState(state)] = n
 		}

@@ -47,7 +47,7 @@ func (l *Log) adoptKeyShape(ctx context.Context, t *Topic, shape, replace string
 	if ok && rejected.Property == keyShapeField {
 		return topicError(t.Name(), rejected)
 	}
-	// A dialed Log may lack the permission or have an older server, a cluster may lack its quorum, and a disk may be
+	// A dialed Log may lack the permission, a cluster may lack its quorum, and a disk may be
 	// full. The program could use the table in all of these cases before shapes were stored.
 	l.cfg.Logger.Warn("storing the key shape of a table failed", "topic", t.Name(), "shape", shape, "err", err)
 	return nil

@@ -4,8 +4,7 @@ import "fmt"
 
 // MetadataVersion determines which commands and encodings the cluster may use (Kafka's
 // metadata.version). It is raised only when every broker supports the new version, so that brokers
-// of different releases never disagree about a command, and only when a request needs it; see
-// [PlanVersion].
+// of different releases never disagree about a command; see [PlanVersion].
 type MetadataVersion uint16
 
 const (
@@ -43,6 +42,9 @@ const (
 	// MetadataVersionMin and MetadataVersionMax are the range of versions that this build supports.
 	MetadataVersionMin = MetadataV1
 	MetadataVersionMax = MetadataV11
+	// MetadataVersionBaseline is the highest version of the previous release. Every live node must support it, and the
+	// controller raises the cluster to it. A later version waits for its first use, because it ends rollbacks.
+	MetadataVersionBaseline = MetadataV11
 )
 
 // Settings holds the cluster-wide settings.

@@ -26,7 +26,7 @@ func (a *app) clusterFinalizeCommand() *cobra.Command {
 		Use:   "finalize",
 		Short: "Finalize an upgrade, after which the cluster cannot be rolled back",
 		Long: "Finalize raises the cluster's metadata version to the latest that this release supports. Upgrade all nodes first.\n" +
-			"Afterwards, transactions within one shard commit faster, and you cannot roll back to an earlier release.\n" +
+			"Afterwards, you cannot roll back to a release that lacks that version.\n" +
 			"With ACLs, the user needs alter and alter-configs on the cluster.",
 		Args: cobra.NoArgs,
 	}

@@ -24,7 +24,7 @@ func TestClusterFinalize(t *testing.T) {
 		require.Contains(t, c.must("", "cluster", "status"), "metadata version 1 of 11")
 		require.Equal(t, "the metadata version is 11\n", c.must("", "cluster", "finalize"))
 		require.Equal(t, 11, version())
-		require.NotContains(t, c.must("", "cluster", "status"), "finalize")
+		require.NotContains(t, c.must("", "cluster", "status"), "metadata version")
 		require.Equal(t, new(11), parse[clusterStatus](t, c.must("", "cluster", "status", "--json")).MetadataVersion)
 		require.Equal(t, finalized{11}, parse[finalized](t, c.must("", "cluster", "finalize", "--json")))
 	})

@@ -360,8 +360,8 @@ func (s *clusterStatus) write(w io.Writer) {
 	if s.MetadataVoters != nil {
 		fmt.Fprintln(w, "metadata voters:", brokerIDs(s.MetadataVoters))
 	}
-	if v := s.MetadataVersion; v != nil && *v < finalizedVersion {
-		fmt.Fprintf(w, "metadata version %d of %d: once all nodes are upgraded, leat cluster finalize turns on one-phase commits\n", *v, raftmeta.MetadataVersionMax)
+	if v := s.MetadataVersion; v != nil && *v < int(raftmeta.MetadataVersionBaseline) {
+		fmt.Fprintf(w, "metadata version %d of %d: upgrade or remove the nodes of releases before 0.6.0 to use all features\n", *v, raftmeta.MetadataVersionMax)
 	}
 	s.writeDrains(w)
 	s.writeBackups(w)
@@ -384,10 +384,6 @@ func (s *clusterStatus) write(w io.Writer) {
 		fmt.Fprintln(w, "REPLICAS and SIZE already count these replicas in full")
 	}
 }
-
-// finalizedVersion is the last metadata version that needs leat cluster finalize. A cluster adopts later ones when it
-// first uses their features.
-const finalizedVersion = int(raftmeta.MetadataV8)
 
 func (s *clusterStatus) writeDrains(w io.Writer) {
 	for _, b := range s.Brokers {

@@ -19,8 +19,8 @@ import (
 type changedJobs struct {
 	Changed  int64                 `json:"changed"`
 	ByState  map[queue.State]int64 `json:"by_state"`
-	Skipped  int64                 `json:"skipped"`
-	Exact    bool                  `json:"exact"` // otherwise more jobs may have been changed
+	Skipped  int64                 `json:"skipped"` // always 0
+	Exact    bool                  `json:"exact"`   // otherwise more jobs may have been changed
 	Complete bool                  `json:"complete"`
 }
 
@@ -103,7 +103,7 @@ func (a *app) changeJobs(ctx context.Context, client *kgo.Client, req *queueapi.
 	if err = annotate(withQueueHint(err, req.Group), "", "queue %q", req.Group); err != nil && t.Examined == 0 && !t.Uncertain {
 		return err
 	}
-	out := changedJobs{t.Sum(), make(map[queue.State]int64), t.Skipped, !t.Uncertain, err == nil}
+	out := changedJobs{t.Sum(), make(map[queue.State]int64), 0, !t.Uncertain, err == nil}
 	for _, state := range queueapi.States {
 		out.ByState[state] = t.Changed[state]
 	}

@@ -33,8 +33,7 @@ func (m AuthMode) Strength() int {
 // whole Log. Until it is withdrawn, a declaration survives its node's removal and a restart
 // with a weaker configuration.
 //
-// Each is stored as the configs of one ResourceNodes resource, which every build with MetadataV2
-// stores and older builds do not read.
+// Each is stored as the configs of one ResourceNodes resource.
 type Authentication struct {
 	// Node is 0 in a standalone Log and in a backup, and stays 0 if that data becomes a cluster.
 	Node raftmeta.NodeID `json:"-"`
@@ -43,8 +42,8 @@ type Authentication struct {
 	Mode     AuthMode `json:"mode"`
 	// Policy is what other listeners need to enforce the same AuthAccess; empty if they cannot.
 	Policy string `json:"policy,omitempty"`
-	// Epoch is the node's broker epoch at the declaration; 0 if another node declared on its
-	// behalf.
+	// Epoch is the node's broker epoch at the declaration. Declarations that earlier releases made for
+	// another node have 0.
 	Epoch raftmeta.RaftIndex `json:"-"`
 }
 

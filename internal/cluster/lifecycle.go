@@ -143,7 +143,7 @@ func (n *Node) Close() error {
 	// A component comes before those that it calls, because a call may start a goroutine.
 	for _, part := range []interface{ Wait() }{
 		p.Hanging, p.Committer, p.OnePhase, p.Queues, p.Transactions, p.Groups, p.Controller, p.Surveyor, p.LogRetainer,
-		p.Replicas, p.Health, p.Disks, p.Repairer, p.Fetcher, p.Declarations, p.Joiner,
+		p.Replicas, p.Health, p.Disks, p.Repairer, p.Fetcher, p.Joiner,
 	} {
 		part.Wait()
 	}

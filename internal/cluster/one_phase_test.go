@@ -16,7 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
@@ -428,7 +427,7 @@ func TestCheckpointKeepsOnePhaseCommitsWhole(t *testing.T) {
 	})
 }
 
-func TestOnlyFinalizeUpgradeEnablesOnePhaseCommits(t *testing.T) {
+func TestOnePhaseCommitsBeginUnderLoad(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, ctx := newShop(t, lowestVersion), t.Context()
@@ -438,23 +437,10 @@ func TestOnlyFinalizeUpgradeEnablesOnePhaseCommits(t *testing.T) {
 			require.NoError(t, err)
 			return info.MetadataVersion
 		}
-		register := func(version raftmeta.MetadataVersion) error {
-			_, _, err := s.at(1).Core.ChangeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
-				return &raftmeta.RegisterBroker{ClusterID: img.ClusterID(), Node: 9, RaftAddr: "node9:7001", ClientAddr: "node9:9092",
-					Incarnation: raftmeta.Incarnation{1}, Software: "old", MinVersion: raftmeta.MetadataVersionMin, MaxVersion: version}, nil
-			})
-			return err
-		}
 		require.NoError(t, increment(ctx, l, "k", "mails"))
 		s.Restart(1)
 		require.EqualValues(t, raftmeta.MetadataV3, version())
 		require.Zero(t, s.sum(onePhaseCommits))
-
-		require.NoError(t, register(core.OnePhaseVersion-1), "a rollback")
-		err := l.FinalizeUpgrade(ctx)
-		require.ErrorIs(t, err, errors.ErrUnsupported)
-		require.ErrorContains(t, err, "node 9 runs old")
-		require.NoError(t, register(raftmeta.MetadataVersionMax))
 
 		s.SlowAll(loadLink)
 		const calls = 20
@@ -473,7 +459,6 @@ func TestOnlyFinalizeUpgradeEnablesOnePhaseCommits(t *testing.T) {
 		require.EqualValues(t, raftmeta.MetadataVersionMax, version())
 		require.Positive(t, s.sum(onePhaseCommits))
 		require.Equal(t, 1+3*calls, rowNumber(t, l, "k"))
-		require.ErrorIs(t, register(core.OnePhaseVersion-1), raftmeta.UnsupportedVersion)
 	})
 }
 

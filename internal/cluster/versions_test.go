@@ -1,42 +1,92 @@
 package cluster_test
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/cluster/clustertest"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/raftmeta"
 )
 
-func TestQueuesWaitForOlderNodes(t *testing.T) {
+// register registers node 9, which is down, with its highest metadata version.
+func register(t *testing.T, n *cluster.Node, highest raftmeta.MetadataVersion) error {
+	_, _, err := n.Core.ChangeMetadata(t.Context(), func(img *raftmeta.Image) (raftmeta.Command, error) {
+		return &raftmeta.RegisterBroker{ClusterID: img.ClusterID(), Node: 9, RaftAddr: "node9:7001", ClientAddr: "node9:9092",
+			Incarnation: raftmeta.Incarnation{1}, Software: "old", MinVersion: raftmeta.MetadataVersionMin, MaxVersion: highest}, nil
+	})
+	return err
+}
+
+func TestFeaturesWaitForANodeOfAnOldRelease(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n := clustertest.OpenOldNode(t)
-		register := func(version raftmeta.MetadataVersion) error {
-			_, _, err := n.Core.ChangeMetadata(t.Context(), func(img *raftmeta.Image) (raftmeta.Command, error) {
-				return &raftmeta.RegisterBroker{ClusterID: img.ClusterID(), Node: 2, RaftAddr: "node2:7001", ClientAddr: "node2:9092",
-					Incarnation: raftmeta.Incarnation{1}, Software: "old", MinVersion: raftmeta.MetadataVersionMin, MaxVersion: version}, nil
-			})
+		s, ctx := newShop(t, lowestVersion), t.Context()
+		l, n := s.Node(1), s.at(1)
+		create := func(name string, cfg leat.TopicConfig) error {
+			_, err := l.CreateTopic(ctx, name, cfg)
 			return err
 		}
-		require.NoError(t, register(raftmeta.MetadataV4))
-		require.ErrorIs(t, n.CheckQueues(), engine.ErrNoQueues)
-		err := n.EnableQueues(t.Context())
-		require.ErrorIs(t, err, engine.ErrNoQueues)
-		require.ErrorContains(t, err, "node 2 runs old")
+		var worker *leat.Worker
+		for _, feature := range []struct {
+			version raftmeta.MetadataVersion
+			use     func() error
+		}{
+			{core.QueuesVersion, func() (err error) {
+				worker, err = l.NewWorker(ctx, "q", []string{"mails"})
+				return err
+			}},
+			{core.RowExpiryVersion, func() error { return create("expiring", leat.TopicConfig{Table: true, RowTTL: time.Hour}) }},
+			{core.JobControlVersion, func() error { return l.AlterQueue(ctx, "q", func(c *leat.QueueConfig) { c.Paused = true }) }},
+			{raftmeta.MetadataVersionMax, func() error { return l.FinalizeUpgrade(ctx) }},
+		} {
+			require.NoError(t, register(t, n, feature.version-1))
+			err := feature.use()
+			for _, sentinel := range []error{errors.ErrUnsupported, leat.ErrNoQueues, leat.ErrNoTransactions} {
+				require.ErrorIs(t, err, sentinel, "version %d", feature.version)
+			}
+			require.ErrorContains(t, err, "node 9 runs old")
+			require.NotErrorIs(t, err, leat.ErrOutcomeUnknown)
+			require.NoError(t, increment(ctx, l, "k", "mails"), "a feature that is in use keeps working")
 
-		require.NoError(t, register(core.QueuesVersion))
-		require.NoError(t, n.CheckQueues())
-		require.NoError(t, register(raftmeta.MetadataV3), "a rollback before the first queue")
-		require.NoError(t, register(core.QueuesVersion))
-		require.NoError(t, n.EnableQueues(t.Context()))
-		require.ErrorIs(t, register(raftmeta.MetadataV4), raftmeta.UnsupportedVersion)
-		require.False(t, n.Core.Store.HasShares())
+			require.NoError(t, register(t, n, feature.version))
+			require.NoError(t, feature.use())
+			require.ErrorIs(t, register(t, n, feature.version-1), raftmeta.UnsupportedVersion)
+		}
+		require.NoError(t, worker.Close())
+	})
+}
+
+func TestControllerRaisesTheVersionOnceNoNodeIsOld(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.Open(t, 3, func(cfg *core.Config) { cfg.LowestVersion = true })
+		require.NoError(t, register(t, c.Nodes[0], raftmeta.MetadataV10))
+		for i := range c.Nodes {
+			c.Stop(i)
+			c.Configs[i].LowestVersion = false
+			require.NoError(t, c.Start(i))
+		}
+		time.Sleep(10 * time.Second)
+		n := c.Nodes[0]
+		require.False(t, n.Core.HasVersion(raftmeta.MetadataVersionBaseline))
+
+		controller := c.Nodes[n.Core.Leaders.Get(raftmeta.MetadataShard).Node-1]
+		_, err := controller.Parts.Controller.ServeHeartbeat(t.Context(), health.HeartbeatRequest{Node: 9, Epoch: n.Core.Machine.Image().Broker(9).Epoch})
+		require.ErrorContains(t, err, "node 9 runs a release before 0.6.0")
+
+		require.NoError(t, register(t, n, raftmeta.MetadataVersionBaseline))
+		time.Sleep(time.Second)
+		require.True(t, n.Core.HasVersion(raftmeta.MetadataVersionBaseline))
 	})
 }
 
@@ -52,38 +102,5 @@ func TestExportWithoutQueuesNeedsNoPartition(t *testing.T) {
 		require.NoError(t, n.EnableQueues(t.Context()))
 		_, err = n.ExportShares(t.Context(), req)
 		require.ErrorIs(t, err, engine.ErrTopicDeleted)
-	})
-}
-
-func TestRowTTLWaitsForOlderNodes(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		n := clustertest.OpenOldNode(t)
-		topic := clustertest.CreateTopic(t, n, engine.NewTopic{Name: "t", Number: 1})
-		register := func(version raftmeta.MetadataVersion) error {
-			_, _, err := n.Core.ChangeMetadata(t.Context(), func(img *raftmeta.Image) (raftmeta.Command, error) {
-				return &raftmeta.RegisterBroker{ClusterID: img.ClusterID(), Node: 2, RaftAddr: "node2:7001", ClientAddr: "node2:9092",
-					Incarnation: raftmeta.Incarnation{1}, Software: "old", MinVersion: raftmeta.MetadataVersionMin, MaxVersion: version}, nil
-			})
-			return err
-		}
-		ttl := map[string]string{core.RowTTLProperty: "1000"}
-		alter := func() error {
-			return n.AlterTopic(t.Context(), topic.ID, func(s engine.Settings) (engine.Settings, error) {
-				s.Properties = ttl
-				return s, nil
-			})
-		}
-		require.NoError(t, register(core.RowExpiryVersion-1))
-		created := n.CreateTopic(t.Context(), engine.NewTopic{Name: "new", ID: engine.TopicID{9}, Number: 1, Settings: engine.Settings{Properties: ttl}}, false)
-		for _, err := range []error{created, alter()} {
-			require.ErrorAs(t, err, new(*engine.ConfigError))
-			require.ErrorContains(t, err, "node 2")
-		}
-
-		require.NoError(t, register(core.RowExpiryVersion))
-		require.NoError(t, alter())
-		require.Equal(t, ttl, n.Core.Machine.Image().TopicByID(topic.ID).Configs)
-		require.ErrorIs(t, register(core.RowExpiryVersion-1), raftmeta.UnsupportedVersion)
 	})
 }

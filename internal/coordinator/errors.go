@@ -82,9 +82,8 @@ var (
 	// ErrTransactionEnded means that the producer's transaction has ended in the group's partition
 	// since Producer.Ended was read. Read it again and verify that a new transaction is open.
 	ErrTransactionEnded = errors.New("INVALID_TXN_STATE: the producer's transaction has ended")
-	// ErrShareUnsupported means that share groups cannot be used: there is no
-	// ShareOptions.Partitions, or a node runs a version without share groups.
-	ErrShareUnsupported = errors.New("UNSUPPORTED_VERSION: share groups are not supported by every node")
+	// ErrShareUnsupported means that share groups cannot be used, because there is no ShareOptions.Partitions.
+	ErrShareUnsupported = errors.New("UNSUPPORTED_VERSION: share groups are not supported")
 	// ErrCorrupt means that a record in the group's partition cannot be decoded.
 	ErrCorrupt = errors.New("corrupt group record")
 )

@@ -31,11 +31,8 @@ import (
 // All methods must be safe for concurrent use. None is called on an event loop of the coordinator,
 // so they may append to any topic.
 type SharePartitions interface {
-	// Supported reports whether every node can read the records and state of share groups. Once
-	// true, it stays true. It must not block.
-	Supported() bool
 	// Enable durably raises the stored format, so that no build without share groups opens the data.
-	// The coordinator calls it, if Supported is true, before each request that may create a share
+	// The coordinator calls it before each request that may create a share
 	// group. It must be cheap after its first success.
 	Enable(ctx context.Context) error
 	// StoreDefaults durably stores the defaults of a queue, except for the settings that the group already has. The
@@ -105,7 +102,7 @@ func NoShareProgress() ShareProgress {
 
 // checkShareSupported returns ErrShareUnsupported unless share groups can be used.
 func (c *Coordinator) checkShareSupported() error {
-	if p := c.opts.Share.Partitions; p == nil || !p.Supported() {
+	if c.opts.Share.Partitions == nil {
 		return ErrShareUnsupported
 	}
 	return nil

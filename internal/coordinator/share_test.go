@@ -15,12 +15,11 @@ import (
 
 // memLeaders is an in-memory SharePartitions that follows the documented rules for state epochs.
 type memLeaders struct {
-	mu          sync.Mutex
-	unsupported bool
-	enableErr   error
-	worker      bool
-	workerErr   error
-	states      map[shareKey]shareState
+	mu        sync.Mutex
+	enableErr error
+	worker    bool
+	workerErr error
+	states    map[shareKey]shareState
 	// down are the partitions whose calls hang until ctx is done. They are kept in late.
 	down map[int32]bool
 	late []func() error
@@ -39,7 +38,6 @@ type shareState struct {
 
 var _ SharePartitions = (*memLeaders)(nil)
 
-func (l *memLeaders) Supported() bool              { return !l.unsupported }
 func (l *memLeaders) Enable(context.Context) error { return l.enableErr }
 
 func (l *memLeaders) StoreDefaults(context.Context, string) error { return nil }
@@ -244,8 +242,6 @@ func TestShareUnsupported(t *testing.T) {
 		}
 		w.leaders.enableErr = errDisk
 		check(ErrNotAvailable)
-		w.leaders.unsupported = true
-		check(ErrShareUnsupported)
 		w.opts.Share.Partitions = nil
 		w.failover()
 		check(ErrShareUnsupported)

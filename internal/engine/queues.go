@@ -34,8 +34,6 @@ type Queues interface {
 
 // WorkerQueues is the part of Queues that a worker needs.
 type WorkerQueues interface {
-	// CheckQueues returns ErrNoQueues if a node is known not to support share groups. It does not block.
-	CheckQueues() error
 	// Share returns a handle to a group's state in a partition, which need not exist. The handle
 	// follows leader changes, and needs no closing. It repeats a request whose response was lost, so an
 	// acknowledgement that fails with queue.ErrNotAcquired may have been applied. The exception is an

@@ -30,7 +30,6 @@ var codes = []struct {
 	{engine.ErrOffsetOutOfRange, kafka.OffsetOutOfRange},
 	{produce.ErrRecordTooLarge, kafka.MessageTooLarge},
 	{produce.ErrInvalidRecord, kafka.InvalidRecord},
-	{engine.ErrNoTransactions, kafka.InvalidConfig}, // when creating a table
 	{coordinator.ErrShareUnsupported, kafka.UnsupportedVersion},
 	{jobadmin.ErrJobState, kafka.InvalidRecordState},
 	{jobadmin.ErrActionLimit, kafka.InvalidRecordState},

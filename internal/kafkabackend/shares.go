@@ -15,7 +15,7 @@ import (
 
 // The methods in this file are the optional part of kafka.Backend for share groups.
 
-func (b *backend) ShareGroups() bool { return b.o.Engine.CheckQueues() == nil }
+func (b *backend) ShareGroups() bool { return true }
 
 func (b *backend) ShareConfig(group string) (c share.Config, renewable bool, err error) {
 	if err := catalog.ValidateGroupID(group); err != nil {
@@ -66,7 +66,7 @@ func (b *backend) ExportShares(ctx context.Context, req share.ExportRequest) (sh
 
 // Redrive serves leat's extension of AlterShareGroupOffsets.
 func (b *backend) Redrive(ctx context.Context, group string, authorize func(from string, to []string) error) (int, error) {
-	if err := queueadmin.Begin(ctx, b.o.Calls, b.o.Engine, group); err != nil {
+	if err := queueadmin.Begin(ctx, b.o.Calls, group); err != nil {
 		return 0, err
 	}
 	defer b.o.Calls.End()
@@ -87,7 +87,7 @@ func (b *backend) AdoptedDeadLetterTopic(ctx context.Context, group string) (str
 
 // deadLetters implements coordapi.Server.DeadLetters.
 func (b *backend) deadLetters(ctx context.Context, group string) (wire.DeadLetters, error) {
-	if err := queueadmin.Begin(ctx, b.o.Calls, b.o.Engine, group); err != nil {
+	if err := queueadmin.Begin(ctx, b.o.Calls, group); err != nil {
 		return wire.DeadLetters{}, err
 	}
 	defer b.o.Calls.End()

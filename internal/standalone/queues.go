@@ -12,9 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
-// CheckQueues implements engine.Queues.
-func (e *Engine) CheckQueues() error { return nil }
-
 // ShareGroups implements engine.Queues.
 func (e *Engine) ShareGroups(_ context.Context, p engine.Partition) ([]store.ShareGroup, error) {
 	return e.Store.ShareGroups(p.ID())

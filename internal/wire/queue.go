@@ -22,7 +22,7 @@ type QueueCounts struct {
 	Blocked  int64 `json:"blocked"`
 	Dead     int64 `json:"dead"`
 	Oldest   int64 `json:"oldest"` // Unix milliseconds, or -1 if no record could run
-	// Retrying and Scheduled add up to Delayed, unless they are unknown or from an earlier version.
+	// Retrying and Scheduled add up to Delayed, unless they are unknown.
 	Retrying  int64 `json:"retrying"`
 	Scheduled int64 `json:"scheduled"`
 }

@@ -67,7 +67,7 @@ func (l *Local) ServeQueue(ctx context.Context, req *queueapi.Request, authorize
 	case queueapi.ListSchedules, queueapi.SetSchedule, queueapi.DeleteSchedule:
 		err = l.Calls.Begin(ctx)
 	default:
-		err = queueadmin.Begin(ctx, l.Calls, l.Queues.Queues, req.Group)
+		err = queueadmin.Begin(ctx, l.Calls, req.Group)
 	}
 	if err != nil {
 		return none, err

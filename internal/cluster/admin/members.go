@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -18,7 +17,6 @@ import (
 	"github.com/leatlog/leat/internal/cluster/repair"
 	"github.com/leatlog/leat/internal/cluster/replicas"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -136,10 +134,7 @@ func (ma *Members) SetDefaultReplicationFactor(ctx context.Context, factor int) 
 // FinalizeUpgrade implements engine.Members.
 func (ma *Members) FinalizeUpgrade(ctx context.Context) error {
 	before := ma.core.Machine.Image().Settings().MetadataVersion
-	err := ma.core.RaiseVersion(ctx, raftmeta.MetadataVersionMax)
-	if old, ok := errors.AsType[*kafka.Error](err); ok && old.Code == kafka.UnsupportedVersion {
-		return fmt.Errorf("%w: the upgrade cannot be finalized: %s", errors.ErrUnsupported, strings.TrimPrefix(old.Text, "raftmeta: "))
-	}
+	err := ma.core.RequireVersion(ctx, raftmeta.MetadataVersionMax)
 	if err == nil && before < raftmeta.MetadataVersionMax {
 		ma.core.Logger.Info("upgrade finalized", "metadata_version", raftmeta.MetadataVersionMax, "before", before)
 	}

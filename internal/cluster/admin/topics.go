@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/wire/properties"
-	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -35,62 +35,25 @@ func NewTopics(c *core.Core, health *health.Monitor) *Topics {
 
 var _ engine.Topics = (*Topics)(nil)
 
-// errVersion ends a metadata change that needs allowProperties first.
-var errVersion = errors.New("metadata version is too low for a topic property")
-
-// versionedProperty is a topic property that all nodes must support.
-type versionedProperty struct {
-	name, feature string
-	version       raftmeta.MetadataVersion
-}
-
-// neededBy returns the property that needs the highest metadata version. It is zero if none needs one.
-func neededBy(properties map[string]string) versionedProperty {
+// topicVersion returns the metadata version that a topic needs, or 0.
+func (ta *Topics) topicVersion(name string, s engine.Settings) raftmeta.MetadataVersion {
 	switch {
-	case properties[engine.RemoteStorageProperty] == "true":
-		return versionedProperty{engine.RemoteStorageProperty, "tiered storage", core.TieredStorageVersion}
-	case properties[core.RowTTLProperty] != "":
-		return versionedProperty{core.RowTTLProperty, "row expiry", core.RowExpiryVersion}
+	case name == engine.SchedulesTopic:
+		return core.JobControlVersion
+	case s.Properties[engine.RemoteStorageProperty] == "true":
+		return core.TieredStorageVersion
+	case s.Properties[topicconfig.RowTTLProperty] != "":
+		return core.RowExpiryVersion
+	case name == engine.TransactionsTopic, ta.core.Host.Rules(&engine.Topic{Name: name, Settings: s}).Table:
+		return core.TransactionsVersion
 	}
-	return versionedProperty{}
+	return 0
 }
 
-// allowProperties raises the metadata version to the one that a topic's properties need.
-func (ta *Topics) allowProperties(ctx context.Context, topic string, properties map[string]string) error {
-	p := neededBy(properties)
-	if p.version == 0 {
-		return nil
-	}
-	err := ta.core.RaiseVersion(ctx, p.version)
-	if old, ok := errors.AsType[*kafka.Error](err); ok && old.Code == kafka.UnsupportedVersion {
-		err = &engine.ConfigError{Property: p.name, Value: properties[p.name], Rule: "requires all nodes to support " + p.feature + ": " + old.Text}
-	}
-	if err != nil {
-		return engine.WithTopic(topic, err)
-	}
-	return nil
-}
-
-// CreateTopic implements engine.Topics. The transaction state topic and tables require all nodes to
-// support transactions.
+// CreateTopic implements engine.Topics.
 func (ta *Topics) CreateTopic(ctx context.Context, n engine.NewTopic, validateOnly bool) error {
-	if n.Name == engine.TransactionsTopic {
-		if err := ta.core.AllowTransactions(ctx); err != nil {
-			return err
-		}
-	}
-	if n.Name == engine.SchedulesTopic {
-		if err := ta.core.AllowJobControl(ctx); err != nil {
-			return err
-		}
-	}
-	if ta.core.Host.Rules(&engine.Topic{Name: n.Name, Settings: n.Settings}).Table {
-		if err := ta.core.AllowUpdates(ctx); err != nil {
-			return engine.WithTopic(n.Name, err)
-		}
-	}
-	if err := ta.allowProperties(ctx, n.Name, n.Properties); err != nil {
-		return err
+	if err := ta.core.RequireVersion(ctx, ta.topicVersion(n.Name, n.Settings)); err != nil {
+		return engine.WithTopic(n.Name, err)
 	}
 	req := raftmeta.CreateTopicRequest{
 		Name: n.Name, ID: n.ID, Internal: n.Internal, Partitions: n.Number,
@@ -153,29 +116,24 @@ func awaitNodes(ctx context.Context, c *core.Core, factor int) bool {
 // AlterTopic implements engine.Topics.
 func (ta *Topics) AlterTopic(ctx context.Context, id engine.TopicID, fn func(engine.Settings) (engine.Settings, error)) error {
 	name := ""
-	var wanted map[string]string
-	decide := func(img *raftmeta.Image) (raftmeta.Command, error) {
+	err := ta.core.ChangeVersioned(ctx, func(img *raftmeta.Image) (raftmeta.Command, raftmeta.MetadataVersion, error) {
 		now := img.TopicByID(id)
 		if now == nil {
-			return nil, engine.ErrTopicDeleted
+			return nil, 0, engine.ErrTopicDeleted
 		}
 		name = now.Name
 		factor := img.ReplicationFactor(now)
 		to, err := fn(engine.Settings{Partitions: len(now.Partitions), Factor: factor, Properties: now.Configs})
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		if to.Factor != factor {
-			return nil, engine.WithTopic(name, &engine.ConfigError{Property: "replication.factor", Value: strconv.Itoa(to.Factor),
+			return nil, 0, engine.WithTopic(name, &engine.ConfigError{Property: "replication.factor", Value: strconv.Itoa(to.Factor),
 				Rule: "cannot be altered as a topic config; use SetReplicationFactor"})
 		}
 		if is := ta.core.IsTable(now); is != ta.core.Host.Rules(&engine.Topic{Name: name, Settings: to}).Table {
-			return nil, engine.WithTopic(name, &engine.ConfigError{Property: "leat.table", Value: strconv.FormatBool(!is),
+			return nil, 0, engine.WithTopic(name, &engine.ConfigError{Property: "leat.table", Value: strconv.FormatBool(!is),
 				Rule: "cannot be altered in a cluster: create another topic and copy the records"})
-		}
-		wanted = to.Properties
-		if img.Settings().MetadataVersion < neededBy(wanted).version {
-			return nil, errVersion
 		}
 		cmd := &raftmeta.SetTopicConfigs{Topic: now.ID, Version: now.Version, Set: core.StoredProperties(to.Properties)}
 		for name := range now.Configs {
@@ -183,14 +141,8 @@ func (ta *Topics) AlterTopic(ctx context.Context, id engine.TopicID, fn func(eng
 				cmd.Delete = append(cmd.Delete, name)
 			}
 		}
-		return cmd, nil
-	}
-	_, err := ta.core.ChangeTopics(ctx, decide)
-	if errors.Is(err, errVersion) {
-		if err = ta.allowProperties(ctx, name, wanted); err == nil {
-			_, err = ta.core.ChangeTopics(ctx, decide)
-		}
-	}
+		return cmd, ta.topicVersion(name, to), nil
+	})
 	return mapTopicError(name, err)
 }
 

@@ -126,7 +126,7 @@ func (s source) list(ctx context.Context) (all *backup.Contents, err error) {
 		all, err = backup.List(func() ([]*backup.Topic, error) { return s.topics(ctx) },
 			func(topics []*backup.Topic) error { return s.ask(ctx, topics) },
 			func(topics []*backup.Topic) error {
-				if !s.core.UsesQueues() { // other nodes may not know the call
+				if !s.core.HasVersion(core.QueuesVersion) {
 					return nil
 				}
 				err := s.queues.Pin(ctx, topics, s.leader)
@@ -144,7 +144,7 @@ func (s source) list(ctx context.Context) (all *backup.Contents, err error) {
 // marks returns the marks of the leaders, if the cluster has one-phase commits. A node may use a new
 // metadata version before this one does.
 func (s source) marks(ctx context.Context, topics []*backup.Topic) backup.Marks {
-	if !s.core.CommitsInOnePhase() && s.core.CatchUp(ctx) == nil && !s.core.CommitsInOnePhase() {
+	if !s.core.HasVersion(core.OnePhaseVersion) && s.core.CatchUp(ctx) == nil && !s.core.HasVersion(core.OnePhaseVersion) {
 		return backup.Marks{} // other nodes may not know the call
 	}
 	return backup.ReadMarks(ctx, topics, s.leader, s.checkpointer.lastUpdate)

@@ -23,7 +23,7 @@ func (cl *Cleaner) Trim(ctx context.Context, p *core.Partition, to base.Offset) 
 // Expire implements engine.Maintenance. Another leader would take the trim for DeleteRecords, and
 // also finish the delayed jobs of queues.
 func (cl *Cleaner) Expire(ctx context.Context, p engine.Partition, to base.Offset) (store.TrimStats, error) {
-	return cl.trim(ctx, core.PartitionOf(p), to, !cl.core.UsesQueues())
+	return cl.trim(ctx, core.PartitionOf(p), to, !cl.core.HasVersion(core.QueuesVersion))
 }
 
 // trim is Trim. Without forward, it fails if another node leads.

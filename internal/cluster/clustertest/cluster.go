@@ -40,7 +40,7 @@ type Cluster struct {
 // OpenNode opens a single-node cluster.
 func OpenNode(t *testing.T) *cluster.Node { return Open(t, 1).Nodes[0] }
 
-// OpenOldNode is OpenNode for a cluster at the first metadata version, which earlier releases can join.
+// OpenOldNode is OpenNode for a cluster at the first metadata version, whose controller does not raise it.
 func OpenOldNode(t *testing.T) *cluster.Node {
 	return Open(t, 1, func(c *core.Config) { c.LowestVersion = true }).Nodes[0]
 }

@@ -60,8 +60,8 @@ type livenessState struct {
 const controlInterval = 500 * time.Millisecond
 
 // run is the controller loop. While this node leads the metadata shard, it fences silent nodes,
-// replaces lost replicas and those of nodes that stay dead, drains nodes, balances replicas, and
-// reconfigures the metadata shard.
+// replaces lost replicas and those of nodes that stay dead, drains nodes, balances replicas,
+// reconfigures the metadata shard, and raises the metadata version.
 func (ctl *Controller) run() {
 	w := ctl.core.Machine.Watch(nil)
 	defer w.Close()
@@ -145,6 +145,11 @@ func (ctl *Controller) runOnce(ctx context.Context) error {
 	ctl.core.ReportBlocked("cannot move replicas", err)
 	ctl.core.ReportBlocked("default replication factor is low for the cluster size", checkDefaultFactor(img))
 	cmds = append(cmds, due...)
+	// An error means that a node is registered with an old release. core.RequireVersion reports that where it matters.
+	raise, _ := raftmeta.PlanVersion(img, raftmeta.MetadataVersionBaseline)
+	if raise != nil && !ctl.core.Config.LowestVersion {
+		cmds = append(cmds, raise)
+	}
 	errs := []error{stuck}
 	for _, cmd := range cmds {
 		err := ctl.propose(ctx, term, cmd)

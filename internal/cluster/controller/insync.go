@@ -55,10 +55,7 @@ func (t *syncTracker) observe(img *raftmeta.Image, node base.NodeID, applied hea
 		if r, _ := s.On(node); s.ID == raftmeta.MetadataShard || r.State == raftmeta.ReplicaAdding {
 			continue // promotion requires a new replica to have caught up
 		}
-		leader, reported := t.nodes[leaderOf(s.ID)]
-		if applied == nil || reported && leader.applied == nil {
-			continue // an earlier version, whose live replicas are in sync by definition
-		}
+		leader := t.nodes[leaderOf(s.ID)]
 		lags := next.Has(node, s.ID)
 		if end, ok := leader.applied[s.ID]; ok {
 			p, ok := last[s.ID]

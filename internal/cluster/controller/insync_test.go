@@ -46,18 +46,6 @@ func TestSyncTracker(t *testing.T) {
 	require.True(t, report(2, health.AppliedIndexes{shard: 910}), "the leader has not reported to the new controller")
 	require.True(t, beat(1000, 920))
 	require.False(t, beat(1000, 1000))
-
-	for _, old := range []base.NodeID{1, 2} {
-		for range 5 {
-			beat(2000, 1000)
-		}
-		require.True(t, beat(2000, 1000))
-		report(old, nil)
-		if old == 1 {
-			report(2, health.AppliedIndexes{shard: 1000})
-		}
-		require.False(t, tracker.lagging.Has(2, shard), "node %d runs an earlier version", old)
-	}
 }
 
 // A follower that makes no progress falls out of sync, however often its shard is without a leader.

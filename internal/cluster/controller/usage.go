@@ -51,7 +51,7 @@ const surveyHeartbeats = 5
 // spaceRequest asks a node for a raftmeta.UsageReport on its replicas of Shards.
 type spaceRequest struct {
 	Shards []base.ShardID `json:"shards"`
-	// Usage is the result of the last survey, if any. Older versions ignore it.
+	// Usage is the result of the last survey, if any.
 	Usage *raftmeta.Usage `json:"usage,omitempty"`
 }
 
@@ -66,7 +66,7 @@ func (sv *Surveyor) surveyInterval() time.Duration {
 }
 
 // Usage returns the result of the last survey, or nil if three in a row are missing, as without a
-// quorum or under a controller of an older version.
+// quorum.
 func (sv *Surveyor) Usage() *raftmeta.Usage {
 	if s := sv.surveyed.Load(); s != nil && sv.core.Clock.Now().Sub(s.at) < 3*(sv.surveyInterval()+rpc.Timeout) {
 		return s.usage

@@ -244,10 +244,6 @@ type groupLister struct {
 
 // ask is the core.BatchAttempt that lists the groups in partitions of __consumer_offsets.
 func (l *groupLister) ask(ctx context.Context, node base.NodeID, led []*core.Partition) ([]error, error) {
-	before := make([]routing.Leadership, len(led))
-	for i, p := range led {
-		before[i] = p.Leader()
-	}
 	list, coordinated, err := l.listAt(ctx, node)
 	if err != nil { // always retried, so that one node's error does not cut short the listing of the others
 		return nil, fmt.Errorf("%w: %w", coordinator.ErrNotAvailable, err)
@@ -255,9 +251,8 @@ func (l *groupLister) ask(ctx context.Context, node base.NodeID, led []*core.Par
 	errs, listed := make([]error, len(led)), make(map[int32]bool)
 	for i, p := range led {
 		// A node that has just lost a partition responds without its groups, which must not pass for an empty
-		// partition. Older versions do not name their partitions, so for them an unchanged leadership has to do.
-		ledThroughout := before[i].Node == node && p.Leader() == before[i]
-		listed[p.Number] = slices.Contains(coordinated, p.Number) || coordinated == nil && ledThroughout
+		// partition.
+		listed[p.Number] = slices.Contains(coordinated, p.Number)
 		if !listed[p.Number] {
 			errs[i] = fmt.Errorf("%w: node %d did not list partition %d", coordinator.ErrNotCoordinator, node, p.Number)
 		}
@@ -284,7 +279,7 @@ func (g *Groups) DescribeGroup(ctx context.Context, group string) (d coordinator
 		}
 		d, err = g.describeAt(ctx, node, group)
 		// Kafka's APIs for consumer groups do not find a share group.
-		mayBeShareGroup := g.core.UsesQueues() && errors.Is(groupErrorOf(group, err), coordinator.ErrGroupNotFound)
+		mayBeShareGroup := g.core.HasVersion(core.QueuesVersion) && errors.Is(groupErrorOf(group, err), coordinator.ErrGroupNotFound)
 		if mayBeShareGroup {
 			var reply shareGroupReply
 			reply, err = g.askShareGroup(ctx, node, shareGroupRequest{Group: []byte(group), Op: describeGroup})

@@ -33,7 +33,7 @@ type shareGroupRequest struct {
 	Op     shareGroupOp `json:"op"`
 	Group  []byte       `json:"group"`
 	Topics []string     `json:"topics,omitempty"`
-	// Existing keeps registerGroup from creating the group. Earlier versions ignore it.
+	// Existing keeps registerGroup from creating the group.
 	Existing bool `json:"existing,omitempty"`
 	// Drop, with findWorker, is a job that was canceled.
 	Drop *queueapi.JobID `json:"drop,omitempty"`
@@ -43,7 +43,7 @@ type shareGroupReply struct {
 	Err         *rpc.Error                   `json:"error,omitempty"`
 	Topics      []string                     `json:"topics,omitempty"`
 	HasWorker   bool                         `json:"has_worker,omitempty"`
-	Workers     int                          `json:"workers,omitempty"` // earlier versions omit it
+	Workers     int                          `json:"workers,omitempty"`
 	TopicErrs   []*rpc.Error                 `json:"topic_errors,omitempty"`
 	Description coordinator.GroupDescription `json:"description,omitzero"`
 }
@@ -62,7 +62,7 @@ func (g *Groups) AttachShareTopics(ctx context.Context, group string, topics []s
 
 // ShareTopics implements engine.Groups.
 func (g *Groups) ShareTopics(ctx context.Context, group string) ([]string, error) {
-	if !g.core.UsesQueues() {
+	if !g.core.HasVersion(core.QueuesVersion) {
 		return nil, nil
 	}
 	reply, err := g.doShare(ctx, shareGroupRequest{Op: listTopics, Group: []byte(group)})

@@ -2,12 +2,9 @@ package core
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"maps"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -33,40 +30,25 @@ func (cs *Configs) AllConfigured(kind raftmeta.ResourceKind) []string {
 	return cs.ConfigSet().Names(kind)
 }
 
-// AlterConfigured implements engine.Configs. The first config raises the metadata version, to
-// exclude nodes that would drop or ignore it.
+// AlterConfigured implements engine.Configs.
 func (cs *Configs) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn func(now map[string]string) (map[string]string, error)) error {
-	for {
-		raised := true
-		_, err := cs.core.ChangeTopics(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
-			cmd := &raftmeta.SetConfigs{Resource: r}
-			var now map[string]string
-			if old := img.Configured(r); old != nil {
-				now, cmd.Changed = old.Configs, old.Changed
-			}
-			var err error
-			cmd.Configs, err = fn(now)
-			if err != nil || maps.Equal(now, cmd.Configs) {
-				return nil, err
-			}
-			raise, err := raftmeta.PlanVersion(img, configVersion(r, cmd.Configs))
-			raised = raise == nil
-			if !raised { // the next round of the loop sets the configs
-				return raise, err
-			}
-			if err != nil {
-				return nil, fmt.Errorf("%w%.0w", &kafka.Error{Code: kafka.UnsupportedVersion, Text: err.Error()}, errors.ErrUnsupported)
-			}
-			return cmd, nil
-		})
-		if err != nil {
-			return err
+	err := cs.core.ChangeVersioned(ctx, func(img *raftmeta.Image) (raftmeta.Command, raftmeta.MetadataVersion, error) {
+		cmd := &raftmeta.SetConfigs{Resource: r}
+		var now map[string]string
+		if old := img.Configured(r); old != nil {
+			now, cmd.Changed = old.Configs, old.Changed
 		}
-		if raised {
-			cs.changed.Fire(r) // the replica manager may fire it only later
-			return nil
+		var err error
+		cmd.Configs, err = fn(now)
+		if err != nil || maps.Equal(now, cmd.Configs) {
+			return nil, 0, err
 		}
+		return cmd, configVersion(r, cmd.Configs), nil
+	})
+	if err == nil {
+		cs.changed.Fire(r) // the replica manager may fire it only later
 	}
+	return err
 }
 
 // RefreshConfigs implements engine.Configs.

@@ -132,7 +132,7 @@ type AwaitRequest struct {
 	Topic *engine.TopicID `json:"topic,omitempty"`
 	// Leaders are the topic's leaders as known to the sender.
 	Leaders []routing.Leadership `json:"leaders,omitempty"`
-	// Led are the sender's leaderships of the shards that the receiver replicates. Earlier versions ignore it.
+	// Led are the sender's leaderships of the shards that the receiver replicates.
 	Led []routing.Leadership `json:"led,omitempty"`
 }
 

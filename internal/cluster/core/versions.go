@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/engine"
@@ -31,31 +32,36 @@ func (c *Core) AwaitFounders(ctx context.Context) error {
 	}
 }
 
-// QueuesVersion is the first metadata version with share groups.
-const QueuesVersion = raftmeta.MetadataV6
-
-// UsesQueues reports whether share groups may exist. Nodes without them can then no longer join.
-func (c *Core) UsesQueues() bool {
-	return c.Machine.Image().Settings().MetadataVersion >= QueuesVersion
-}
-
-// A node of an earlier version would return expired rows, and as a leader would never delete them. A
-// table therefore gets a TTL only once the cluster uses RowExpiryVersion.
+// The first metadata version with each feature. Stored metadata may have any version, and stays below
+// raftmeta.MetadataVersionBaseline while a node that is down is registered with an old release.
 const (
-	RowExpiryVersion = raftmeta.MetadataV7
-	RowTTLProperty   = "leat.row.ttl.ms"
+	TransactionsVersion  = raftmeta.MetadataV3
+	QueuesVersion        = raftmeta.MetadataV6
+	ConditionsVersion    = raftmeta.MetadataV7 // batches that depend on their partition's last record
+	RowExpiryVersion     = raftmeta.MetadataV7
+	OnePhaseVersion      = raftmeta.MetadataV8 // without it, an Update is a Kafka transaction
+	TieredStorageVersion = raftmeta.MetadataV9
+	JobControlVersion    = raftmeta.MetadataV10 // actions on jobs, paused queues, a single attempt, and schedules
 )
 
-// AllowTransactions raises the metadata version to one with transactions, to exclude nodes that
-// cannot read transactional partitions.
-func (c *Core) AllowTransactions(ctx context.Context) error {
-	return c.RaiseVersion(ctx, raftmeta.MetadataV3)
+// CheckRelease returns an error if a running node, whose highest metadata version is given, is older than the previous release.
+func CheckRelease(node raftmeta.NodeID, highest raftmeta.MetadataVersion) error {
+	if highest >= raftmeta.MetadataVersionBaseline {
+		return nil
+	}
+	return fmt.Errorf("leat: node %d runs a release before 0.6.0, which cannot run beside this one; upgrade all nodes to 0.6.0 first, "+
+		"or stop them all and upgrade them together%.0w", node, errors.ErrUnsupported)
 }
 
-// RaiseVersion ensures that the cluster uses a metadata version. If a node is too old, it returns a
-// *kafka.Error with kafka.UnsupportedVersion.
-func (c *Core) RaiseVersion(ctx context.Context, v raftmeta.MetadataVersion) error {
-	if c.Machine.Image().Settings().MetadataVersion >= v {
+// HasVersion reports whether the cluster uses at least the metadata version v.
+func (c *Core) HasVersion(v raftmeta.MetadataVersion) bool {
+	return c.Machine.Image().Settings().MetadataVersion >= v
+}
+
+// RequireVersion raises the cluster's metadata version to at least v. If a node is too old, the error names it, and
+// matches errors.ErrUnsupported, engine.ErrNoTransactions and engine.ErrNoQueues.
+func (c *Core) RequireVersion(ctx context.Context, v raftmeta.MetadataVersion) error {
+	if c.HasVersion(v) {
 		return nil
 	}
 	short, cancel := context.WithTimeout(ctx, ReadyTimeout)
@@ -64,7 +70,8 @@ func (c *Core) RaiseVersion(ctx context.Context, v raftmeta.MetadataVersion) err
 	_, err := c.ChangeTopics(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
 		raise, err := raftmeta.PlanVersion(img, v)
 		if err != nil {
-			return nil, &kafka.Error{Code: kafka.UnsupportedVersion, Text: err.Error()}
+			tooOld := &kafka.Error{Code: kafka.UnsupportedVersion, Text: "leat: " + strings.TrimPrefix(err.Error(), "raftmeta: ")}
+			return nil, fmt.Errorf("%w%.0w%.0w%.0w", tooOld, errors.ErrUnsupported, engine.ErrNoTransactions, engine.ErrNoQueues)
 		}
 		if raise == nil {
 			return nil, nil
@@ -74,37 +81,25 @@ func (c *Core) RaiseVersion(ctx context.Context, v raftmeta.MetadataVersion) err
 	return err
 }
 
-// AllowUpdates returns ErrNoTransactions if any node does not support transactions.
-func (c *Core) AllowUpdates(ctx context.Context) error {
-	err := c.AllowTransactions(ctx)
-	if old := (*kafka.Error)(nil); errors.As(err, &old) && old.Code == kafka.UnsupportedVersion {
-		return fmt.Errorf("%w yet: all nodes must support them; upgrade the other nodes: %s", engine.ErrNoTransactions, old.Text)
+// ChangeVersioned is ChangeTopics for a command that may need a higher metadata version, which decide returns with it.
+func (c *Core) ChangeVersioned(ctx context.Context, decide func(*raftmeta.Image) (raftmeta.Command, raftmeta.MetadataVersion, error)) error {
+	for {
+		var missing raftmeta.MetadataVersion
+		_, err := c.ChangeTopics(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+			cmd, needed, err := decide(img)
+			missing = 0
+			if needed > img.Settings().MetadataVersion {
+				cmd, missing = nil, needed
+			}
+			return cmd, err
+		})
+		if err != nil || missing == 0 {
+			return err
+		}
+		if err := c.RequireVersion(ctx, missing); err != nil {
+			return err
+		}
 	}
-	return err
-}
-
-// ConditionsVersion is the first metadata version whose brokers serve CallValidate, CallLastRecord and
-// CallActivity. Only a batch that depends on its partition's last record needs the cluster to use it.
-const ConditionsVersion = raftmeta.MetadataV7
-
-// OnePhaseVersion is the first metadata version with one-phase commits. No request raises the version to it,
-// because an ordinary Update must not end the option of a rollback.
-const OnePhaseVersion = raftmeta.MetadataV8
-
-// TieredStorageVersion is the first metadata version whose Raft snapshots may have references to remote storage.
-const TieredStorageVersion = raftmeta.MetadataV9
-
-// JobControlVersion is the first metadata version whose leaders honor actions on jobs, paused queues and a single attempt,
-// and run schedules.
-const JobControlVersion = raftmeta.MetadataV10
-
-// AllowJobControl raises the metadata version to JobControlVersion, or returns errors.ErrUnsupported.
-func (c *Core) AllowJobControl(ctx context.Context) error {
-	err := c.RaiseVersion(ctx, JobControlVersion)
-	if old, ok := errors.AsType[*kafka.Error](err); ok && old.Code == kafka.UnsupportedVersion {
-		return fmt.Errorf("leat: %w: %s", errors.ErrUnsupported, old.Text)
-	}
-	return err
 }
 
 // configVersion returns the metadata version that a resource's configs need.
@@ -114,9 +109,4 @@ func configVersion(r raftmeta.Resource, configs map[string]string) raftmeta.Meta
 		return JobControlVersion
 	}
 	return access.MetadataVersion(r)
-}
-
-// CommitsInOnePhase reports whether the cluster uses OnePhaseVersion.
-func (c *Core) CommitsInOnePhase() bool {
-	return c.Machine.Image().Settings().MetadataVersion >= OnePhaseVersion
 }

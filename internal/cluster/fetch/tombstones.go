@@ -34,9 +34,6 @@ func (x *Fetcher) askTombstones(f *flight, got []peer.Fetched) (map[base.Partiti
 		return nil, nil
 	}
 	reply, err := rpc.Ask[tombstonesReply](x.core.Ctx, x.core.Transport, x.core.RaftAddr(f.node), rpc.KindTombstones, req)
-	if rpc.IsPermanentRejection(err) { // an earlier version: the offsets are unknown, so a watcher fails with ErrWatchBehind
-		return nil, nil
-	}
 	return reply.From, err
 }
 

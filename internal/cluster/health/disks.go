@@ -63,7 +63,7 @@ type diskReport struct {
 	Stalled bool `json:"stalled,omitempty"`
 	// Rejected lists the shards whose Raft snapshots the node has rejected for lack of space.
 	Rejected []base.ShardID `json:"rejected,omitempty"`
-	// Room is nil if the node has plenty of space, or an earlier version. The receiver subtracts what it proposes.
+	// Room is nil if the node has plenty of space. The receiver subtracts what it proposes.
 	Room *store.Room `json:"room,omitempty"`
 
 	lastRound int64 // of Disks.rounds in which the report is valid
@@ -109,7 +109,7 @@ func (d *Disks) sendDiskReport(report diskReport) {
 	for b := range d.core.Machine.Image().Brokers() {
 		if b.ID != d.core.Self {
 			all.Go(func() {
-				// A lost report is repeated or expires. Older versions do not know the call.
+				// A lost report is repeated or expires.
 				if _, err := rpc.Ask[struct{}](ctx, d.core.Transport, b.RaftAddr, rpc.KindDisk, report); err != nil {
 					d.core.Logger.Debug("disk report failed", "peer", b.ID, "err", err)
 				}

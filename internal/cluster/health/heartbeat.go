@@ -181,11 +181,9 @@ type HeartbeatRequest struct {
 	Epoch base.RaftIndex       `json:"epoch"`
 	Led   []routing.Leadership `json:"led,omitempty"`
 	// Stopping is set if the node is about to close.
-	Stopping bool `json:"stopping,omitempty"`
-	// Applied is ignored by earlier versions.
-	Applied AppliedIndexes `json:"applied"`
-	// Report is ignored by earlier versions.
-	Report routing.Report `json:"report,omitzero"`
+	Stopping bool           `json:"stopping,omitempty"`
+	Applied  AppliedIndexes `json:"applied"`
+	Report   routing.Report `json:"report,omitzero"`
 }
 
 // announceTimeout bounds how long a silent node delays the next announcement.

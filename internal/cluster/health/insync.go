@@ -83,8 +83,7 @@ func (l LaggingReplicas) Has(node base.NodeID, shard base.ShardID) bool {
 	return ok
 }
 
-// AppliedIndexes holds the applied index of each of a node's running replicas. It is nil for a node of
-// an earlier version.
+// AppliedIndexes holds the applied index of each of a node's running replicas.
 type AppliedIndexes map[base.ShardID]base.RaftIndex
 
 // appliedIndexes returns the positions of this node's replicas. It omits a replica that cannot be read,

@@ -2,7 +2,6 @@ package health
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -10,7 +9,6 @@ import (
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // newVitals returns the detector of sick nodes, and registers the call that it serves.
@@ -62,11 +60,7 @@ func (n vitalsNode) Peers() (live []base.NodeID) {
 }
 
 func (n vitalsNode) Exchange(ctx context.Context, with base.NodeID, own vitals.Status) (vitals.Status, error) {
-	s, err := rpc.Ask[vitals.Status](ctx, n.core.Transport, n.core.RaftAddr(with), rpc.KindVitals, own)
-	if remote, ok := errors.AsType[*replication.RemoteError](err); ok && remote.Code != rpc.CodeRetry {
-		err = errors.Join(errors.ErrUnsupported, err)
-	}
-	return s, err
+	return rpc.Ask[vitals.Status](ctx, n.core.Transport, n.core.RaftAddr(with), rpc.KindVitals, own)
 }
 
 // Behind confirms the controller's last response, which may be old.

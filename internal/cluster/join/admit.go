@@ -27,8 +27,7 @@ type joinRequest struct {
 	Old []base.NodeID `json:"old,omitempty"`
 	// Seeds is set if the sender was not configured to join.
 	Seeds map[uint64]string `json:"seeds,omitempty"`
-	// Addr and MovedFrom are the sender's configured RaftAddr and MovedFrom. Versions up to 0.5.0 send
-	// neither.
+	// Addr and MovedFrom are the sender's configured RaftAddr and MovedFrom.
 	Addr      string `json:"addr,omitempty"`
 	MovedFrom string `json:"moved_from,omitempty"`
 }
@@ -158,27 +157,19 @@ func (r *joinRequest) comesFrom(addr string) bool {
 // a member that is only restarting, and make that member's directory stale.
 func checkTakeover(img *raftmeta.Image, req joinRequest, former string) error {
 	node, joins := req.Broker.Node, req.Seeds == nil
-	request := "MovedFrom to " + former
-	var loss string
-	switch {
-	case req.MovedFrom == former:
+	if req.MovedFrom == former {
 		return nil
-	case req.Addr == "": // the sender's version can make its request only with Join
-		if joins {
-			return nil
-		}
-		request = "Join"
-	default:
-		// Every added node has Join, so a mistyped id comes with it too. Join must not cost data.
-		_, err := raftmeta.PlanRebuild(img, req.Broker, nil)
-		if errors.Is(err, raftmeta.Unrecoverable) {
-			loss = "; " + strings.TrimPrefix(err.Error(), "raftmeta: ")
-		} else if joins {
-			return nil
-		}
+	}
+	// Every added node has Join, so a mistyped id comes with it too. Join must not cost data.
+	var loss string
+	_, err := raftmeta.PlanRebuild(img, req.Broker, nil)
+	if errors.Is(err, raftmeta.Unrecoverable) {
+		loss = "; " + strings.TrimPrefix(err.Error(), "raftmeta: ")
+	} else if joins {
+		return nil
 	}
 	return fmt.Errorf("the directory is empty, and in cluster %q node %d is at %s, not %s%s. To replace that node, stop it permanently "+
-		"and set %s. Otherwise give this node an unused NodeID, or correct its RaftAddr or Seeds", img.ClusterID(), node, former, req.Broker.RaftAddr, loss, request)
+		"and set MovedFrom to %s. Otherwise give this node an unused NodeID, or correct its RaftAddr or Seeds", img.ClusterID(), node, former, req.Broker.RaftAddr, loss, former)
 }
 
 // checkSeeds returns an error if a new node that was started without Join appears to be meant for

@@ -83,11 +83,6 @@ func (j *Joiner) replaceCorrupt(ctx context.Context, there startupCheck, corrupt
 
 // requestReplacement returns the first response of a peer to a replaceRequest. Every error is worth a retry.
 func (j *Joiner) requestReplacement(ctx context.Context, there startupCheck, corrupt base.ReplicaID) (replaceReply, error) {
-	for _, g := range there.responses {
-		if g.problem() == "" && g.reply.MaxVersion < raftmeta.MetadataV11 {
-			return replaceReply{Rebuild: fmt.Sprintf("node %d is too old for this operation: upgrade it first", g.Node)}, nil
-		}
-	}
 	req := replaceRequest{Broker: j.registration(j.identity.ClusterID), Replica: corrupt}
 	failure := errors.New("no member of the cluster has responded")
 	for _, g := range there.responses {

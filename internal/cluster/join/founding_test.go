@@ -1,6 +1,7 @@
 package join
 
 import (
+	"io"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,17 +12,18 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// A node of an earlier version does not know that a node with standalone topics bootstraps the
-// cluster. An error keeps it waiting.
-func TestFoundingBlocksOlderNodes(t *testing.T) {
+func TestNodeOfAnOldReleaseIsRefused(t *testing.T) {
 	t.Parallel()
+	const remedy = "node 2 runs a release before 0.6.0, which cannot run beside this one; upgrade all nodes to 0.6.0 first"
 	j := New(core.New(nil, engine.Machine{Clock: base.SystemClock{}}, core.Config{NodeID: 1}))
-	j.founding = &founding{command: &raftmeta.Found{MetadataVersion: raftmeta.MetadataV3}}
-	_, err := j.serveHello(t.Context(), helloRequest{Node: 2})
-	require.ErrorContains(t, err, "the version of node 2 does not support: upgrade that node")
-	r, err := j.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataVersionMax})
+	_, err := j.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataV10})
+	require.ErrorContains(t, err, remedy)
+	_, err = j.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataV11})
 	require.NoError(t, err)
-	require.True(t, r.Holds)
+
+	down, current := helloResult{err: io.EOF}, helloResult{reply: helloReply{Node: 3, MaxVersion: raftmeta.MetadataV11}}
+	require.NoError(t, checkReleases([]helloResult{down, current}))
+	require.ErrorContains(t, checkReleases([]helloResult{down, current, {reply: helloReply{Node: 2, MaxVersion: raftmeta.MetadataV10}}}), remedy)
 }
 
 // Earlier builds may not read what the standalone Log has stored.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
@@ -23,8 +24,7 @@ import (
 // helloRequest asks a node for its identity.
 type helloRequest struct {
 	Node base.NodeID `json:"node"` // the sender
-	// MaxVersion is the highest metadata version that the sender supports; 0 from builds that do
-	// not send it.
+	// MaxVersion is the highest metadata version that the sender supports.
 	MaxVersion raftmeta.MetadataVersion `json:"max_version,omitempty"`
 	// Holds is as in helloReply.
 	Holds bool `json:"holds,omitempty"`
@@ -63,7 +63,7 @@ type helloReply struct {
 	Known bool `json:"known,omitempty"`
 	// Removed is set if the sender was permanently removed.
 	Removed bool `json:"removed,omitempty"`
-	// Epoch is that of the last registration with the sender's id; 0 from builds that do not send it.
+	// Epoch is that of the last registration with the sender's id.
 	Epoch base.RaftIndex `json:"epoch,omitempty"`
 	// Replica is the sender's metadata replica, which belongs to the directory with the id Directory.
 	Replica   base.ReplicaID `json:"replica,omitempty"`
@@ -74,13 +74,13 @@ type helloReply struct {
 	Outdated bool `json:"outdated,omitempty"`
 	// Nodes is the cluster size last known to the responding node, or 0 if unknown.
 	Nodes int `json:"nodes,omitempty"`
-	// Locations lists the nodes that have moved. It is nil from builds that cannot reach such nodes.
+	// Locations lists the nodes that have moved. Release 0.6.0 requires that it is not nil.
 	Locations identity.Locations `json:"locations"`
 	// Peers are the responding node's last known peers, and Gone the nodes that it knows to be
 	// removed. The sender may have missed either change.
 	Peers []knownPeer   `json:"peers,omitempty"`
 	Gone  []base.NodeID `json:"gone,omitempty"`
-	// CallBack is the result of a call to the sender. It is nil from builds that make no such call.
+	// CallBack is the result of a call to the sender. It is nil unless the sender has asked for it.
 	CallBack *callBack `json:"call_back,omitempty"`
 	// Controller is the controller that the responding node knows, or 0.
 	Controller base.NodeID `json:"controller,omitempty"`
@@ -130,6 +130,9 @@ func (j *Joiner) hello() helloRequest {
 }
 
 func (j *Joiner) serveHello(ctx context.Context, req helloRequest) (helloReply, error) {
+	if err := core.CheckRelease(req.Node, req.MaxVersion); err != nil {
+		return helloReply{}, err
+	}
 	if req.Holds {
 		j.otherHolder.Store(uint64(req.Node))
 	}
@@ -153,11 +156,6 @@ func (j *Joiner) serveHello(ctx context.Context, req helloRequest) (helloReply, 
 	r.Last, r.Nodes = j.ages.knownAge(req.Node), j.nodesKnown()
 	if r.ClusterID == "" {
 		r.Seeds, r.Holds = j.seeds, j.hasStandaloneTopics()
-		if r.Holds && req.MaxVersion < j.founding.command.MetadataVersion {
-			// The sender would bootstrap a cluster without this node's topics.
-			return r, fmt.Errorf("node %d is bootstrapping the cluster from its standalone topics, which the version of node %d does "+
-				"not support: upgrade that node", j.core.Self, req.Node)
-		}
 	}
 	img := j.core.Machine.Image()
 	if req.Moving {
@@ -219,9 +217,6 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 			case err == nil && r.Removed:
 				removed = true
 				cancel()
-			case err == nil && r.Locations == nil && j.core.Name() != j.core.Config.RaftAddr:
-				failed = &engine.DirectoryError{Dir: j.core.Dir, Rule: fmt.Sprintf("RaftAddr of node %d cannot change from %s to %s until node %d is upgraded",
-					j.core.Self, j.core.Name(), j.core.Config.RaftAddr, r.Node)}
 			case err == nil && !responded[r.Node]:
 				responded[r.Node] = true
 				j.ages.observeOwn(r.Last)
@@ -259,7 +254,17 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 	if removed {
 		return there, fmt.Errorf("node %d of cluster %q: %w; it can rejoin only with a new id and an empty directory", j.core.Self, j.identity.ClusterID, engine.ErrNodeRemoved)
 	}
-	return there, failed
+	return there, cmp.Or(checkReleases(there.responses), failed)
+}
+
+// checkReleases returns an error if a node that has responded is too old to run beside this one.
+func checkReleases(responses []helloResult) error {
+	for _, g := range responses {
+		if err := core.CheckRelease(g.reply.Node, g.reply.MaxVersion); g.err == nil && err != nil {
+			return &base.SettingError{Err: err}
+		}
+	}
+	return nil
 }
 
 // runs reports whether the last registered incarnation of a node responds at its address.

@@ -209,6 +209,9 @@ func (j *Joiner) bootstrapStep(ctx context.Context, planner *bootstrapPlanner) (
 			return false, "", fmt.Errorf("leat: node %d could not join its cluster: %v: %w", j.core.Self, &g, ctx.Err())
 		}
 	}
+	if err := checkReleases(peers); err != nil {
+		return false, "", err
+	}
 	j.acceptRenewed(peers)
 	planner.otherHolder = base.NodeID(j.otherHolder.Load())
 	plan, err := planner.decide(peers)

@@ -93,7 +93,7 @@ func (l *listener) close() error {
 
 // A node's additional listeners are stored as the configs of a ResourceNodes resource, which older
 // builds store but do not read. They count only for the broker epoch that wrote them, so a node that
-// restarts without listeners, or with an older build, has none.
+// restarts without listeners has none.
 const (
 	listenersEpoch = "epoch"
 	listenerPrefix = "listener." // followed by the name; the value is the advertised address
@@ -109,7 +109,7 @@ func (ls *Listeners) Advertise(ctx context.Context) error {
 	if len(ls.core.Config.Listeners) == 0 {
 		return nil
 	}
-	if ls.core.Machine.Image().Settings().MetadataVersion < raftmeta.MetadataV2 {
+	if !ls.core.HasVersion(raftmeta.MetadataV2) {
 		if err := ls.core.AwaitFounders(ctx); err != nil {
 			return err
 		}

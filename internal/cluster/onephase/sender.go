@@ -95,7 +95,7 @@ func (s *Sender) Commit(ctx context.Context, u *Update) error {
 		}
 	}
 	spansShards := slices.ContainsFunc(partitions, func(p *core.Partition) bool { return p.Shard != in.Shard })
-	if spansShards || !s.core.CommitsInOnePhase() || u.Scanned || !u.fits() {
+	if spansShards || !s.core.HasVersion(core.OnePhaseVersion) || u.Scanned || !u.fits() {
 		return ErrDeclined
 	}
 	if err := checkTopics(partitions); err != nil {

@@ -16,8 +16,7 @@ import (
 const listedTag = 1 << 20
 
 // ListGroups returns the groups that a node coordinates, and the __consumer_offsets partitions that
-// the list covers. The partitions are nil if the node runs an older version that does not report
-// them. states and types filter the groups; an empty filter matches all.
+// the list covers. states and types filter the groups; an empty filter matches all.
 func (p *Pool) ListGroups(ctx context.Context, id base.NodeID, states, types []string) (groups []kmsg.ListGroupsResponseGroup, of []int32, err error) {
 	resp, err := do[*kmsg.ListGroupsResponse](ctx, p, id, NewListGroupsRequest(states, types))
 	if err != nil {

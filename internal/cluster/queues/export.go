@@ -17,9 +17,9 @@ import (
 
 // ExportShares implements engine.Queues.
 func (q *Router) ExportShares(ctx context.Context, req share.ExportRequest) (none share.ExportResponse, err error) {
-	if len(req.Pin) > 0 && !q.core.UsesQueues() {
+	if len(req.Pin) > 0 && !q.core.HasVersion(core.QueuesVersion) {
 		// One barrier for the metadata replaces those of the shards. If it fails, they still give the result.
-		if q.core.CatchUp(ctx) == nil && !q.core.UsesQueues() {
+		if q.core.CatchUp(ctx) == nil && !q.core.HasVersion(core.QueuesVersion) {
 			req.Pin = nil
 		}
 	}
@@ -52,6 +52,6 @@ func (q *Router) ExportShares(ctx context.Context, req share.ExportRequest) (non
 			return none, errors.Join(q.core.NotLeader(p.Shard), q.core.Store.UnpinShares(resp.Snapshot))
 		}
 	}
-	resp.Enabled = resp.Enabled || q.core.UsesQueues()
+	resp.Enabled = resp.Enabled || q.core.HasVersion(core.QueuesVersion)
 	return resp, nil
 }

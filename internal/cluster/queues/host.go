@@ -57,11 +57,11 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 	if req.Op == listGroups {
 		return h.listGroups(ctx, p)
 	}
-	if !h.core.UsesQueues() {
+	if !h.core.HasVersion(core.QueuesVersion) {
 		if err := h.core.CatchUp(ctx); err != nil {
 			return reply, err
 		}
-		if !h.core.UsesQueues() {
+		if !h.core.HasVersion(core.QueuesVersion) {
 			return reply, share.ErrNoState
 		}
 	}

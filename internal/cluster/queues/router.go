@@ -2,12 +2,9 @@ package queues
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/internal/cluster/coordinators"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/fitness"
@@ -19,7 +16,6 @@ import (
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/wire/queueapi"
-	"github.com/leatlog/leat/kafka"
 )
 
 // Router reaches the share partitions. A share partition runs at its partition's leader (shareHost), which
@@ -60,34 +56,17 @@ func (q *Router) Wait() { q.tasks.Wait() }
 // time that closing a worker waits without a quorum.
 const exchangeTimeout = 10 * time.Second
 
-// CheckQueues implements engine.Queues.
-func (q *Router) CheckQueues() error {
-	if q.core.UsesQueues() {
-		return nil
-	}
-	for b := range q.core.Machine.Image().Brokers() {
-		if b.MaxVersion < core.QueuesVersion {
-			return fmt.Errorf("%w yet: node %d runs %s; upgrade all nodes", engine.ErrNoQueues, b.ID, buildinfo.Describe(b.Software))
-		}
-	}
-	return nil
-}
-
 // EnableQueues implements engine.Queues. A replica raises its directory's format with its first step.
 func (q *Router) EnableQueues(ctx context.Context) error {
-	err := q.core.RaiseVersion(ctx, core.QueuesVersion)
-	if old, ok := errors.AsType[*kafka.Error](err); ok && old.Code == kafka.UnsupportedVersion {
-		return fmt.Errorf("%w yet: %s", engine.ErrNoQueues, old.Text)
-	}
-	return err
+	return q.core.RequireVersion(ctx, core.QueuesVersion)
 }
 
 // Share implements engine.Queues.
 func (q *Router) Share(p engine.Partition, group string) (share.Leader, error) {
-	return q.Leader(core.PartitionOf(p), group), q.CheckQueues()
+	return q.Leader(core.PartitionOf(p), group), nil
 }
 
-// Leader is Share without the check that all nodes support queues.
+// Leader is Share for a partition of the cluster.
 func (q *Router) Leader(p *core.Partition, group string) share.Leader {
 	return shareLeader{q, p, group}
 }
@@ -117,7 +96,7 @@ func (q *Router) DropJob(ctx context.Context, group string, job queueapi.JobID) 
 
 // ShareGroups implements engine.Queues.
 func (q *Router) ShareGroups(ctx context.Context, p engine.Partition) (groups []store.ShareGroup, err error) {
-	if !q.core.UsesQueues() {
+	if !q.core.HasVersion(core.QueuesVersion) {
 		return nil, nil
 	}
 	reply, err := shareLeader{router: q, p: core.PartitionOf(p)}.call(ctx, shareRequest{Op: listGroups})
@@ -221,18 +200,13 @@ func (l shareLeader) Describe(ctx context.Context) (share.Info, error) {
 
 // List implements share.Leader.
 func (l shareLeader) List(ctx context.Context, listing queue.Listing) (share.Page, error) {
-	for b := range l.router.core.Machine.Image().Brokers() {
-		if b.MaxVersion < core.JobControlVersion {
-			return share.Page{}, fmt.Errorf("leat: %w: node %d runs %s, which cannot list jobs; upgrade all nodes", errors.ErrUnsupported, b.ID, buildinfo.Describe(b.Software))
-		}
-	}
 	reply, err := l.call(ctx, shareRequest{Op: list, Listing: listing})
 	return reply.Page, err
 }
 
 // Act implements share.Leader.
 func (l shareLeader) Act(ctx context.Context, a queue.Action) (queue.Outcome, error) {
-	if err := l.router.core.AllowJobControl(ctx); err != nil {
+	if err := l.router.core.RequireVersion(ctx, core.JobControlVersion); err != nil {
 		return queue.Outcome{}, err
 	}
 	reply, err := l.call(ctx, shareRequest{Op: act, Action: a})
@@ -241,14 +215,17 @@ func (l shareLeader) Act(ctx context.Context, a queue.Action) (queue.Outcome, er
 
 // Select implements share.Leader.
 func (l shareLeader) Select(ctx context.Context, s queue.Selection) (queue.Selected, error) {
-	if err := l.router.core.AllowJobControl(ctx); err != nil {
+	if err := l.router.core.RequireVersion(ctx, core.JobControlVersion); err != nil {
 		return queue.Selected{}, err
 	}
 	reply, err := l.call(ctx, shareRequest{Op: list, Selection: &s})
+	if err == nil && reply.Selected == nil {
+		err = errShareReply
+	}
 	if err != nil {
 		return queue.Selected{}, err
 	}
-	return reply.selected(l.p.Topic.Name, l.p.Number)
+	return *reply.Selected, nil
 }
 
 // callHere is call with one attempt, on this node. A Kafka client follows the leader itself, and could

@@ -3,7 +3,6 @@ package queues
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kbin"
@@ -44,8 +43,7 @@ type shareRequest struct {
 	Change      share.Change  `json:"change,omitzero"`
 	Listing     queue.Listing `json:"listing,omitzero"`
 	Action      queue.Action  `json:"action,omitzero"`
-	// Selection replaces the Listing of list. An earlier version responds with an empty page and without Selected,
-	// whereas an unknown operation would be retried until its timeout.
+	// Selection replaces the Listing of list.
 	Selection *queue.Selection `json:"selection,omitempty"`
 
 	// Call identifies the attempt in CallReplyPart. Waiter, unless 0, stands for notify in CallNotify.
@@ -84,20 +82,11 @@ type wireReply struct {
 	Downloading bool         `json:"downloading,omitempty"`
 	More        bool         `json:"more,omitempty"`
 	Suspects    bool         `json:"suspects,omitempty"`
-	// Losses are those of the suspect among the deliveries. Earlier versions omit them.
+	// Losses are those of the suspect among the deliveries.
 	Losses int `json:"losses,omitempty"`
 }
 
 var errShareReply = errors.New("malformed response from the leader of a share partition")
-
-// selected returns the result of a Selection in a partition.
-func (r *shareReply) selected(topic string, partition int32) (queue.Selected, error) {
-	if r.Selected == nil {
-		return queue.Selected{}, fmt.Errorf("leat: %w: the leader of topic %q partition %d cannot change a selection of jobs; upgrade all nodes",
-			errors.ErrUnsupported, topic, partition)
-	}
-	return *r.Selected, nil
-}
 
 func (r *shareReply) appendTo(b []byte) ([]byte, error) {
 	res := &r.result

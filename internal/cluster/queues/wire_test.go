@@ -34,17 +34,6 @@ func TestShareReplyRoundTrip(t *testing.T) {
 	require.Equal(t, want, got)
 }
 
-func TestSelectionAtEarlierLeader(t *testing.T) {
-	t.Parallel()
-	b, err := new(shareReply).appendTo(nil) // the page of a listing without a state
-	require.NoError(t, err)
-	var got shareReply
-	require.NoError(t, got.decode(b, 0))
-	_, err = got.selected("t", 3)
-	require.ErrorIs(t, err, errors.ErrUnsupported)
-	require.ErrorContains(t, err, `topic "t" partition 3`)
-}
-
 func FuzzShareReply(f *testing.F) {
 	sample := sampleShareReply()
 	b, err := sample.appendTo(nil)

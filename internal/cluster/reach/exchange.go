@@ -22,8 +22,6 @@ type message struct {
 	Relay base.NodeID `json:"relay,omitempty"`
 	// Saturated lists the nodes whose frames arrive slowly at the sender. The response to a Relay has the list of that node.
 	Saturated []base.NodeID `json:"saturated,omitempty"`
-	// Unheard lists the nodes from which the sender receives nothing, and is relayed like Saturated. Only release 0.5.0 reads it.
-	Unheard []base.NodeID `json:"unheard,omitempty"`
 }
 
 // reportIntervals is for how many intervals a peer's findings count, unless it replaces them.
@@ -66,10 +64,6 @@ func (p *Prober) ownFindings() message {
 	defer p.mu.Unlock()
 	own, now := message{From: p.core.Self}, time.Now()
 	for _, l := range p.links {
-		if l.earlierRelease {
-			// A node of release 0.4.0 ignores cut links, and would hand every leadership back. So none moves until it is upgraded.
-			return message{From: p.core.Self}
-		}
 		if !l.score.isCut(now) {
 			continue
 		}
@@ -99,13 +93,10 @@ func (p *Prober) serve(ctx context.Context, req message) (message, error) {
 	resp := p.ownFindings()
 	if req.Relay != 0 {
 		relayed, err := p.ask(ctx, req.Relay, 0, probeTimeout)
-		resp.Unheard, resp.Saturated = relayed.Unheard, relayed.Saturated
+		resp.Saturated = relayed.Saturated
 		return resp, err
 	}
 	for b := range p.core.Machine.Image().Brokers() {
-		if b.ID != p.core.Self && p.isSilent(b.ID) {
-			resp.Unheard = append(resp.Unheard, b.ID)
-		}
 		if p.core.Traffic.Saturated(b.ID) {
 			resp.Saturated = append(resp.Saturated, b.ID)
 		}

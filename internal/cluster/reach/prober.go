@@ -39,9 +39,8 @@ type link struct {
 	flowing  int       // the number of successive ticks at which bytes had just arrived
 
 	// These describe the last probe that has ended.
-	roundTrip      time.Duration // 0 if it has failed
-	late           bool          // it has timed out, although bytes arrive from the peer
-	earlierRelease bool          // the peer does not know probes
+	roundTrip time.Duration // 0 if it has failed
+	late      bool          // it has timed out, although bytes arrive from the peer
 	// surplus is the Traffic.Surplus with the peer before the last probe that did not time out.
 	surplus int64
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -79,7 +78,7 @@ func (p *Prober) respondsWithin(ctx context.Context, l *link, limit, timeout tim
 func (p *Prober) probe(ctx context.Context, l *link, timeout time.Duration) (responded bool) {
 	sent, surplus := time.Now(), p.core.Traffic.Surplus(l.peer)
 	_, err := p.ask(ctx, l.peer, 0, timeout)
-	remote, isRemote := errors.AsType[*replication.RemoteError](err)
+	_, isRemote := errors.AsType[*replication.RemoteError](err)
 	timedOut := errors.Is(err, context.DeadlineExceeded)
 
 	p.mu.Lock()
@@ -92,7 +91,6 @@ func (p *Prober) probe(ctx context.Context, l *link, timeout time.Duration) (res
 	if !timedOut {
 		l.surplus = surplus
 	}
-	l.earlierRelease = isRemote && remote.Code != rpc.CodeRetry
 	return err == nil || isRemote
 }
 

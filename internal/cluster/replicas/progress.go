@@ -33,7 +33,7 @@ type progressReply struct {
 	Serves bool `json:"serves,omitempty"`
 	// Corrupt is set if the replica is known to be corrupt.
 	Corrupt bool `json:"corrupt,omitempty"`
-	// Unverified is set until the read that Verify asks for has succeeded. Earlier releases never set it.
+	// Unverified is set until the read that Verify asks for has succeeded.
 	Unverified bool `json:"unverified,omitempty"`
 }
 

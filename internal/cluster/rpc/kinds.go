@@ -22,7 +22,7 @@ const (
 	KindActivity  uint8 = 19 // activityRequest, to a partition leader
 	KindSpace     uint8 = 20 // spaceRequest: a node's free space and replica sizes
 	KindAge       uint8 = 21 // ageRequest: the sender's directory age
-	KindRebuild   uint8 = 22 // KindJoin for a stale directory; earlier versions would skip the safety check
+	KindRebuild   uint8 = 22 // KindJoin for a stale directory
 	KindHold      uint8 = 23 // holdRequest: briefly pause transaction commits
 	KindExport    uint8 = 24 // share.ExportRequest: queue state for a backup
 	KindLocate    uint8 = 26 // locateRequest: the current Raft addresses

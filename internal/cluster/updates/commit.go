@@ -101,7 +101,9 @@ func (cm *Committer) Wait() {
 const updateRetryTimeout = 2 * time.Minute
 
 // CheckCommit implements engine.Committer.
-func (cm *Committer) CheckCommit(ctx context.Context) error { return cm.core.AllowUpdates(ctx) }
+func (cm *Committer) CheckCommit(ctx context.Context) error {
+	return cm.core.RequireVersion(ctx, core.TransactionsVersion)
+}
 
 // Commit implements engine.Committer.
 func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) error {
@@ -293,9 +295,8 @@ func (cm *Committer) conditionsOf(batches []*engine.Append, seen engine.Seen) (o
 		u := of(r.In)
 		u.Rows = append(u.Rows, store.RowCondition{Key: r.Key, Offset: r.Offset})
 	}
-	validates := len(seen.Ranges) > 0 && cm.tables.checkConditions() == nil
 	for _, r := range seen.Ranges {
-		if validates && fitsValidation(r.Keys) {
+		if fitsValidation(r.Keys) {
 			unlocked[core.PartitionOf(r.In)] = store.Validation{Ranges: &r.RangeCondition}
 			continue
 		}

@@ -14,7 +14,7 @@ import (
 // MergeDomain implements engine.MergeCommitter. Only one-phase commits are merged. A Kafka transaction would lock the rows
 // of all its callers until it is aborted for one of them.
 func (cm *Committer) MergeDomain(p engine.Partition) (domain uint64, ok bool) {
-	return uint64(core.PartitionOf(p).Shard), cm.core.CommitsInOnePhase()
+	return uint64(core.PartitionOf(p).Shard), cm.core.HasVersion(core.OnePhaseVersion)
 }
 
 // CommitMerged implements engine.MergeCommitter.

@@ -168,11 +168,8 @@ func (t *readTx) Validate() error {
 }
 
 // confirmRows validates the rows of an update that stores nothing, by reading them again in a read-only
-// transaction. It leaves the update undecided if that transaction conflicts or is not supported.
+// transaction. It leaves the update undecided if that transaction conflicts.
 func (tb *Tables) confirmRows(ctx context.Context, seen engine.Seen) (decided bool, err error) {
-	if tb.checkConditions() != nil {
-		return false, nil
-	}
 	t := &readTx{rows: tb.newRows(ctx, true), reads: make(map[*core.Partition]*partitionReads)}
 	defer func() {
 		if closeErr := t.Close(); closeErr != nil {
@@ -386,7 +383,7 @@ func (tb *Tables) activity(ctx context.Context, p *core.Partition, read *partiti
 	}, func(ctx context.Context, node base.NodeID) (err error) {
 		reply, err = rpc.Ask[activityReply](ctx, tb.core.Transport, tb.core.RaftAddr(node), rpc.KindActivity, req)
 		if err != nil {
-			return fmt.Errorf("topic %q partition %d: validating a read-only transaction on node %d: %w", p.Topic.Name, p.Number, node, p.CallError(tb.markUnsupported(node, err)))
+			return fmt.Errorf("topic %q partition %d: validating a read-only transaction on node %d: %w", p.Topic.Name, p.Number, node, p.CallError(err))
 		}
 		return nil
 	})

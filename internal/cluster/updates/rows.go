@@ -3,7 +3,6 @@ package updates
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"slices"
 
@@ -178,9 +177,6 @@ func pagedRows(keys store.KeyRange, fetch func(rowsRequest) (rowsReply, error)) 
 	return func(yield func(store.Row, error) bool) {
 		for req := (rowsRequest{From: keys.From, To: keys.To, Reverse: keys.Reverse, Most: rowsPage}); ; {
 			page, err := fetch(req)
-			if err == nil && page.Reverse != req.Reverse {
-				err = fmt.Errorf("%w: a partition leader runs a version without reverse scans: upgrade all nodes", errors.ErrUnsupported)
-			}
 			if err != nil {
 				yield(store.Row{}, err)
 				return
@@ -255,7 +251,7 @@ type rowsRequest struct {
 	To        []byte         `json:"to"` // null means unbounded
 	Reverse   bool           `json:"reverse,omitempty"`
 	Most      int            `json:"most"`
-	// Decided makes the leader wait for the decided commits in the range. Earlier versions ignore it.
+	// Decided makes the leader wait for the decided commits in the range.
 	Decided bool `json:"decided,omitempty"`
 }
 
@@ -265,7 +261,7 @@ type rowsReply struct {
 	Rows   []wireRow   `json:"rows"`
 	Next   []byte      `json:"next"`
 	Newest base.Offset `json:"newest"`
-	// Reverse confirms descending order. Earlier versions ignore rowsRequest.Reverse and never set it.
+	// Reverse confirms descending order. Release 0.6.0 requires it.
 	Reverse bool `json:"reverse,omitempty"`
 }
 

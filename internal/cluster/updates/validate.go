@@ -3,12 +3,11 @@ package updates
 import (
 	"context"
 	"errors"
-	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
@@ -21,49 +20,10 @@ import (
 // update's writes and its commit; see store.Validation. That needs no Raft command, so it leaves the
 // metadata version alone.
 
-// checkConditions returns an error unless all nodes support ConditionsVersion.
-func (tb *Tables) checkConditions() error {
-	img := tb.core.Machine.Image()
-	if img.Settings().MetadataVersion >= core.ConditionsVersion {
-		return nil
-	}
-	for b := range img.Brokers() {
-		if b.MaxVersion < core.ConditionsVersion {
-			return noConditions(fmt.Sprintf("node %d runs %s; upgrade all nodes", b.ID, buildinfo.Describe(b.Software)))
-		}
-	}
-	return nil
-}
-
-// markUnsupported adds errors.ErrUnsupported to the error of a call that a node has rejected, if the node
-// does not support ConditionsVersion.
-func (tb *Tables) markUnsupported(node base.NodeID, err error) error {
-	if remote, ok := errors.AsType[*replication.RemoteError](err); !ok || remote.Code != 0 {
-		return err
-	}
-	for b := range tb.core.Machine.Image().Brokers() {
-		if b.ID == node && b.MaxVersion < core.ConditionsVersion {
-			return fmt.Errorf("%w: the node runs %s; upgrade all nodes: %w", errors.ErrUnsupported, buildinfo.Describe(b.Software), err)
-		}
-	}
-	return err
-}
-
-func noConditions(reason string) error {
-	return fmt.Errorf("%w: expected partition offsets need a newer version: %s", errors.ErrUnsupported, reason)
-}
-
 // enableConditions raises the metadata version if a batch needs it.
 func (cm *Committer) enableConditions(ctx context.Context, batches []*engine.Append) error {
-	for _, a := range batches {
-		if a.Update == nil || a.Update.Last == nil {
-			continue
-		}
-		err := cm.core.RaiseVersion(ctx, core.ConditionsVersion)
-		if old, ok := errors.AsType[*kafka.Error](err); ok && old.Code == kafka.UnsupportedVersion {
-			return noConditions(old.Text)
-		}
-		return err
+	if slices.ContainsFunc(batches, func(a *engine.Append) bool { return a.Update != nil && a.Update.Last != nil }) {
+		return cm.core.RequireVersion(ctx, core.ConditionsVersion)
 	}
 	return nil
 }
@@ -198,9 +158,6 @@ func conditionCallError(err error) error {
 // LastRecord implements engine.Rows.
 func (r *rows) LastRecord(in engine.Partition, expected base.Offset) (last store.LastRecord, err error) {
 	p := core.PartitionOf(in)
-	if err := r.tables.checkConditions(); err != nil {
-		return last, err
-	}
 	if v, stored := r.viewFor(p); v != nil {
 		last, err := v.LastRecord(stored)
 		// A lagging replica that shows the expected offset is good enough, because the commit checks it again. One

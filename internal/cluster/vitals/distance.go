@@ -17,8 +17,7 @@ func (j *judge) observeDistance(roundTrip time.Duration, now time.Time) {
 	near := j.count(func(p *peer) bool {
 		return p.current(now) && !p.status.Distant && p.status.RoundTrip < roundTrip/slowFactor
 	})
-	// A node of release 0.4.0 reports no round trip, and would hand the leaderships straight back.
-	unknown := j.count(func(p *peer) bool { return p.legacy || p.current(now) && p.status.RoundTrip == 0 })
+	unknown := j.count(func(p *peer) bool { return p.current(now) && p.status.RoundTrip == 0 })
 	far := roundTrip >= slowMin && j.isMajority(near) && unknown == 0
 	if !far {
 		j.farSamples = 0

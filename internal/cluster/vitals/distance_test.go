@@ -14,10 +14,10 @@ func TestDistance(t *testing.T) {
 		millis []int64
 		want   []base.NodeID
 	}{
-		"remote minority": {[]int64{300, 300, 1, 1, 1}, []base.NodeID{1, 2}},
-		"all far apart":   {[]int64{300, 100, 100, 100, 100}, nil},
-		"nearby region":   {[]int64{60, 1, 1, 1, 1}, nil},
-		"earlier version": {[]int64{300, 1, 1, 1, 0}, nil},
+		"remote minority":    {[]int64{300, 300, 1, 1, 1}, []base.NodeID{1, 2}},
+		"all far apart":      {[]int64{300, 100, 100, 100, 100}, nil},
+		"nearby region":      {[]int64{60, 1, 1, 1, 1}, nil},
+		"unknown round trip": {[]int64{300, 1, 1, 1, 0}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, c fakeCluster) {

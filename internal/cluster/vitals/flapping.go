@@ -31,7 +31,7 @@ func (j *judge) observePoll(deposed, cutOff []base.NodeID, began, now time.Time)
 
 	for _, id := range j.live {
 		p := j.peer(id)
-		if !absent(p) || p.legacy || slices.Contains(cutOff, id) {
+		if !absent(p) || slices.Contains(cutOff, id) {
 			continue
 		}
 		switch {

@@ -33,7 +33,6 @@ type peer struct {
 	status Status
 	heard  time.Time // when status arrived
 	missed time.Time // when a poll last got no response
-	legacy bool      // its release does not know statuses
 
 	outages    int
 	lastOutage time.Time
@@ -91,7 +90,7 @@ func (j *judge) observe(s sample, now time.Time) {
 // hear records a peer's status.
 func (j *judge) hear(s Status, now time.Time) {
 	p := j.peer(s.Node)
-	p.status, p.heard, p.legacy = s, now, false
+	p.status, p.heard = s, now
 }
 
 // setLive records the other nodes that are not fenced.

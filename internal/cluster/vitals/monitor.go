@@ -30,7 +30,7 @@ const (
 type Node interface {
 	// Peers returns the other nodes that are not fenced. It does not block.
 	Peers() []base.NodeID
-	// Exchange calls Serve on a peer. It returns errors.ErrUnsupported for an earlier version.
+	// Exchange calls Serve on a peer.
 	Exchange(ctx context.Context, with base.NodeID, own Status) (Status, error)
 	// Behind returns Lagging, FullDisk or "". A replica that has not caught up when ctx ends lags.
 	Behind(ctx context.Context) Symptom
@@ -200,16 +200,12 @@ func (m *Monitor) poll(ctx context.Context, deposed []base.NodeID) {
 // exchange reports whether the peer has responded, and is not stalled.
 func (m *Monitor) exchange(ctx context.Context, id base.NodeID) bool {
 	s, err := m.o.Node.Exchange(ctx, id, m.status())
-	switch {
-	case err == nil:
-		m.hear(s)
-	case errors.Is(err, errors.ErrUnsupported):
-		m.update(func(j *judge, _ time.Time) { *j.peer(id) = peer{legacy: true} })
-	default:
+	if err != nil {
 		m.o.Faults.Logger().Debug("health poll failed", "peer", id, "err", err)
 		m.update(func(j *judge, now time.Time) { j.peer(id).missed = now })
 		return false
 	}
+	m.hear(s)
 	return !s.Stalled
 }
 

@@ -3,7 +3,6 @@ package vitals
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -30,7 +29,7 @@ type fakeNode struct {
 	writes                  base.Meter
 	fsync, stalledUntil, io atomic.Int64
 	roundTrip               atomic.Int64
-	legacy, cut, lags       atomic.Bool
+	cut, lags               atomic.Bool
 	unsteady, congested     atomic.Pointer[[]base.NodeID]
 	cutOff                  atomic.Pointer[[]base.NodeID]
 	unknown                 atomic.Uint64 // a peer that is missing from the node's metadata
@@ -74,8 +73,6 @@ func (n *fakeNode) Exchange(ctx context.Context, with base.NodeID, own Status) (
 	case n.cut.Load() || to.cut.Load():
 		<-ctx.Done()
 		return Status{}, ctx.Err()
-	case n.legacy.Load() || to.legacy.Load():
-		return Status{}, errors.ErrUnsupported
 	default:
 		return to.Serve(ctx, own)
 	}
@@ -188,7 +185,6 @@ func TestVerdicts(t *testing.T) {
 		"hard disk":         {func(c fakeCluster) { c.setFsync(40*time.Millisecond, 1) }, nil},
 		"one slow fsync":    {stall(4 * time.Second), nil},
 		"hung disk":         {stall(time.Minute), verdicts{1: SlowDisk}},
-		"mixed versions":    {func(c fakeCluster) { c[5].legacy.Store(true); c.setFsync(slow, 1) }, nil},
 		"unknown peers":     {func(c fakeCluster) { c[4].cut.Store(true); c[5].cut.Store(true); c.setFsync(slow, 1) }, nil},
 		"stale metadata":    {func(c fakeCluster) { c[1].unknown.Store(5); c.setFsync(slow, 1) }, verdicts{1: SlowDisk}},
 		"lagging":           {func(c fakeCluster) { c[1].lags.Store(true) }, verdicts{1: Lagging}},

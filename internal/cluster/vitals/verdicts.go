@@ -27,9 +27,6 @@ type Verdicts struct {
 // ownVerdicts returns the nodes that this node finds sick, including itself.
 func (j *judge) ownVerdicts(now time.Time) map[base.NodeID]Symptom {
 	sick := make(map[base.NodeID]Symptom)
-	if j.count(func(p *peer) bool { return p.legacy }) > 0 {
-		return sick // a node of release 0.4.0 would hand the leaderships straight back to a sick node
-	}
 	if j.backoff.running(now) {
 		sick[j.self] = j.symptom
 	}

@@ -17,7 +17,6 @@ import (
 // willingLeaders accepts every change, and reports the same progress for every partition.
 type willingLeaders struct{}
 
-func (willingLeaders) Supported() bool                                 { return true }
 func (willingLeaders) Enable(context.Context) error                    { return nil }
 func (willingLeaders) StoreDefaults(context.Context, string) error     { return nil }
 func (willingLeaders) HasWorker(context.Context, string) (bool, error) { return false, nil }

@@ -98,7 +98,7 @@ func (p *partition) StableEnd(ctx context.Context) (base.Offset, error) {
 
 func (p *partition) CountRecords(ctx context.Context, from, to base.Offset, committed bool) (int64, error) {
 	n, err := callAt(ctx, p, protocol.CountRecords, protocol.CountRequest{From: from, To: to, Committed: committed})
-	if errors.Is(err, errors.ErrUnsupported) { // an older server
+	if errors.Is(err, errors.ErrUnsupported) { // a server of release 0.6.0
 		return int64(to - from), nil
 	}
 	return n, err
@@ -145,11 +145,7 @@ func (p *partition) Row(ctx context.Context, key []byte) (store.Row, bool, error
 }
 
 func (p *partition) StaleRow(ctx context.Context, key []byte) (store.Row, bool, error) {
-	row, ok, err := p.get(ctx, protocol.GetStale, key)
-	if errors.Is(err, errors.ErrUnsupported) { // an older server; the current row is as good
-		return p.Row(ctx, key)
-	}
-	return row, ok, err
+	return p.get(ctx, protocol.GetStale, key)
 }
 
 func (p *partition) get(ctx context.Context, op protocol.Op[protocol.At[[]byte], *store.Row], key []byte) (store.Row, bool, error) {

@@ -16,9 +16,6 @@ import (
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
-// CheckQueues implements engine.WorkerQueues. The server checks each call.
-func (c *Client) CheckQueues() error { return nil }
-
 // NewWorkerID implements engine.WorkerQueues.
 func (c *Client) NewWorkerID() string { return share.ReclaimingPrefix + rand.Text() }
 

@@ -3,8 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"iter"
 	"slices"
 
@@ -113,9 +111,6 @@ func (v *rows) read(in engine.Partition, q protocol.ReadRequest) (r protocol.Rea
 		case session.Ended(err):
 			v.view, v.torn = nil, v.epoch != 0
 			continue
-		case v.stale && errors.Is(err, errors.ErrUnsupported): // an older server; current rows are as good
-			v.stale = false
-			continue
 		case err == nil:
 			p.Reply = nil // the call lives as long as the view
 			v.view, v.epoch = cmp.Or(v.view, p.Call), cmp.Or(v.epoch, p.Epoch)
@@ -169,9 +164,6 @@ func (v *rows) ReadAll(p engine.Partition) error {
 		return nil
 	}
 	_, err := v.read(p, protocol.ReadRequest{Kind: protocol.ReadAll})
-	if errors.Is(err, protocol.ErrMalformed) {
-		return fmt.Errorf("%w: the server cannot validate the query of an index in a View; upgrade it", errors.ErrUnsupported)
-	}
 	return err
 }
 

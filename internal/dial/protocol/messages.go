@@ -165,7 +165,7 @@ const (
 	ReadRows
 	ReadNewest
 	ReadLast
-	ReadAll // see engine.ValidatedRows; release 0.5.0 rejects it
+	ReadAll // see engine.ValidatedRows
 )
 
 // The messages about transactions.

@@ -100,7 +100,7 @@ const (
 	// TakeTurn keeps the turn, if it returns true.
 	TakeTurn Op[TurnRequest, bool]       = 33 | Polling
 	Commit   Op[CommitRequest, []Stored] = 34 | Writes
-	// GetStale and ReadStale are Get and Read for leat.Table.AllowStale. Release 0.5.0 does not support them.
+	// GetStale and ReadStale are Get and Read for leat.Table.AllowStale.
 	GetStale  Op[At[[]byte], *store.Row] = 35 | Query | Reads
 	ReadStale Op[ReadRequest, ReadReply] = 36 | Query | Reads
 )

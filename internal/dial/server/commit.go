@@ -252,7 +252,7 @@ func (c *call) addReads(tx *transaction, q *protocol.CommitRequest) error {
 
 func (c *call) addAcks(tx *transaction, q *protocol.CommitRequest) error {
 	for _, a := range q.Acks {
-		if err := cmp.Or(c.needGroup(aclRead, a.Arg.Group), checkAcks(a.Arg.List), c.Engine.CheckQueues()); err != nil {
+		if err := cmp.Or(c.needGroup(aclRead, a.Arg.Group), checkAcks(a.Arg.List)); err != nil {
 			return err
 		}
 		member := c.worker(a.Arg.Worker)

@@ -78,7 +78,7 @@ func (s *Server) handleQueues() {
 }
 
 func (c *call) needQueue(acl kmsg.ACLOperation, group string) error {
-	return cmp.Or(c.needGroup(acl, group), c.Engine.CheckQueues())
+	return c.needGroup(acl, group)
 }
 
 func (c *call) share(p *catalog.Partition, group string) (share.Leader, error) {

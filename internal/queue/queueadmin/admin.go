@@ -85,6 +85,9 @@ func overlay(layers ...map[string]string) map[string]string {
 
 // Register creates a share group, and its state in the partitions of the topics, where they are missing.
 func (a *Admin) Register(ctx context.Context, group string, topics ...string) error {
+	if err := a.Queues.EnableQueues(ctx); err != nil {
+		return engine.MapError(err)
+	}
 	c, err := a.Groups.Service(ctx, true)
 	if err != nil {
 		return err
@@ -92,9 +95,6 @@ func (a *Admin) Register(ctx context.Context, group string, topics ...string) er
 	named := a.versions(topics) // first, because the coordinator may miss a later change
 	if err := c.RegisterShareGroup(ctx, group, topics); err != nil {
 		return coordhost.MapError(err)
-	}
-	if err := a.Queues.EnableQueues(ctx); err != nil { // the coordinator has, but this node may not know yet
-		return engine.MapError(err)
 	}
 	return a.remember(ctx, c, group, named)
 }
@@ -162,7 +162,7 @@ func (a *Admin) Detach(ctx context.Context, group, topic string) error {
 	if err != nil {
 		return coordhost.MapError(err)
 	}
-	return forget(ctx, a.Configs, group, topic) // a coordinator of an earlier version has not, and retention would wait
+	return forget(ctx, a.Configs, group, topic) // the coordinator has, but this node may not know yet
 }
 
 // NotRead returns the error for a topic that is not one of a queue's.

@@ -25,7 +25,6 @@ type SharePartitions struct {
 
 var _ coordinator.SharePartitions = (*SharePartitions)(nil)
 
-func (s *SharePartitions) Supported() bool                  { return s.Queues.CheckQueues() == nil }
 func (s *SharePartitions) Enable(ctx context.Context) error { return s.Queues.EnableQueues(ctx) }
 
 func (s *SharePartitions) StoreDefaults(ctx context.Context, group string) error {

@@ -1,7 +1,6 @@
 package queueadmin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,11 +81,11 @@ func InParallel(n int, fn func(i int)) {
 }
 
 // Begin admits a call that concerns a queue. If it returns nil, the caller must call gate.End.
-func Begin(ctx context.Context, gate *calls.Gate, queues engine.WorkerQueues, group string) error {
+func Begin(ctx context.Context, gate *calls.Gate, group string) error {
 	if err := gate.Begin(ctx); err != nil {
 		return err
 	}
-	err := cmp.Or(catalog.ValidateGroupID(group), queues.CheckQueues())
+	err := catalog.ValidateGroupID(group)
 	if err != nil {
 		gate.End()
 	}

@@ -292,8 +292,7 @@ func (s *source) exchange(req share.Request, suspects bool, expires time.Time) (
 		d := &res.Deliveries[i]
 		jobs[i] = Job{offset: d.Offset, attempt: d.Count, source: s, lock: d.Lock, since: now, expires: expires}
 		if d.Suspect {
-			losses := cmp.Or(d.Losses, d.Count-1) // a leader of an earlier version does not report them
-			jobs[i].suspect = &suspect{probation: probation(losses, d.Count >= s.w.queueConfig().MaxAttempts)}
+			jobs[i].suspect = &suspect{probation: probation(d.Losses, d.Count >= s.w.queueConfig().MaxAttempts)}
 		}
 	}
 	if malformed := set.o.SetHandles(jobs, p.Name(), res.Deliveries); malformed != nil {

@@ -15,7 +15,6 @@ const errorsMax = 8
 // Totals corresponds to leat.JobTotals.
 type Totals struct {
 	Changed  map[queue.State]int64 `json:"changed,omitempty"`
-	Skipped  int64                 `json:"skipped,omitempty"`
 	Examined int64                 `json:"examined,omitempty"`
 	// Uncertain reports that further jobs may have been changed.
 	Uncertain bool `json:"uncertain,omitempty"`
@@ -29,7 +28,7 @@ func (t *Totals) Add(other Totals) {
 		}
 		t.Changed[state] += n
 	}
-	t.Skipped, t.Examined, t.Uncertain = t.Skipped+other.Skipped, t.Examined+other.Examined, t.Uncertain || other.Uncertain
+	t.Examined, t.Uncertain = t.Examined+other.Examined, t.Uncertain || other.Uncertain
 }
 
 // Sum returns the number of changed jobs.
@@ -57,9 +56,6 @@ func (t Totals) String() string {
 	}
 	if len(parts) > 0 {
 		text += " (" + strings.Join(parts, ", ") + ")"
-	}
-	if t.Skipped > 0 {
-		text += fmt.Sprintf(", and skipped %d dead letters that can never be sent", t.Skipped)
 	}
 	return text
 }

@@ -333,13 +333,9 @@ func hungCalls() map[string]func(h *hungCall) error {
 		},
 		"TypedTopic.Produce": func(h H) error { return errOf(h.typed().Produce(h.hang(), "k", "v")) },
 
-		"Table.Changes": func(h H) error { return errOfLoop(h.rows().Changes(h.hang(), leat.KeyRange{}, start)) },
-		"Table.Get":     func(h H) error { return errOf(h.rows().Get(h.hang(), key)) },
-		//lint:ignore SA1019 released programs call it
-		"Table.Range": func(h H) error { return errOfLoop(h.rows().Range(h.hang(), nil, nil)) },
-		"Table.Scan":  func(h H) error { return errOfLoop(h.rows().Scan(h.hang(), leat.KeyRange{})) },
-		//lint:ignore SA1019 released programs call it
-		"Table.Watch":          func(h H) error { return errOfLoop(h.rows().Watch(h.hang(), nil, nil)) },
+		"Table.Changes":        func(h H) error { return errOfLoop(h.rows().Changes(h.hang(), leat.KeyRange{}, start)) },
+		"Table.Get":            func(h H) error { return errOf(h.rows().Get(h.hang(), key)) },
+		"Table.Scan":           func(h H) error { return errOfLoop(h.rows().Scan(h.hang(), leat.KeyRange{})) },
 		"TypedRange.Changes":   func(h H) error { return errOfLoop(h.table().All().Changes(h.hang(), start)) },
 		"TypedRange.Scan":      func(h H) error { return errOfLoop(h.table().All().Scan(h.hang())) },
 		"TypedTable.Delete":    func(h H) error { return h.table().Delete(h.hang(), "k") },
