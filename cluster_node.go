@@ -23,9 +23,9 @@ import (
 	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/directory/loss"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/standalone"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/replication"
 )
 

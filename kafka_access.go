@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/clientauth"
 	"github.com/leatlog/leat/internal/access/sasl"
-	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/internal/kafka"
 )
 
 // KafkaAccess configures authentication and authorization for a Kafka listener. With only Admin

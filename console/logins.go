@@ -20,7 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/internal/kafka"
 )
 
 const (

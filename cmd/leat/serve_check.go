@@ -15,7 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/access/clientauth"
-	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/internal/kafka"
 )
 
 // checkConfig implements serve --check: it makes the checks that are left after the files have been

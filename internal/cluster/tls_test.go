@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/certtest"
-	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/leattest"
 )
 

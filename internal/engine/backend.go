@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/kafka"
 )
 
 // Backend is what the clients of a Log need: its producers, consumers, transactions and workers. Every Engine is one. So

@@ -5,8 +5,8 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/kafka"
 )
 
 // ErrorCode pairs an error with its Kafka error code.

@@ -18,11 +18,11 @@ import (
 	"github.com/leatlog/leat/internal/cluster/clusterinfo"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/group/groupconfig"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/wire/properties"
-	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/topic/catalog"
-	"github.com/leatlog/leat/kafka"
 )
 
 // Coordinator implements kafka.Backend. As in Kafka, the first lookup creates __consumer_offsets.

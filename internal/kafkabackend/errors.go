@@ -7,13 +7,13 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/queue/jobadmin"
 	"github.com/leatlog/leat/internal/queue/schedule"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
-	"github.com/leatlog/leat/kafka"
 )
 
 // codes maps sentinel errors to Kafka error codes. The first match wins.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine/calls"
-	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/internal/kafka"
 )
 
 // Whatever made the coordinator unavailable, the code makes members on other nodes look it up

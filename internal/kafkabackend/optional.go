@@ -2,8 +2,8 @@ package kafkabackend
 
 import (
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/kafkabackend/optional"
-	"github.com/leatlog/leat/kafka"
 )
 
 var (

@@ -6,8 +6,8 @@ import (
 
 	"github.com/leatlog/leat/internal/admin/operate"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/wire/queueapi"
-	"github.com/leatlog/leat/kafka"
 )
 
 // OperateQueue is the optional part of kafka.Backend for package queueapi.

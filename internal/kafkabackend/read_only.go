@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/coordapi"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/internal/kafka"
 )
 
 // onlyReads reports whether a read-only Log serves a request to a coordinator. These requests bypass the engine, which

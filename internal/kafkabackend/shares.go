@@ -5,12 +5,12 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/group/groupconfig"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/properties"
-	"github.com/leatlog/leat/kafka"
 )
 
 // The methods in this file are the optional part of kafka.Backend for share groups.

@@ -5,10 +5,10 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/wire/tableapi"
-	"github.com/leatlog/leat/kafka"
 )
 
 // ReadTable is the optional part of kafka.Backend for tables.

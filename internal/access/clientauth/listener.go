@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/internal/kafka"
 )
 
 // Declarations are the authentication requirements that a Log stores.

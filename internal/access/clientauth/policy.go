@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/internal/kafka"
 )
 
 // sharedPolicy is the stored form of a policy that a node without one of its own can enforce.

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/join"
 	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/raftmeta"
 )
 

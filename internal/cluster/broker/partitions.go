@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/raftmeta"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/wire"
-	"github.com/leatlog/leat/kafka"
 )
 
 // groupErrorOf converts a peer's error code to the coordinator's error.

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/internal/kafka"
 )
 
 // Transactions connects the local transaction coordinator to its logs, to the partition leaders and to

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )

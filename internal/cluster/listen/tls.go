@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/internal/kafka"
 )
 
 // TLSConfig returns the TLS configuration of the client listener, which calls source for each

@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/replication"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/wire"
-	"github.com/leatlog/leat/kafka"
 )
 
 // Server serves Kafka's group APIs with a group coordinator.

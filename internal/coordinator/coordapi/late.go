@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
-	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/internal/kafka"
 )
 
 // unlessAbandoned calls apply until a coordinator no longer suspects that the request is late. It

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/wire"
-	"github.com/leatlog/leat/kafka"
 )
 
 func (b *Server) commitOffsets(ctx context.Context, c kafka.Client, req *kmsg.OffsetCommitRequest) kmsg.Response {

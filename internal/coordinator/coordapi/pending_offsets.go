@@ -8,8 +8,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/wire"
-	"github.com/leatlog/leat/kafka"
 )
 
 // commitPendingOffsets handles TxnOffsetCommit (KIP-98, KIP-447). The offsets take effect if the

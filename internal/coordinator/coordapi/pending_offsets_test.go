@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/coordapi"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/internal/kafka"
 )
 
 // endingLog stores nothing. Its producer's last transaction ended at offset ended.

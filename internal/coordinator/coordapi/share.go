@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/wire"
-	"github.com/leatlog/leat/kafka"
 )
 
 // checkShare returns an error if share groups are unsupported or the group id is invalid.

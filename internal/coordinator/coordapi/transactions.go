@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/wire"
-	"github.com/leatlog/leat/kafka"
 )
 
 // Transactions serves Kafka's transaction APIs with a transaction coordinator. It implements

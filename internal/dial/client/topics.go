@@ -9,10 +9,10 @@ import (
 	"github.com/leatlog/leat/internal/cluster/placement"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/internal/wire/properties"
-	"github.com/leatlog/leat/kafka"
 )
 
 // changed returns the result of a change, once the metadata shows it, or what it has conflicted with.

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/topic/catalog"
-	"github.com/leatlog/leat/kafka"
 )
 
 // PartitionLag has the fields of the root package's type, which documents them.

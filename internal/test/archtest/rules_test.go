@@ -20,7 +20,7 @@ var layers = [][]string{
 	{"internal/access", "internal/access/accesstest", "internal/test/batchtest", "internal/store"},
 	{"internal/admin", "internal/access/sasl", "internal/dial/handover", "internal/directory/dirlock", "internal/table/expiry", "internal/backup/segments", "internal/queue/share"},
 	{"internal/kafkabackend/optional"},
-	{"internal/admin/accessadmin", "internal/coordinator", "internal/cluster/peer", "internal/coordinator/txn", "kafka", "replication"},
+	{"internal/admin/accessadmin", "internal/coordinator", "internal/cluster/peer", "internal/coordinator/txn", "internal/kafka", "replication"},
 	{"internal/engine", "internal/coordinator/coordapi"},
 	{"internal/directory/readonly"},
 	{"internal/backup/archive", "internal/engine/calls", "internal/engine/restart", "internal/sim/seam", "internal/topic/topicconfig", "internal/backup", "internal/cluster/clusterinfo", "internal/group/groupconfig", "internal/table/watch", "internal/cluster/identity", "internal/cluster/routing", "internal/cluster/fitness", "internal/cluster/shun", "internal/cluster/vitals"},

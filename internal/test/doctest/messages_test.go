@@ -21,7 +21,7 @@ var update = flag.Bool("update", false, "rewrite docs/reference/messages.md")
 // catalogDirs are the directories that have a messages.txt, in the order of the page. The package comment has the format.
 var catalogDirs = []string{
 	".", "internal/store", "internal/topic", "internal/backup", "internal/group", "internal/queue", "internal/table",
-	"internal/tx", "mirror", "kafka", "internal/dial", "internal/cluster", "cmd/leat",
+	"internal/tx", "mirror", "internal/kafka", "internal/dial", "internal/cluster", "cmd/leat",
 }
 
 // TestMessages checks the catalog against the source, and the page against the catalog, because operators search for

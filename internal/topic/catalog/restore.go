@@ -11,9 +11,9 @@ import (
 
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/wire/properties"
-	"github.com/leatlog/leat/kafka"
 )
 
 // Inherited returns the values that topics inherit from this Log, for a backup to record.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/wire/properties"
-	"github.com/leatlog/leat/kafka"
 )
 
 // Entries describes a topic's config and the source of each value: c, the Log's

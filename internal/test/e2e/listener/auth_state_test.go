@@ -26,9 +26,9 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/sasl"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
-	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/leattest"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/test/kafkatest"
-	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/leattest"
 )
 

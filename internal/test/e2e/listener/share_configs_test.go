@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/internal/kafka"
 )
 
 func TestShareFetchWaitsWhilePaused(t *testing.T) {

@@ -17,11 +17,11 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/internal/wire/queueapi"
-	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/leattest"
 )
 

@@ -31,8 +31,8 @@ var updateDocs = flag.Bool("update", false, "rewrite the table of docs/reference
 // TestDocumentListsEveryAPI checks the keys, names and versions in the manual's table of APIs. The
 // notes are written in the page, and an update keeps them.
 func TestDocumentListsEveryAPI(t *testing.T) {
-	const command = "go test ./kafka -run TestDocument -update"
-	golden.Section(t, "../docs/reference/kafka-protocol.md", command, *updateDocs, func(current string) string {
+	const command = "go test ./internal/kafka -run TestDocument -update"
+	golden.Section(t, "../../docs/reference/kafka-protocol.md", command, *updateDocs, func(current string) string {
 		notes := make(map[string]string) // by key
 		for _, row := range regexp.MustCompile(`(?m)^\| (\d+) \|[^|]*\|[^|]*\|(.*)\|$`).FindAllStringSubmatch(current, -1) {
 			notes[row[1]] = row[2]
