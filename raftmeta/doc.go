@@ -2,7 +2,7 @@
 // their replicas, topics and the shard of each partition, configs, and producer ID blocks. It
 // corresponds to Kafka's KRaft controller (KIP-500, KIP-631).
 //
-// This is a low-level package that most programs do not need. To run a cluster, use package leat.
+// Its API may change in any release. To run a cluster, use package leat.
 //
 // # Concepts
 //

@@ -1,6 +1,6 @@
 // Package replication replicates partitions and cluster metadata with Raft.
 //
-// This is a low-level package that most programs do not need: to run a cluster, use package leat.
+// Its API may change in any release. To run a cluster, use package leat.
 // It is the only package that imports dragonboat, the multi-group Raft library.
 //
 // # Terms

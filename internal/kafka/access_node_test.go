@@ -23,7 +23,6 @@ import (
 // operation, so tests can check that a denied request has no effect.
 type guardedNode struct {
 	*fakeNode
-	emptyShares
 	topic  *fakeTopic
 	server *Server
 	logged bytes.Buffer // read only while no request is in flight

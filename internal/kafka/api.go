@@ -152,7 +152,7 @@ var features = []struct {
 	{"metadata.version", 27, nil}, // 4.1-IV1
 	{"group.version", 1, nil},
 	{"transaction.version", 2, func(s *Server) bool { return s.backend.Transactions() != nil }},
-	{"share.version", 1, (*Server).hasShareGroups},
+	{"share.version", 1, nil},
 }
 
 // apiVersions lists the supported APIs and features.
@@ -167,10 +167,7 @@ func apiVersions(_ context.Context, c *conn, req *kmsg.ApiVersionsRequest) kmsg.
 			resp.ApiKeys = append(resp.ApiKeys, apiVersion(&apis()[i]))
 		}
 	}
-	resp.FinalizedFeaturesEpoch = 0
-	if c.server.hasShareGroups() { // the only feature that can appear while a node runs
-		resp.FinalizedFeaturesEpoch = 1
-	}
+	resp.FinalizedFeaturesEpoch = 1
 	for _, f := range features {
 		if f.supported != nil && !f.supported(c.server) {
 			continue

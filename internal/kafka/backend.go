@@ -8,8 +8,12 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/wire/eraseapi"
+	"github.com/leatlog/leat/internal/wire/queueapi"
+	"github.com/leatlog/leat/internal/wire/tableapi"
 )
 
 // Backend is the storage and metadata behind a [Server]: a standalone Log or a cluster node.
@@ -33,8 +37,7 @@ import (
 //     that cannot apply the change locally forwards it and waits. NOT_CONTROLLER is never returned.
 //   - On every node, the group APIs go to [Backend.ServeGroup], which returns NOT_COORDINATOR for a
 //     group that another node coordinates.
-//   - ShareFetch and ShareAcknowledge are served like Produce, by a backend that has the additional
-//     methods of a leat.Log's. Otherwise they fail with UNSUPPORTED_VERSION.
+//   - ShareFetch and ShareAcknowledge are served like Produce.
 //
 // # Errors
 //
@@ -48,6 +51,9 @@ import (
 // done; the others block only on locks. A mutation returns once it is durable and visible on this
 // node. Returned slices may be shared and must not be modified.
 type Backend interface {
+	Shares
+	Extensions
+
 	// Code returns the Kafka error code for a backend error.
 	Code(err error) Code
 	// Text returns the message that clients receive for a backend error.
@@ -161,12 +167,46 @@ type Backend interface {
 	Reassignments(ctx context.Context, partitions []TopicPartition) ([]OngoingReassignment, error)
 }
 
+// Shares is the part of a Backend that serves share groups (KIP-932).
+type Shares interface {
+	// ShareConfig returns a group's settings, and whether its members may renew locks. It fails for
+	// an invalid group ID.
+	ShareConfig(group string) (c share.Config, renewable bool, err error)
+	// ShareTopics returns the topics in which a group may have state.
+	ShareTopics(ctx context.Context, group string) ([]string, error)
+	// ExchangeShare is share.Leader.Exchange, for a partition that this node leads.
+	ExchangeShare(ctx context.Context, t Topic, partition int32, group string, r share.Request) (share.Result, error)
+	// CreatesDeadLetterTopic reports whether the group's first dead letter would create the topic.
+	CreatesDeadLetterTopic(group, topic string) bool
+	// AdoptedDeadLetterTopic returns the existing topic that the group would get by default if it were created now, or "".
+	AdoptedDeadLetterTopic(ctx context.Context, group string) (string, error)
+}
+
+// Extensions is the part of a Backend that serves leat's additions to the protocol.
+type Extensions interface {
+	// NodeState returns the topic properties that describe the node. Clients get them only by name.
+	NodeState() []ConfigEntry
+	// ReadTable adds the requested rows to page until it is full. It works on any node.
+	ReadTable(ctx context.Context, req *tableapi.Request, page *tableapi.Builder) error
+	// PollErasure serves a poll of package eraseapi.
+	PollErasure(ctx context.Context, id string) ([]eraseapi.Status, error)
+	// ExportShares exports the state of share groups for a backup.
+	ExportShares(ctx context.Context, req share.ExportRequest) (share.ExportResponse, error)
+	// Redrive redrives the dead letters of a queue. It calls authorize, before it changes anything, with the topic that it
+	// will read and those that it may write to.
+	Redrive(ctx context.Context, group string, authorize func(from string, to []string) error) (int, error)
+	// OperateQueue serves a request of package queueapi. It calls authorize before it reads or changes anything in a topic.
+	OperateQueue(ctx context.Context, req *queueapi.Request, authorize queueapi.Authorize) (queueapi.Response, error)
+}
+
 // Topic is a handle to one incarnation of a topic in the backend. After the topic is deleted,
 // Locate returns an error.
 type Topic interface {
 	Name() string
 	UniqueID() [16]byte
 	IsInternal() bool
+	// IsTiered reports the topic's remote.storage.enable.
+	IsTiered() bool
 	NumPartitions() int
 	// Placements returns the replica placement of each partition, indexed by partition number.
 	Placements() []Placement
@@ -199,8 +239,13 @@ type Replica interface {
 	LogStart() base.Offset
 	// LastStable returns the last stable offset: all transactions that started below it have ended.
 	LastStable() base.Offset
-	// MaxTimestamp returns the highest record timestamp in milliseconds, or -1.
-	MaxTimestamp() int64
+	// LocalStart returns the offset below which the records are only in tiered storage.
+	LocalStart() (base.Offset, error)
+	// AwaitMaxTimestamp returns the highest record timestamp in milliseconds, or -1. It may wait for a download.
+	AwaitMaxTimestamp(ctx context.Context) (int64, error)
+	// CountRecords and Row are those of the store's Partition.
+	CountRecords(from, to base.Offset, committed bool) (n, open int64, err error)
+	Row(key []byte) (r store.Row, ok bool, err error)
 	// RecordForTime returns the first record whose timestamp is ms or later, and whether such a
 	// record exists. It decompresses with d and does not retain d.
 	RecordForTime(d *recordbatch.Decompressor, ms int64) (at base.Offset, timestamp int64, found bool, err error)

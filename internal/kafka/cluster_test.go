@@ -133,6 +133,7 @@ func (r *fakeReplica) wake() {
 
 // fakeNode is the Backend of one node of a fakeCluster.
 type fakeNode struct {
+	emptyShares
 	cluster *fakeCluster
 	id      int32
 	rack    string

@@ -138,8 +138,8 @@ func (c *conn) resourceConfigs(kind kmsg.ConfigResourceType, name string, wanted
 			return nil, nil, errorf(UnknownTopicOrPartition, "topic %q does not exist", name)
 		}
 		all = t.Configs()
-		if node, ok := c.server.backend.(stateReporter); ok && len(wanted) > 0 {
-			all = append(all, node.NodeState()...)
+		if len(wanted) > 0 {
+			all = append(all, c.server.backend.NodeState()...)
 		}
 		if slices.Contains(wanted, partitionShardsProperty) {
 			if shards, ok := partitionShards(t); ok {

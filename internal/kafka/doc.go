@@ -1,9 +1,6 @@
 // Package kafka implements a server for the Kafka wire protocol, through which existing Kafka
 // clients and tools in any language access a Log.
 //
-// This is a low-level package that most programs do not need. To serve the Kafka protocol, call the
-// ServeKafka method of a leat.Log.
-//
 // # Overview
 //
 // A [Server] serves the connections of one listener. The [Backend] behind it provides the Log's

@@ -11,14 +11,14 @@ import (
 
 // pollErasure serves a DescribeProducers request that has the field of package eraseapi. The response names any topic, so
 // it needs the ACL of a cluster's administrator.
-func (c *conn) pollErasure(ctx context.Context, backend eraser, id []byte) (kmsg.Response, error) {
+func (c *conn) pollErasure(ctx context.Context, id []byte) (kmsg.Response, error) {
 	if err := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter)); err != nil {
 		return nil, err
 	}
 	if len(id) == 0 || len(id) > eraseapi.IDBytesMax {
 		return nil, errorf(InvalidRequest, "id of the erasure must have 1 to %d bytes", eraseapi.IDBytesMax)
 	}
-	nodes, err := backend.PollErasure(ctx, string(id))
+	nodes, err := c.server.backend.PollErasure(ctx, string(id))
 	if err != nil {
 		return nil, err
 	}

@@ -120,7 +120,7 @@ func (c *conn) listOffset(ctx context.Context, r Replica, timestamp int64, epoch
 		return setOffset(r, r.LogStart(), epoch, o)
 	case offsetEarliestLocal, offsetLatestTiered, offsetPendingUpload: // a batch leaves the disk when it is uploaded
 		start := r.LogStart()
-		at, err := localStart(r)
+		at, err := r.LocalStart()
 		if timestamp == offsetLatestTiered {
 			at--
 		}
@@ -142,11 +142,10 @@ func (c *conn) listOffset(ctx context.Context, r Replica, timestamp int64, epoch
 // countRecords responds to wire.AskCount.
 func countRecords(r Replica, p *kmsg.ListOffsetsRequestTopicPartition, isolation int8, o *kmsg.ListOffsetsResponseTopicPartition) error {
 	from, to, asked := wire.AskedCount(p)
-	counter, ok := r.(recordCounter)
-	if !asked || !ok {
+	if !asked {
 		return nil
 	}
-	n, _, err := counter.CountRecords(base.Offset(from), base.Offset(to), isolation == isolationCommitted)
+	n, _, err := r.CountRecords(base.Offset(from), base.Offset(to), isolation == isolationCommitted)
 	if err == nil {
 		wire.SetCount(o, n)
 	}
@@ -201,7 +200,7 @@ func (c *conn) offsetForTime(ctx context.Context, r Replica, ms int64, o *kmsg.L
 // repeats the lookup with the next largest.
 func (c *conn) offsetOfMaxTimestamp(ctx context.Context, r Replica, o *kmsg.ListOffsetsResponseTopicPartition) error {
 	for tried := int64(-1); o.Offset < 0; {
-		ms, err := maxTimestamp(ctx, r)
+		ms, err := r.AwaitMaxTimestamp(ctx)
 		if err != nil || ms == -1 || ms == tried {
 			return err
 		}
@@ -213,27 +212,8 @@ func (c *conn) offsetOfMaxTimestamp(ctx context.Context, r Replica, o *kmsg.List
 	return nil
 }
 
-// maxTimestamp returns the largest timestamp of a replica's records, or -1. It may wait for a download.
-func maxTimestamp(ctx context.Context, r Replica) (int64, error) {
-	if tiered, ok := r.(tieredReplica); ok {
-		return tiered.AwaitMaxTimestamp(ctx)
-	}
-	return r.MaxTimestamp(), nil
-}
-
 // isTiered reports whether a topic, which may be nil, uploads its records.
-func isTiered(t Topic) bool {
-	tiered, ok := t.(tieredTopic)
-	return ok && tiered.IsTiered()
-}
-
-// localStart returns the offset below which a replica's records are in tiered storage.
-func localStart(r Replica) (base.Offset, error) {
-	if tiered, ok := r.(tieredReplica); ok {
-		return tiered.LocalStart()
-	}
-	return r.LogStart(), nil
-}
+func isTiered(t Topic) bool { return t != nil && t.IsTiered() }
 
 // offsetForLeaderEpoch returns the end offsets of leader epochs (KIP-320).
 func offsetForLeaderEpoch(ctx context.Context, c *conn, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {

@@ -280,7 +280,7 @@ func (c *conn) produceTopic(req *kmsg.ProduceRequest, t *kmsg.ProduceRequestTopi
 }
 
 // rowChecker implements recordbatch.Limits.Rows.
-type rowChecker struct{ rowReader }
+type rowChecker struct{ Replica }
 
 func (r rowChecker) HasRow(key []byte) (bool, error) {
 	_, exists, err := r.Row(key)
@@ -310,8 +310,8 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 	rules := t.Rules()
 	rules.Limits.RefusedMax = errorsLeft
 	rules.Limits.Placement.Partition = p.Partition
-	if rows, ok := at.Replica.(rowReader); ok && rules.Limits.Placement.Partitions > 1 {
-		rules.Limits.Rows = rowChecker{rows}
+	if rules.Limits.Placement.Partitions > 1 {
+		rules.Limits.Rows = rowChecker{at.Replica}
 	}
 	a, err := c.server.toStored(c.ctx, p.Records, h, &rules)
 	if err != nil {

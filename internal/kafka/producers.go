@@ -36,19 +36,15 @@ func initProducerID(ctx context.Context, c *conn, req *kmsg.InitProducerIDReques
 
 // describeProducers returns the idempotent producers known to the leaders of partitions (KIP-664).
 func describeProducers(ctx context.Context, c *conn, req *kmsg.DescribeProducersRequest) kmsg.Response {
-	if backend, ok := c.server.backend.(tableReader); ok {
-		if field, ok := tableapi.Field(&req.UnknownTags); ok {
-			return describeRows(ctx, c, backend, field)
-		}
+	if field, ok := tableapi.Field(&req.UnknownTags); ok {
+		return describeRows(ctx, c, field)
 	}
-	if backend, ok := c.server.backend.(eraser); ok {
-		if id, ok := eraseapi.Field(&req.UnknownTags); ok {
-			resp, err := c.pollErasure(ctx, backend, id)
-			if err != nil {
-				return c.extensionError(err)
-			}
-			return resp
+	if id, ok := eraseapi.Field(&req.UnknownTags); ok {
+		resp, err := c.pollErasure(ctx, id)
+		if err != nil {
+			return c.extensionError(err)
 		}
+		return resp
 	}
 	resp := kmsg.NewPtrDescribeProducersResponse()
 	seen := make(map[TopicPartition]struct{})

@@ -17,14 +17,13 @@ import (
 // which it could copy the records itself. The caller has authorized the group.
 func (c *conn) redrive(ctx context.Context, req *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {
 	resp := kmsg.NewPtrAlterShareGroupOffsetsResponse()
-	backend, ok := c.server.backend.(redriver)
-	if !ok || len(req.Topics) > 0 {
-		resp.ErrorCode, resp.ErrorMessage = c.describe(errorf(InvalidRequest, "a redrive needs a backend with queues, and names no offsets"))
+	if len(req.Topics) > 0 {
+		resp.ErrorCode, resp.ErrorMessage = c.describe(errorf(InvalidRequest, "a redrive names no offsets"))
 		return resp
 	}
 	var jobs int
 	err := c.onBehalf(ctx, func(ctx context.Context) (err error) {
-		jobs, err = backend.Redrive(ctx, req.GroupID, func(from string, to []string) error { return c.authorizeCopy(ctx, []string{from}, to) })
+		jobs, err = c.server.backend.Redrive(ctx, req.GroupID, func(from string, to []string) error { return c.authorizeCopy(ctx, []string{from}, to) })
 		return err
 	})
 	resp.ErrorCode, resp.ErrorMessage = c.describe(err)
@@ -47,10 +46,10 @@ func (c *conn) authorizeQueueConfig(ctx context.Context, group string, changes [
 			}
 		}
 	}
-	if !reads || c.server.opts.Access == nil || !c.server.hasShareGroups() {
+	if !reads || c.server.opts.Access == nil {
 		return nil
 	}
-	topics, err := c.server.shares.ShareTopics(ctx, group)
+	topics, err := c.server.backend.ShareTopics(ctx, group)
 	if err := cmp.Or(err, c.authorizeQueueTopics(ctx, topics)); err != nil {
 		return err
 	}
@@ -60,7 +59,7 @@ func (c *conn) authorizeQueueConfig(ctx context.Context, group string, changes [
 // authorizeDeadLetters requires the ACLs with which the client could produce a group's dead letters itself.
 func (c *conn) authorizeDeadLetters(ctx context.Context, group, topic string) error {
 	err := c.authorize(ctx, access.OnTopic(kmsg.ACLOperationWrite, topic))
-	if backend, ok := c.server.backend.(redriver); err == nil && ok && backend.CreatesDeadLetterTopic(group, topic) {
+	if err == nil && c.server.backend.CreatesDeadLetterTopic(group, topic) {
 		return c.authorizeCreate(ctx, topic)
 	}
 	return err
@@ -98,9 +97,9 @@ func (c *conn) authorizeQueueTopics(ctx context.Context, topics []string) error 
 const shareExportBytesMax = 8 << 20
 
 // exportShares serves a backup's request for queue state; see wire.ShareExport.
-func exportShares(ctx context.Context, c *conn, backend shareExporter, message []byte) kmsg.Response {
+func exportShares(ctx context.Context, c *conn, message []byte) kmsg.Response {
 	resp := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
-	result, err := c.authorizedExport(ctx, backend, message)
+	result, err := c.authorizedExport(ctx, message)
 	if err == nil {
 		message, err = json.Marshal(result)
 	}
@@ -116,7 +115,7 @@ func exportShares(ctx context.Context, c *conn, backend shareExporter, message [
 
 // authorizedExport returns the ID of a snapshot only to a client that may read all its topics and groups.
 // The ID then authorizes reading the pages.
-func (c *conn) authorizedExport(ctx context.Context, backend shareExporter, message []byte) (none share.ExportResponse, err error) {
+func (c *conn) authorizedExport(ctx context.Context, message []byte) (none share.ExportResponse, err error) {
 	if err := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationDescribe)); err != nil {
 		return none, err
 	}
@@ -133,14 +132,14 @@ func (c *conn) authorizedExport(ctx context.Context, backend shareExporter, mess
 			return none, err
 		}
 	}
-	resp, err := backend.ExportShares(ctx, req)
+	resp, err := c.server.backend.ExportShares(ctx, req)
 	if err != nil {
 		return none, err
 	}
 	groups := resp.Groups()
 	denied := c.authorizeEach(ctx, len(groups), func(i int) access.Action { return access.OnGroup(kmsg.ACLOperationRead, groups[i]) })
 	if denied != nil {
-		_, err := backend.ExportShares(ctx, share.ExportRequest{Release: resp.Snapshot})
+		_, err := c.server.backend.ExportShares(ctx, share.ExportRequest{Release: resp.Snapshot})
 		return none, cmp.Or(append(denied, err)...)
 	}
 	return resp, nil

@@ -24,7 +24,7 @@ var groupOperationOf = map[queueapi.Op]kmsg.ACLOperation{
 const queueResponseBytes = 4 << 20
 
 // operateQueue serves a DescribeShareGroupOffsets request that has the field of package queueapi.
-func operateQueue(ctx context.Context, c *conn, backend queueOperator, req *queueapi.Request, malformed error) kmsg.Response {
+func operateQueue(ctx context.Context, c *conn, req *queueapi.Request, malformed error) kmsg.Response {
 	var result queueapi.Response
 	var err error
 	if malformed != nil {
@@ -38,7 +38,7 @@ func operateQueue(ctx context.Context, c *conn, backend queueOperator, req *queu
 				}
 				c.resumeUse()
 			}
-			return backend.OperateQueue(ctx, req, authorize)
+			return c.server.backend.OperateQueue(ctx, req, authorize)
 		}, req)
 	}
 	result.ErrorCode, _ = c.describe(err)

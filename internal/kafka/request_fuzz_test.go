@@ -32,7 +32,6 @@ func (sink) SetWriteDeadline(time.Time) error { return nil }
 // fuzzNode is a node that returns empty responses to the group APIs.
 type fuzzNode struct {
 	*fakeNode
-	emptyShares
 }
 
 func (fuzzNode) Clock() base.Clock { return new(fakeclock.Instant) }

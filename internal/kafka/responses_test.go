@@ -44,7 +44,7 @@ func TestFeatures(t *testing.T) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 3, "test", "1"
 	resp := ask[*kmsg.ApiVersionsResponse](fc.nodes[0].dial(t), req)
-	require.Zero(t, resp.FinalizedFeaturesEpoch, "-1 would say that they are not known")
+	require.Positive(t, resp.FinalizedFeaturesEpoch, "-1 would say that they are not known")
 	levels := map[string]int16{}
 	for i, f := range resp.FinalizedFeatures {
 		levels[f.Name] = f.MaxVersionLevel
@@ -54,11 +54,7 @@ func TestFeatures(t *testing.T) {
 		require.GreaterOrEqual(t, s.MaxVersion, f.MaxVersionLevel)
 		require.Positive(t, s.MinVersion, "old clients fail on 0")
 	}
-	require.Equal(t, map[string]int16{"metadata.version": 27, "group.version": 1}, levels)
-
-	shares := apiVersions(t.Context(), &conn{server: &Server{backend: fc.nodes[0], shares: emptyShares{}}}, req).(*kmsg.ApiVersionsResponse)
-	require.Contains(t, shares.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: "share.version", MinVersionLevel: 1, MaxVersionLevel: 1})
-	require.Greater(t, shares.FinalizedFeaturesEpoch, resp.FinalizedFeaturesEpoch)
+	require.Equal(t, map[string]int16{"metadata.version": 27, "group.version": 1, "share.version": 1}, levels)
 }
 
 // An offset is returned with its record's leader epoch, and the log end with the current epoch. A

@@ -83,8 +83,7 @@ func (o Options) validate() error {
 // Server serves the connections of one listener.
 type Server struct {
 	backend Backend
-	shares  shareBackend // nil if backend has no share groups
-	self    int32        // this node's ID
+	self    int32 // this node's ID
 	opts    Options
 	limits  Limits
 	host    string // advertised host; if empty, the connection's local address is used
@@ -176,7 +175,6 @@ func NewServer(b Backend, o Options) (*Server, error) {
 	s.requests, s.responses = newRequestBudget(s.limits.MemoryBytes), newBudget(s.limits.MemoryBytes)
 	s.recompressed = newBudget(s.limits.MemoryBytes)
 	s.sessions = newSessions(b.Clock(), &s.limits)
-	s.shares, _ = b.(shareBackend)
 	s.shareSessions = shareSessions{limits: &s.limits, byKey: make(map[shareKey]*shareSession)}
 	s.buffers = &sync.Pool{New: func() any { return new([readBufferBytes]byte) }}
 	n := runtime.GOMAXPROCS(0)

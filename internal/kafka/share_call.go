@@ -15,8 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-func (s *Server) hasShareGroups() bool { return s.shares != nil && s.shares.ShareGroups() }
-
 const (
 	// shareMemberBytesMax is the length of the longest member ID, a UUID in its text form.
 	shareMemberBytesMax = 36
@@ -55,16 +53,13 @@ type sharePart struct {
 // newShareCall authorizes and validates the group and member of a request.
 func newShareCall(ctx context.Context, c *conn, group, member *string) (*shareCall, error) {
 	s := &shareCall{conn: c, key: shareKey{wire.String(group), wire.String(member)}, places: make(map[sharePlace]*sharePart)}
-	if !c.server.hasShareGroups() {
-		return nil, errorf(UnsupportedVersion, "share groups are not supported until every node is upgraded")
-	}
 	if c.server.opts.Access != nil {
 		s.authz = c.currentAuthz()
 	}
 	if err := s.authorizeGroup(ctx); err != nil {
 		return nil, err
 	}
-	config, renewable, err := c.server.shares.ShareConfig(s.key.group)
+	config, renewable, err := c.server.backend.ShareConfig(s.key.group)
 	if err != nil {
 		return nil, errorf(InvalidRequest, "%s", c.server.backend.Text(err))
 	}
@@ -199,7 +194,7 @@ func (s *shareCall) exchange(ctx context.Context) {
 				base.Signal(wake)
 			}
 		}
-		res, err := s.conn.server.shares.ExchangeShare(ctx, p.topic, p.number, s.key.group, req)
+		res, err := s.conn.server.backend.ExchangeShare(ctx, p.topic, p.number, s.key.group, req)
 		if err != nil {
 			p.fail(err)
 			return

@@ -18,8 +18,6 @@ import (
 // emptyShares gives a node share groups that have no records.
 type emptyShares struct{}
 
-func (emptyShares) ShareGroups() bool { return true }
-
 func (emptyShares) ShareConfig(string) (share.Config, bool, error) { return share.Config{}, true, nil }
 
 func (emptyShares) ShareTopics(context.Context, string) ([]string, error) { return nil, nil }

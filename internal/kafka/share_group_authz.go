@@ -26,7 +26,7 @@ func shareGroupHeartbeat(ctx context.Context, c *conn, req *kmsg.ShareGroupHeart
 // authorizeShareSubscription is authorizeSubscription, but needs Read on the topics, because subscribing stops
 // their retention.
 func (c *conn) authorizeShareSubscription(ctx context.Context, group string, topics []string) error {
-	if err := c.authorizeSubscription(ctx, group, topics); err != nil || len(topics) == 0 || c.server.shares == nil {
+	if err := c.authorizeSubscription(ctx, group, topics); err != nil || len(topics) == 0 {
 		return err
 	}
 	if err := cmp.Or(c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(topics), func(i int) string { return topics[i] })...); err != nil {
@@ -38,11 +38,10 @@ func (c *conn) authorizeShareSubscription(ctx context.Context, group string, top
 // authorizeNewQueue requires Write on a new queue's default dead letter topic, if that topic already exists. A client
 // that may only read could otherwise reject records into a topic that has other readers.
 func (c *conn) authorizeNewQueue(ctx context.Context, group string) error {
-	backend, ok := c.server.backend.(redriver)
-	if !ok || c.server.opts.Access == nil || !c.server.hasShareGroups() {
+	if c.server.opts.Access == nil {
 		return nil
 	}
-	topic, err := backend.AdoptedDeadLetterTopic(ctx, group)
+	topic, err := c.server.backend.AdoptedDeadLetterTopic(ctx, group)
 	if err != nil || topic == "" {
 		return err
 	}
@@ -76,14 +75,10 @@ func shareGroupDescribe(ctx context.Context, c *conn, req *kmsg.ShareGroupDescri
 
 func describeShareGroupOffsets(ctx context.Context, c *conn, req *kmsg.DescribeShareGroupOffsetsRequest) kmsg.Response {
 	if message, ok := wire.ShareExport(&req.UnknownTags); ok {
-		if backend, ok := c.server.backend.(shareExporter); ok {
-			return exportShares(ctx, c, backend, message)
-		}
+		return exportShares(ctx, c, message)
 	}
 	if message, err := queueapi.Get[queueapi.Request](&req.UnknownTags); message != nil {
-		if backend, ok := c.server.backend.(queueOperator); ok {
-			return operateQueue(ctx, c, backend, message, err)
-		}
+		return operateQueue(ctx, c, message, err)
 	}
 	seen := make(map[string]struct{}, len(req.Groups))
 	groups := slices.DeleteFunc(req.Groups, func(g kmsg.DescribeShareGroupOffsetsRequestGroup) bool { return !first(seen, g.GroupID) })

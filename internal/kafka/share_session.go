@@ -273,7 +273,7 @@ func (s *shareSession) outcomeOnDisconnect(server *Server) queue.AckType {
 		return queue.Lose // a poison record may have crashed the client
 	}
 	// The listener has closed, and the client may still be processing. This is what a new leader does.
-	if config, _, err := server.shares.ShareConfig(s.key.group); err != nil || config.OrderByKey {
+	if config, _, err := server.backend.ShareConfig(s.key.group); err != nil || config.OrderByKey {
 		return 0
 	}
 	return queue.Return
@@ -295,7 +295,7 @@ func (s *shareSession) release(c *conn, as queue.AckType) {
 		}
 		_, err := c.leading(t, p.number, noEpoch)
 		if err == nil {
-			_, err = server.shares.ExchangeShare(ctx, t, p.number, s.key.group, share.Request{Request: queue.Request{Member: s.member}, Leave: as})
+			_, err = server.backend.ExchangeShare(ctx, t, p.number, s.key.group, share.Request{Request: queue.Request{Member: s.member}, Leave: as})
 		}
 		if err != nil {
 			server.opts.Logger.Debug("kafka: releasing the records of a share session failed", "group", s.key.group, "member", s.key.member,

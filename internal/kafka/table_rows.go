@@ -21,8 +21,8 @@ const (
 )
 
 // describeRows serves a DescribeProducers request that has the field of package tableapi.
-func describeRows(ctx context.Context, c *conn, backend tableReader, field []byte) kmsg.Response {
-	page, err := c.readRows(ctx, backend, field)
+func describeRows(ctx context.Context, c *conn, field []byte) kmsg.Response {
+	page, err := c.readRows(ctx, field)
 	resp := kmsg.NewPtrDescribeProducersResponse()
 	if err == nil {
 		page.Finish(resp)
@@ -42,7 +42,7 @@ func (c *conn) extensionError(err error) *kmsg.DescribeProducersResponse {
 }
 
 // readRows reads a page with the ACL, the quota and the memory budget of a Fetch.
-func (c *conn) readRows(ctx context.Context, backend tableReader, field []byte) (*tableapi.Builder, error) {
+func (c *conn) readRows(ctx context.Context, field []byte) (*tableapi.Builder, error) {
 	req, err := tableapi.ParseRequest(field)
 	if err != nil {
 		return nil, errorf(InvalidRequest, "%v", err)
@@ -59,7 +59,7 @@ func (c *conn) readRows(ctx context.Context, backend tableReader, field []byte) 
 	}
 	if req.Op == tableapi.Check {
 		page := tableapi.NewBuilder(0, 0)
-		return page, backend.ReadTable(ctx, req, page)
+		return page, c.server.backend.ReadTable(ctx, req, page)
 	}
 	limit := c.fetchable(min(rowsPageBytes, c.server.limits.FetchBytes))
 	if limit == 0 {
@@ -79,7 +79,7 @@ func (c *conn) readRows(ctx context.Context, backend tableReader, field []byte) 
 	defer cancel()
 	page := tableapi.NewBuilder(limit, req.Limit)
 	// A scan that runs out of time returns the rows that it has found, so that the next one gets further.
-	if err := backend.ReadTable(ctx, req, page); err != nil && (ctx.Err() == nil || !page.Interrupt()) {
+	if err := c.server.backend.ReadTable(ctx, req, page); err != nil && (ctx.Err() == nil || !page.Interrupt()) {
 		return nil, err
 	}
 	c.charge(access.ConsumerBytes, float64(page.Size()), maxWait)

@@ -15,8 +15,6 @@ import (
 
 // The methods in this file are the optional part of kafka.Backend for share groups.
 
-func (b *backend) ShareGroups() bool { return true }
-
 func (b *backend) ShareConfig(group string) (c share.Config, renewable bool, err error) {
 	if err := catalog.ValidateGroupID(group); err != nil {
 		return c, false, err

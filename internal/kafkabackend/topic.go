@@ -115,7 +115,7 @@ func (t topic) Rules() kafka.Rules {
 	return r
 }
 
-// IsTiered implements optional.TieredTopic.
+// IsTiered implements kafka.Topic.
 func (t topic) IsTiered() bool { return t.entry.Config().RemoteStorage }
 
 func (t topic) Configs() []kafka.ConfigEntry {

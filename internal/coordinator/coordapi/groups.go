@@ -27,8 +27,7 @@ type Server struct {
 	// CheckGroup validates a group id.
 	CheckGroup func(group string) error
 	Code       func(error) kafka.Code
-	// ShareGroups reports whether share groups can be used; see coordinator.SharePartitions.
-	ShareGroups func() bool
+
 	// DeadLetters locates a share group's dead letters. After an error only their Topic is used.
 	DeadLetters func(ctx context.Context, group string) (wire.DeadLetters, error)
 	// Verify checks that a partition of __consumer_offsets is in the producer's open transaction.

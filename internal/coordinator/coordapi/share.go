@@ -16,17 +16,9 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// checkShare returns an error if share groups are unsupported or the group id is invalid.
-func (b *Server) checkShare(group string) error {
-	if !b.ShareGroups() {
-		return coordinator.ErrShareUnsupported
-	}
-	return b.CheckGroup(group)
-}
-
 // shareCoordinator is like Coordinator for a request about a share group's offsets.
 func (b *Server) shareCoordinator(ctx context.Context, group string) (*coordinator.Coordinator, error) {
-	if err := b.checkShare(group); err != nil {
+	if err := b.CheckGroup(group); err != nil {
 		return nil, err
 	}
 	return b.Coordinator(ctx, group, true)
@@ -37,9 +29,6 @@ func (b *Server) shareHeartbeat(ctx context.Context, c kafka.Client, req *kmsg.S
 	fail := func(err error) kmsg.Response {
 		resp.ErrorCode, resp.ErrorMessage = b.errorFields(err)
 		return resp
-	}
-	if !b.ShareGroups() {
-		return fail(coordinator.ErrShareUnsupported)
 	}
 	co, err := b.Coordinator(ctx, req.GroupID, true) // an empty id is an invalid request here, as in Kafka
 	if err != nil {
@@ -87,7 +76,7 @@ func (b *Server) describeShareGroups(ctx context.Context, req *kmsg.ShareGroupDe
 }
 
 func (b *Server) describeShareGroup(ctx context.Context, group string) (coordinator.GroupDescription, error) {
-	if err := b.checkShare(group); err != nil {
+	if err := b.CheckGroup(group); err != nil {
 		return coordinator.GroupDescription{}, err
 	}
 	d, err := b.describeGroup(ctx, group)
@@ -127,7 +116,7 @@ const (
 
 // describeQueue is describeShareOffsetsOf, and adds the dead letters if the request asks for them.
 func (b *Server) describeQueue(ctx context.Context, g *kmsg.DescribeShareGroupOffsetsRequestGroup) kmsg.DescribeShareGroupOffsetsResponseGroup {
-	if !wire.AsksQueue(&g.UnknownTags) || b.checkShare(g.GroupID) != nil {
+	if !wire.AsksQueue(&g.UnknownTags) || b.CheckGroup(g.GroupID) != nil {
 		return b.describeShareOffsetsOf(ctx, g)
 	}
 	ctx, cancel := context.WithTimeout(ctx, describeQueueTimeout)

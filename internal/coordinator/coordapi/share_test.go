@@ -44,7 +44,6 @@ func TestShareGroupAPIs(t *testing.T) {
 	s := coordapi.Server{
 		Coordinator: func(context.Context, string, bool) (*coordinator.Coordinator, error) { return co, nil },
 		CheckGroup:  func(string) error { return nil },
-		ShareGroups: func() bool { return true },
 		Code: func(err error) kafka.Code {
 			for _, c := range engine.GroupCodes {
 				if errors.Is(err, c.Err) {
@@ -97,23 +96,4 @@ func TestShareGroupAPIs(t *testing.T) {
 	require.EqualValues(t, kafka.UnknownTopicOrPartition, altered.Partitions[1].ErrorCode)
 	require.Equal(t, []kmsg.DeleteShareGroupOffsetsResponseTopic{{Topic: "t", TopicID: id}}, ask(remove).(*kmsg.DeleteShareGroupOffsetsResponse).Topics)
 	require.Empty(t, offsets(nil))
-}
-
-// Until every node supports share groups, their APIs do not reach the coordinator, which would create the
-// offsets topic.
-func TestShareGroupAPIsUnsupported(t *testing.T) {
-	s := coordapi.Server{ShareGroups: func() bool { return false }, Code: func(err error) kafka.Code {
-		require.ErrorIs(t, err, coordinator.ErrShareUnsupported)
-		return kafka.UnsupportedVersion
-	}}
-	ask := func(req kmsg.Request) kmsg.Response { return s.Serve(t.Context(), kafka.Client{}, req) }
-	for _, code := range []int16{
-		ask(&kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: "m", SubscribedTopicNames: []string{"t"}}).(*kmsg.ShareGroupHeartbeatResponse).ErrorCode,
-		ask(&kmsg.ShareGroupDescribeRequest{GroupIDs: []string{"g"}}).(*kmsg.ShareGroupDescribeResponse).Groups[0].ErrorCode,
-		ask(&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}}).(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].ErrorCode,
-		ask(&kmsg.AlterShareGroupOffsetsRequest{GroupID: "g"}).(*kmsg.AlterShareGroupOffsetsResponse).ErrorCode,
-		ask(&kmsg.DeleteShareGroupOffsetsRequest{GroupID: "g"}).(*kmsg.DeleteShareGroupOffsetsResponse).ErrorCode,
-	} {
-		require.EqualValues(t, kafka.UnsupportedVersion, code)
-	}
 }

@@ -21,15 +21,11 @@ var broken = []string{
 	"leat.Recovery.Gone", "leat.Recovery.Anew", "leat.Recovery.Several", "leat.Recovery.Left",
 }
 
-// lowLevel lists the packages whose API carries no promise.
-var lowLevel = []string{"kafka", "raftmeta", "replication"}
-
 func TestReleasedAPIIsKept(t *testing.T) {
 	now := readListing(t, listing) // TestAPI checks that it is current
 	var changed []string
 	for name, declaration := range readListing(t, "testdata/released.txt") {
-		pkg, _, _ := strings.Cut(name, ".")
-		if current, ok := now[name]; (!ok || current != declaration) && !slices.Contains(lowLevel, pkg) {
+		if current, ok := now[name]; !ok || current != declaration {
 			changed = append(changed, name)
 		}
 	}

@@ -19,7 +19,6 @@ var layers = [][]string{
 	{"internal/store/salvage"},
 	{"internal/access", "internal/access/accesstest", "internal/test/batchtest", "internal/store"},
 	{"internal/admin", "internal/access/sasl", "internal/dial/handover", "internal/directory/dirlock", "internal/table/expiry", "internal/backup/segments", "internal/queue/share"},
-	{"internal/kafkabackend/optional"},
 	{"internal/admin/accessadmin", "internal/coordinator", "internal/cluster/peer", "internal/coordinator/txn", "internal/kafka", "replication"},
 	{"internal/engine", "internal/coordinator/coordapi"},
 	{"internal/directory/readonly"},
