@@ -5,6 +5,9 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -34,11 +37,12 @@ func stsResponse(w http.ResponseWriter, id string) {
 func TestCredentialOrder(t *testing.T) {
 	var requests atomic.Int64
 	mock := serve(t, func(w http.ResponseWriter, r *http.Request) {
-		const keys = `{"Code": "Success", "AccessKeyId": %q, "SecretAccessKey": "s", "Token": "t"}`
+		const keys = `{"Code": "Success", "AccessKeyId": %q, "SecretAccessKey": "s", "Token": "t", "Expiration": "2100-01-01T00:00:00Z"}`
 		const roles = "/latest/meta-data/iam/security-credentials/"
 		requests.Add(1)
 		switch path, session := r.URL.Path, r.Header.Get("X-Aws-Ec2-Metadata-Token") == "session"; {
 		case path == "/latest/api/token":
+			w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "300")
 			fmt.Fprint(w, "session")
 		case path == roles && session:
 			fmt.Fprint(w, "role")
@@ -46,6 +50,9 @@ func TestCredentialOrder(t *testing.T) {
 			fmt.Fprintf(w, keys, "IMDS")
 		case path == "/container" && r.Header.Get("Authorization") == token:
 			fmt.Fprintf(w, keys, "CONT")
+		case r.FormValue("Action") == "AssumeRole" && strings.Contains(r.Header.Get("Authorization"), "Credential=CONF/"):
+			fmt.Fprint(w, `<AssumeRoleResponse><AssumeRoleResult><Credentials><AccessKeyId>ROLE</AccessKeyId><SecretAccessKey>s</SecretAccessKey>
+				<SessionToken>t</SessionToken><Expiration>2100-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleResult></AssumeRoleResponse>`)
 		case r.FormValue("WebIdentityToken") == token && r.FormValue("RoleArn") == "arn":
 			stsResponse(w, "WEBI")
 		default:
@@ -74,10 +81,12 @@ func TestCredentialOrder(t *testing.T) {
 	setFile(t, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", token)
 	require.Equal(t, "CONT", signedBy(t, mustOpen(t, url), s))
 
-	setFile(t, "AWS_CONFIG_FILE", "[profile work]\naws_access_key_id=CONF\naws_secret_access_key=s\n")
+	setFile(t, "AWS_CONFIG_FILE", "[profile work]\naws_access_key_id=CONF\naws_secret_access_key=s\n[profile admin]\nrole_arn=arn\nsource_profile=work\n")
+	t.Setenv("AWS_PROFILE", "admin")
+	require.Equal(t, "ROLE", signedBy(t, mustOpen(t, url), s))
 	t.Setenv("AWS_PROFILE", "work")
 	require.Equal(t, "CONF", signedBy(t, mustOpen(t, url), s))
-	setFile(t, "AWS_SHARED_CREDENTIALS_FILE", "\ufeff[work] ; mine\r\n aws_access_key_id = CRED # new\r\n aws_secret_access_key = s\r\n[default]\r\naws_access_key_id = DFLT")
+	setFile(t, "AWS_SHARED_CREDENTIALS_FILE", "[work] ; mine\r\naws_access_key_id = CRED # new\r\naws_secret_access_key = s\r\n[default]\r\naws_access_key_id = DFLT")
 	require.Equal(t, "CRED", signedBy(t, mustOpen(t, url), s))
 
 	setFile(t, "AWS_WEB_IDENTITY_TOKEN_FILE", token)
@@ -95,17 +104,46 @@ func TestCredentialOrder(t *testing.T) {
 func TestUnusableProfile(t *testing.T) {
 	t.Setenv("AWS_PROFILE", "work")
 	for config, want := range map[string]string{
-		"[profile other]":                                   "neither",
-		"[profile work]\nhidden":                            "no credentials",
-		"[profile work]\naws_secret_access_key=hidden":      "both",
-		"[profile work]\nrole_arn=x\naws_access_key_id=key": "role_arn",
-		"[profile work]\nsso_session=x":                     "sso_session",
+		"[profile other]":                              "neither",
+		"[profile work]\nhidden":                       "no credentials",
+		"[profile work]\naws_secret_access_key=hidden": "partial credentials",
+		"[profile work]\nrole_arn=x\nsource_profile=y": "role",
+		"[profile work]\nsso_session=x":                "SSO session",
+		"\ufeff[profile work]\nregion=x":               "byte-order mark",
 	} {
 		setFile(t, "AWS_CONFIG_FILE", config)
 		_, err := Open("s3://leat?endpoint=http://127.0.0.1")
 		require.ErrorContains(t, err, want)
 		require.NotContains(t, err.Error(), "hidden")
 	}
+}
+
+func TestCredentialProcess(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("the command needs a POSIX shell")
+	}
+	s := newFakeS3()
+	url := "s3://leat?endpoint=" + serve(t, s.ServeHTTP)
+	output := filepath.Join(t.TempDir(), "output")
+	setFile(t, "AWS_CONFIG_FILE", "[default]\ncredential_process = cat "+output)
+	require.NoError(t, os.WriteFile(output, []byte(`{"Version": 1, "AccessKeyId": "PROC", "SecretAccessKey": "s"}`), 0o600))
+	require.Equal(t, "PROC", signedBy(t, mustOpen(t, url), s))
+
+	require.NoError(t, os.WriteFile(output, []byte(secret), 0o600))
+	err := mustOpen(t, url).Delete(t.Context(), "a")
+	require.ErrorContains(t, err, "credential_process")
+	require.NotContains(t, err.Error(), secret)
+}
+
+// A role that takes its keys from the instance must not reach the metadata service unasked.
+func TestProfileDoesNotEnableInstanceMetadata(t *testing.T) {
+	var requests atomic.Int64
+	mock := serve(t, func(http.ResponseWriter, *http.Request) { requests.Add(1) })
+	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", mock)
+	t.Setenv("AWS_ENDPOINT_URL", mock)
+	setFile(t, "AWS_CONFIG_FILE", "[default]\nrole_arn=arn\ncredential_source=Ec2InstanceMetadata")
+	require.ErrorContains(t, mustOpen(t, "s3://leat").Delete(t.Context(), "a"), "disabled")
+	require.Zero(t, requests.Load())
 }
 
 // openInProcess returns a bucket whose requests go to a fake, except for those to STS.
@@ -137,10 +175,12 @@ func TestProfileKeysAreReloaded(t *testing.T) {
 func TestTemporaryKeysAreRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := setFile(t, "AWS_WEB_IDENTITY_TOKEN_FILE", token)
+		t.Setenv("AWS_ROLE_ARN", "arn")
 		var issued int
 		b, s := openInProcess(t, func(w http.ResponseWriter, _ *http.Request) {
 			if issued++; issued > 2 {
-				s3Error(w, 400, "InvalidIdentityToken", token)
+				w.WriteHeader(400)
+				fmt.Fprintf(w, "<ErrorResponse><Error><Code>InvalidIdentityToken</Code><Message>%s</Message></Error></ErrorResponse>", token)
 				return
 			}
 			stsResponse(w, fmt.Sprint("KEY", issued))
@@ -163,6 +203,7 @@ func TestTemporaryKeysAreRenewed(t *testing.T) {
 func TestSlowRenewalDelaysOneRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		setFile(t, "AWS_WEB_IDENTITY_TOKEN_FILE", token)
+		t.Setenv("AWS_ROLE_ARN", "arn")
 		var issued int
 		b, s := openInProcess(t, func(w http.ResponseWriter, _ *http.Request) {
 			time.Sleep(time.Second)

@@ -99,6 +99,7 @@ func TestFilesHaveASizeLimit(t *testing.T) {
 		"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"} {
 		t.Run(variable, func(t *testing.T) {
 			t.Setenv("AWS_ENDPOINT_URL_STS", server.URL)
+			t.Setenv("AWS_ROLE_ARN", "arn")
 			t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", server.URL)
 			path := setFile(t, variable, strings.Repeat("x", textfile.PEMBytesMax+1))
 			b, err := Open("s3://leat?endpoint=" + server.URL)
@@ -133,9 +134,4 @@ func FuzzParseLocation(f *testing.F) {
 			require.Equal(t, l, again)
 		}
 	})
-}
-
-func FuzzParseSections(f *testing.F) {
-	f.Add("[profile a] # comment\r\ns3 =\n  key = value\nregion=x")
-	f.Fuzz(func(_ *testing.T, text string) { parseSections(text) })
 }

@@ -34,8 +34,8 @@ type Credentials struct {
 	Expires         time.Time // zero if the keys do not expire
 }
 
-// WithCredentialsFunc takes credentials from get instead of the environment, for example from the AWS SDK, which
-// supports roles and single sign-on. Of this option and [WithCredentials], the last one applies.
+// WithCredentialsFunc takes credentials from get instead of the environment, for example from a
+// secret store. Of this option and [WithCredentials], the last one applies.
 //
 // A request calls get if there are no credentials yet, half of their remaining lifetime has passed (five minutes
 // without Expires), or the store has denied a request. The calls of one Bucket are not concurrent. get must return

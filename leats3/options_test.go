@@ -23,7 +23,7 @@ func openWithFunc(t *testing.T, get func(context.Context) (Credentials, error)) 
 }
 
 func TestCredentialsFuncRenews(t *testing.T) {
-	setFile(t, "AWS_CONFIG_FILE", "[default]\nrole_arn=x\nsso_session=y")
+	setFile(t, "AWS_CONFIG_FILE", "[default]\nrole_arn=x\nmfa_serial=y\ncredential_source=Environment")
 	synctest.Test(t, func(t *testing.T) {
 		var calls int
 		var failure error

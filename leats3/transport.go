@@ -37,7 +37,7 @@ func newTransport(p profile) (*http.Transport, error) {
 		DisableCompression:    true,
 		ExpectContinueTimeout: expectContinueTimeout,
 	}
-	if path := cmp.Or(os.Getenv("AWS_CA_BUNDLE"), p.settings["ca_bundle"]); path != "" {
+	if path := cmp.Or(os.Getenv("AWS_CA_BUNDLE"), p.CustomCABundle); path != "" {
 		pem, err := textfile.Read(path, textfile.PEMBytesMax)
 		if err != nil {
 			return nil, fmt.Errorf("read the CA bundle: %w", err)

@@ -81,6 +81,10 @@ var owners = []struct {
 		from:       []string{"leats3", "internal/test/miniotest"},
 	},
 	{
+		dependency: "github.com/aws",
+		from:       []string{"leats3"},
+	},
+	{
 		dependency: module + "/leats3", // a program that does not use S3 must not build minio-go
 		from:       []string{"cmd/leat", "examples/recovertopic"},
 		inTests:    []string{"leats3", "internal/test/..."},
