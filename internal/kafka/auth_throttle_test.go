@@ -107,7 +107,7 @@ func authenticate(t *testing.T, conn net.Conn, mechanism, secret string) authOut
 	case secret != "right": // without the cost of hashing a wrong password
 		next = script("n,,n=shop,r=x", "c=biws,r=x,p=AAAA")
 	default:
-		client, err := sasl.NewClient(mechanism, "shop", secret)
+		client, err := kafkatest.NewSCRAM(mechanism, "shop", secret)
 		assert.NoError(t, err)
 		next = client.Next
 	}

@@ -47,7 +47,7 @@ func TestNodesAuthenticateWithSecret(t *testing.T) {
 		choice := kmsg.NewPtrSASLHandshakeRequest()
 		choice.Version, choice.Mechanism = 1, sasl.ScramSHA256
 		require.Zero(t, c.RoundTrip(choice).(*kmsg.SASLHandshakeResponse).ErrorCode)
-		client, err := sasl.NewNodeClient(secret)
+		client, err := kafkatest.NewSCRAM(sasl.ScramSHA256, access.NodesUser, secret)
 		require.NoError(t, err)
 		message, done, err := client.Next(nil)
 		for !done && err == nil {

@@ -111,8 +111,3 @@ func parseName(s string) (string, error) {
 	}
 	return name.String(), nil
 }
-
-// writeName is the inverse of parseName.
-func writeName(s string) string {
-	return strings.NewReplacer("=", "=3D", ",", "=2C").Replace(s)
-}

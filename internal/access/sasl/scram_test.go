@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 // Test vectors from RFC 5802, whose hash no supported mechanism uses, and from RFC 7677.
@@ -41,21 +42,13 @@ func TestVectors(t *testing.T) {
 		response, err := s.Finish([]byte(last))
 		require.NoError(t, err)
 		require.Equal(t, "v="+tt.signature, string(response))
-
-		c := &Client{hash: tt.hash, user: "user", password: "pencil", nonce: tt.clientNonce}
-		for _, step := range []struct{ response, want string }{{"", first}, {challenge, last}, {"v=" + tt.signature, ""}} {
-			message, done, err := c.Next([]byte(step.response))
-			require.NoError(t, err)
-			require.Equal(t, step.want, string(message))
-			require.Equal(t, step.want == "", done)
-		}
 	}
 }
 
 // exchange runs a SCRAM exchange. change may tamper with the client's messages.
 func exchange(t *testing.T, mechanism, user, password string, k access.Keys, change func(step int, message string) string) (who string, err error) {
 	t.Helper()
-	c, err := NewClient(mechanism, user, password)
+	c, err := kafkatest.NewSCRAM(mechanism, user, password)
 	require.NoError(t, err)
 	s := NewServer(mechanism)
 	first, _, err := c.Next(nil)
@@ -215,22 +208,12 @@ func FuzzMessages(f *testing.F) {
 		}
 		s := NewServer(ScramSHA256)
 		s.nonce = "S"
-		if user, _, err := s.Begin(first); err != nil {
+		if _, _, err := s.Begin(first); err != nil {
 			return
-		} else if back, err := parseName(writeName(user)); err != nil || back != user {
-			t.Errorf("%q becomes %q: %v", user, back, err)
 		}
 		s.Challenge(k)
 		if _, err := s.Finish(last); err == nil {
 			t.Errorf("%q and %q authenticated", first, last)
-		}
-		c, err := NewClient(ScramSHA256, "u", "p")
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.nonce, c.step = "abc", 1
-		if _, done, _ := c.Next(last); done {
-			t.Errorf("the client accepted %q", last)
 		}
 	})
 }

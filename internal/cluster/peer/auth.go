@@ -1,10 +1,13 @@
 package peer
 
 import (
+	"context"
 	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/sasl"
 )
 
@@ -24,7 +27,7 @@ func (c *conn) authenticate() error {
 	if secret == "" {
 		return errNoSecret
 	}
-	client, err := sasl.NewNodeClient(secret)
+	client, message, err := scram.Auth{User: access.NodesUser, Pass: secret}.AsSha256Mechanism().Authenticate(context.Background(), c.addr)
 	if err != nil {
 		return err
 	}
@@ -37,12 +40,7 @@ func (c *conn) authenticate() error {
 	if code := response.(*kmsg.SASLHandshakeResponse).ErrorCode; code != 0 {
 		return c.setupError(kmsg.SASLHandshake, code)
 	}
-	var challenge []byte
 	for {
-		message, done, err := client.Next(challenge)
-		if err != nil || done {
-			return err
-		}
 		req := kmsg.NewPtrSASLAuthenticateRequest()
 		req.SASLAuthBytes = message
 		response, err = c.exchange(req)
@@ -53,6 +51,10 @@ func (c *conn) authenticate() error {
 		if resp.ErrorCode != 0 {
 			return c.setupError(kmsg.SASLAuthenticate, resp.ErrorCode)
 		}
-		challenge = resp.SASLAuthBytes
+		var done bool
+		done, message, err = client.Challenge(resp.SASLAuthBytes)
+		if err != nil || done {
+			return err
+		}
 	}
 }

@@ -323,7 +323,7 @@ func TestAuthenticationRequestOrder(t *testing.T) {
 	c.AwaitClosed()
 	c = dial(t, addr) // delegation tokens are not supported
 	require.Zero(t, c.handshake(1, "SCRAM-SHA-256").ErrorCode)
-	client, err := sasl.NewClient(sasl.ScramSHA256, "alice", "wonder")
+	client, err := kafkatest.NewSCRAM(sasl.ScramSHA256, "alice", "wonder")
 	require.NoError(t, err)
 	first, _, err := client.Next(nil)
 	require.NoError(t, err)
@@ -342,7 +342,7 @@ func TestAuthenticationWithRawFrames(t *testing.T) {
 
 	c = dial(t, addr)
 	require.Zero(t, c.handshake(0, "SCRAM-SHA-256").ErrorCode)
-	client, err := sasl.NewClient(sasl.ScramSHA256, "alice", "wonder")
+	client, err := kafkatest.NewSCRAM(sasl.ScramSHA256, "alice", "wonder")
 	require.NoError(t, err)
 	message, done, err := client.Next(nil)
 	for !done && err == nil {

@@ -32,7 +32,7 @@ func TestPasswordChangeAndSessions(t *testing.T) {
 			require.Zero(t, c.sendAuth("\x00"+user+"\x00secret").ErrorCode)
 			return c
 		}
-		client, err := sasl.NewClient(mechanism, user, "secret")
+		client, err := kafkatest.NewSCRAM(mechanism, user, "secret")
 		require.NoError(t, err)
 		message, done, err := client.Next(nil)
 		for !done && err == nil {
