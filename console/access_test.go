@@ -187,8 +187,7 @@ func TestLogin(t *testing.T) {
 			}
 			_, body = root.send("", "action", "none")
 			require.NotContains(t, words(body), "Log in Use")
-			token := tokenField.FindStringSubmatch(root.see(""))[1]
-			resp, err := root.client.PostForm(root.base+"logout", url.Values{"token": {token}})
+			resp, err := root.client.PostForm(root.base+"logout", nil)
 			require.NoError(t, err)
 			_, body, _ = root.read(resp)
 			require.Contains(t, words(body), "Log in Use your broker")
@@ -225,11 +224,7 @@ func TestLoginOptions(t *testing.T) {
 	proxied := http.Header{"X-Forwarded-Proto": {"https"}}
 	page := ask(http.MethodGet, "192.0.2.1", proxied, nil)
 	require.Equal(t, http.StatusOK, page.StatusCode)
-	body := new(bytes.Buffer)
-	_, err = body.ReadFrom(page.Body)
-	require.NoError(t, err)
-	proxied.Set("Cookie", page.Cookies()[0].Name+"="+page.Cookies()[0].Value)
-	in := ask(http.MethodPost, "192.0.2.1", proxied, url.Values{"token": {tokenField.FindStringSubmatch(body.String())[1]}, "user": {"root"}, "password": {"r00t"}})
+	in := ask(http.MethodPost, "192.0.2.1", proxied, url.Values{"user": {"root"}, "password": {"r00t"}})
 	require.Equal(t, http.StatusSeeOther, in.StatusCode)
 	for _, cookie := range in.Cookies() {
 		require.True(t, cookie.Secure && cookie.HttpOnly && cookie.SameSite == http.SameSiteStrictMode, cookie.String())

@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -75,7 +74,6 @@ type Console struct {
 	memory   *inprocess.Listener // nil for remote brokers
 	ctx      context.Context     // cancelled by Close
 	cancel   context.CancelFunc
-	secret   []byte // HMAC key for CSRF tokens
 	readers  chan struct{}
 	large    chan struct{} // see largeBatchesMax
 	handlers map[string]handler
@@ -129,7 +127,7 @@ func Connect(client []kgo.Opt, opts ...Option) (*Console, error) {
 }
 
 func newConsole(log *leat.Log, memory *inprocess.Listener, client []kgo.Opt, opts []Option) (*Console, error) {
-	c := &Console{log: log, memory: memory, options: slices.Clone(client), logger: statelog.OrDefault(nil), secret: []byte(rand.Text()), readers: make(chan struct{}, readersMax), large: make(chan struct{}, largeBatchesMax), pages: new(pages), servers: new(shutdowns)}
+	c := &Console{log: log, memory: memory, options: slices.Clone(client), logger: statelog.OrDefault(nil), readers: make(chan struct{}, readersMax), large: make(chan struct{}, largeBatchesMax), pages: new(pages), servers: new(shutdowns)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	for _, o := range opts {
 		if o != nil {

@@ -91,8 +91,7 @@ func (v *visitor) see(page string) string {
 }
 
 var (
-	tokenField = regexp.MustCompile(`name="token" value="([^"]+)"`)
-	onceField  = regexp.MustCompile(`name="once" value="([^"]+)"`)
+	onceField = regexp.MustCompile(`name="once" value="([^"]+)"`)
 )
 
 var questionForm = regexp.MustCompile(`(?s)id="question".*?<form method="post" action="([^"]*)".*?</form>`)
@@ -136,9 +135,9 @@ func (v *visitor) submit(page string, fields ...string) (status int, body string
 func (v *visitor) fill(page string, fields ...string) url.Values {
 	v.t.Helper()
 	_, from, _ := v.open(page)
-	token := tokenField.FindStringSubmatch(from)
-	require.NotNil(v.t, token, "%s has no form", page)
-	f := url.Values{"token": {token[1]}, "once": {onceField.FindStringSubmatch(from)[1]}}
+	once := onceField.FindStringSubmatch(from)
+	require.NotNil(v.t, once, "%s has no form", page)
+	f := url.Values{"once": {once[1]}}
 	for i := 0; i < len(fields); i += 2 {
 		f.Set(fields[i], fields[i+1])
 	}
@@ -543,11 +542,8 @@ func TestForgedForms(t *testing.T) {
 	makeTopic(t, log, "t", 1)
 	c := newConsole(t, log)
 	v, other := visit(t, "/", c), visit(t, "/", c)
-	token := tokenField.FindStringSubmatch(v.see("topics"))[1]
-	others := tokenField.FindStringSubmatch(other.see("topics"))[1]
-	require.NotEqual(t, token, others)
-	send := func(token string, h http.Header) int {
-		f := url.Values{"token": {token}, "name": {"t"}, "action": {"delete"}, "confirm": {"t"}}
+	send := func(h http.Header) int {
+		f := other.fill("topics", "name", "t", "action", "delete", "confirm", "t")
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, v.base+"topic", strings.NewReader(f.Encode()))
 		require.NoError(t, err)
 		req.Header = h
@@ -557,10 +553,8 @@ func TestForgedForms(t *testing.T) {
 		status, _, _ := v.read(resp)
 		return status
 	}
-	require.Equal(t, http.StatusForbidden, send("", http.Header{}))
-	require.Equal(t, http.StatusForbidden, send(others, http.Header{}))
-	require.Equal(t, http.StatusForbidden, send(token, http.Header{"Sec-Fetch-Site": {"cross-site"}}))
-	require.Equal(t, http.StatusForbidden, send(token, http.Header{"Origin": {"https://evil.example"}}))
+	require.Equal(t, http.StatusForbidden, send(http.Header{"Sec-Fetch-Site": {"cross-site"}}))
+	require.Equal(t, http.StatusForbidden, send(http.Header{"Origin": {"https://evil.example"}}))
 	_, err := log.Topic(t.Context(), "t")
 	require.NoError(t, err)
 
@@ -569,7 +563,7 @@ func TestForgedForms(t *testing.T) {
 		require.NotContains(t, quiet.see(page), `method="post"`, page)
 	}
 	v.client, v.base = quiet.client, quiet.base
-	require.Equal(t, http.StatusForbidden, send(token, http.Header{}))
+	require.Equal(t, http.StatusForbidden, send(http.Header{}))
 	_, err = log.Topic(t.Context(), "t")
 	require.NoError(t, err)
 

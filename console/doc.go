@@ -16,7 +16,7 @@
 //
 // [WithSchemaRegistry] and [WithDecoders] make binary keys and values readable and searchable.
 //
-// Record contents are always escaped, never rendered as HTML. Changes require a CSRF token;
+// Record contents are always escaped, never rendered as HTML. Forms from other origins are rejected;
 // [ReadOnly] rejects all changes.
 //
 // http.Server.Shutdown ends the live views and searches on that server.

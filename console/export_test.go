@@ -24,6 +24,3 @@ func (c *Console) PinSnapshot(ctx context.Context) error {
 	}
 	return err
 }
-
-// Token returns the form token that belongs to a cookie.
-func (c *Console) Token(cookie string) string { return c.tokenOf(cookie) }

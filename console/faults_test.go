@@ -37,20 +37,17 @@ func (r request) to(t *testing.T, c *console.Console) *httptest.ResponseRecorder
 	if r.form != "" {
 		return postWith(t.Context(), c, r.page, r.form+"&confirmed=&once="+rand.Text())
 	}
-	return serveWithCookie(c, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/"+r.page, nil))
+	return record(c, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/"+r.page, nil))
 }
 
-const cookie = "the-cookie-of-the-test-browser"
-
-// postWith submits a form with a valid CSRF token.
+// postWith submits a form.
 func postWith(ctx context.Context, c *console.Console, page, form string) *httptest.ResponseRecorder {
-	req := httptest.NewRequestWithContext(ctx, http.MethodPost, "/"+page, strings.NewReader(form+"&token="+c.Token(cookie)))
+	req := httptest.NewRequestWithContext(ctx, http.MethodPost, "/"+page, strings.NewReader(form))
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	return serveWithCookie(c, req)
+	return record(c, req)
 }
 
-func serveWithCookie(c *console.Console, req *http.Request) *httptest.ResponseRecorder {
-	req.AddCookie(&http.Cookie{Name: "leat_console", Value: cookie})
+func record(c *console.Console, req *http.Request) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	c.ServeHTTP(w, req)
 	return w

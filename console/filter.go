@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/tidwall/gjson"
+
 	"github.com/leatlog/leat/internal/admin/recordjson"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
@@ -98,8 +100,8 @@ func (f *filter) matchJSON(value []byte) bool {
 	if !looksLikeJSON(value) || !bytes.Contains(value, f.text) && !bytes.ContainsAny(value, `\`) {
 		return false
 	}
-	value, _ = cutJSON(value)
-	return json.Valid(value) && anyJSONAt(value, f.path, func(at []byte) bool { return f.Text == "" || jsonHas(at, f.Text) })
+	first := gjson.GetBytes(value, "..0") // other text may follow it
+	return json.Valid([]byte(first.Raw)) && anyJSONAt(first, f.path, func(at gjson.Result) bool { return f.Text == "" || jsonHas(at, f.Text) })
 }
 
 // looksLikeJSON reports whether b begins like a JSON object or array.

@@ -3,11 +3,11 @@ package console
 import (
 	"bytes"
 	"encoding/hex"
-	"iter"
-	"strconv"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/tidwall/gjson"
 )
 
 // A JSON search scans the bytes of a value without decoding it: Go values would take up to a
@@ -21,98 +21,32 @@ const (
 
 // anyJSONAt reports whether a value at a path in valid JSON matches. A name may contain dots, so .http.status leads
 // into both {"http":{"status":200}} and {"http.status":200}.
-func anyJSONAt(b []byte, path string, match func([]byte) bool) bool {
+func anyJSONAt(v gjson.Result, path string, match func(gjson.Result) bool) (found bool) {
 	if path == "" {
-		return match(b)
+		return match(v)
 	}
-	for name, child := range jsonChildren(b) {
-		rest, ok := cutUnescaped(path[1:], name)
-		if ok && (rest == "" || rest[0] == '.') && anyJSONAt(child, rest, match) {
-			return true
-		}
+	if v.Type != gjson.JSON {
+		return false
 	}
-	return false
+	v.ForEach(func(name, child gjson.Result) bool { // the name of an element is its index
+		rest, ok := strings.CutPrefix(path[1:], name.String())
+		found = ok && (rest == "" || rest[0] == '.') && anyJSONAt(child, rest, match)
+		return !found
+	})
+	return found
 }
 
 // jsonHas reports whether valid JSON is text, or is an array with such an element. A string needs no quotes.
-func jsonHas(b []byte, text string) bool {
-	is := func(v []byte) bool {
-		if v[0] != '"' || string(v) == text {
-			return string(v) == text
-		}
-		rest, ok := cutUnescaped(text, v[1:len(v)-1])
-		return ok && rest == ""
+func jsonHas(v gjson.Result, text string) bool {
+	is := func(v gjson.Result) bool { return v.Raw == text || v.Type == gjson.String && v.Str == text }
+	found := is(v)
+	if !found && v.IsArray() {
+		v.ForEach(func(_, element gjson.Result) bool {
+			found = is(element)
+			return !found
+		})
 	}
-	if b[0] == '[' {
-		for _, element := range jsonChildren(b) {
-			if is(element) {
-				return true
-			}
-		}
-	}
-	return is(b)
-}
-
-// jsonChildren yields the fields of valid JSON with their escaped names, or its elements with their indexes.
-// A name is valid until the next one.
-func jsonChildren(b []byte) iter.Seq2[[]byte, []byte] {
-	return func(yield func(name, value []byte) bool) {
-		var name, value []byte
-		for i, rest := 0, b[1:]; looksLikeJSON(b); i++ {
-			if b[0] == '{' {
-				name, rest = cutJSON(bytes.TrimLeft(rest, ","+jsonSpace))
-				name = bytes.TrimSuffix(bytes.TrimPrefix(name, []byte(`"`)), []byte(`"`))
-			} else {
-				name = strconv.AppendInt(name[:0], int64(i), 10)
-			}
-			value, rest = cutJSON(bytes.TrimLeft(rest, ",:"+jsonSpace))
-			if len(value) == 0 || !yield(name, value) {
-				return
-			}
-		}
-	}
-}
-
-// cutJSON splits b after its first value, without validating it. The value is empty at a closing bracket.
-func cutJSON(b []byte) (value, rest []byte) {
-	b = bytes.TrimLeft(b, jsonSpace)
-	if len(b) == 0 || !strings.ContainsRune(`{["`, rune(b[0])) {
-		if i := bytes.IndexAny(b, ",]}"+jsonSpace); i >= 0 {
-			return b[:i], b[i:]
-		}
-		return b, nil
-	}
-	depth, quoted := 0, false
-	for i := 0; i < len(b); i++ {
-		switch c := b[i]; {
-		case c == '"':
-			quoted = !quoted
-		case quoted && c == '\\':
-			i++
-		case quoted:
-		case c == '{', c == '[':
-			depth++
-		case c == '}', c == ']':
-			depth--
-		}
-		if depth == 0 && !quoted {
-			return b[:i+1], b[i+1:]
-		}
-	}
-	return b, nil
-}
-
-// cutUnescaped is strings.CutPrefix for the prefix b, which is the content of a valid JSON string.
-func cutUnescaped(s string, b []byte) (rest string, ok bool) {
-	for len(b) > 0 {
-		r, n := nextJSONRune(b)
-		want, size := utf8.DecodeRuneInString(s)
-		if size == 0 || r != want {
-			return "", false
-		}
-		b, s = b[n:], s[size:]
-	}
-	return s, true
+	return found
 }
 
 // containsUnescaped reports whether valid JSON, or the content of a string in it, contains text once its

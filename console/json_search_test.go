@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
+	"github.com/tidwall/gjson"
 )
 
 // FuzzJSONSearch compares the walk over bytes with encoding/json.
@@ -51,9 +52,8 @@ func FuzzJSONSearch(f *testing.F) {
 		if !found || search.path == "" {
 			return
 		}
-		first, _ := cutJSON(value)
-		require.True(t, anyJSONAt(first, search.path, func(b []byte) bool {
-			at, ok := decode(b)
+		require.True(t, anyJSONAt(gjson.GetBytes(value, "..0"), search.path, func(v gjson.Result) bool {
+			at, ok := decode([]byte(v.Raw))
 			return ok && reflect.DeepEqual(want, at)
 		}))
 		if s, ok := want.(string); ok {

@@ -174,7 +174,7 @@ func (c *Console) checkLogin() error {
 
 // forUser returns a console that authenticates as user, whose browser is at address from.
 func (c *Console) forUser(user, password string, from net.Addr) *Console {
-	one := &Console{readOnly: c.readOnly, logger: c.logger, secret: c.secret, readers: c.readers, large: c.large, pages: c.pages, servers: c.servers, formats: c.formats, user: user}
+	one := &Console{readOnly: c.readOnly, logger: c.logger, readers: c.readers, large: c.large, pages: c.pages, servers: c.servers, formats: c.formats, user: user}
 	one.ctx, one.cancel = context.WithCancel(c.ctx)
 	auth := scram.Auth{User: user, Pass: password}
 	one.options = append(slices.Clone(c.options), kgo.SASL(auth.AsSha256Mechanism(), auth.AsSha512Mechanism()))

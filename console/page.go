@@ -38,9 +38,9 @@ type page struct {
 	Title    string
 	Section  string // the current menu item
 	ReadOnly bool
-	Token    struct{ CSRF, Once string } // the hidden fields of every form
-	User     string                      // the logged-in user
-	Closed   bool                        // login is required, and there is no session
+	Once     string // a hidden field of every form
+	User     string // the logged-in user
+	Closed   bool   // login is required, and there is no session
 	Access   accessAPIs
 	Live     int      // refresh interval in seconds; 0 disables refreshing
 	Done     string   // confirmation of the previous form
@@ -115,7 +115,7 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, name string, st
 	if r.URL.Query().Has("repeated") { // set by runOnce
 		p.Done = strings.TrimSpace(p.Done + " The form was submitted again, but ran only the first time.")
 	}
-	p.Token.CSRF, p.Token.Once, p.Gaps = c.token(w, r), rand.Text(), reworded(p.Gaps)
+	p.Once, p.Gaps = rand.Text(), reworded(p.Gaps)
 	var b bytes.Buffer
 	if err := t.ExecuteTemplate(&b, "layout", &p); err != nil {
 		return err

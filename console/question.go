@@ -28,7 +28,6 @@ func isConfirmed(r *http.Request) bool { return r.PostForm.Has(confirmedField) }
 // ask responds to a form with a question, in a section of the menu.
 func (c *Console) ask(w http.ResponseWriter, r *http.Request, section string, q question) error {
 	fields := maps.Clone(r.PostForm)
-	delete(fields, tokenField)
 	delete(fields, onceField)
 	q.Action, q.Fields = "?"+r.URL.Query().Encode(), fields.Encode()
 	return c.render(w, r, "question", http.StatusOK, page{Title: q.Title, Section: section, Data: &q})

@@ -113,7 +113,6 @@ func TestSelectionContinuesOnce(t *testing.T) {
 	form := regexp.MustCompile(`(?s)action="([^"]*)" id="resume">.*?</form>`).FindStringSubmatch(result.to(t, c).Body.String())
 	require.NotNil(t, form)
 	fields := inputOf(form[0])
-	fields.Del("token")
 	require.Equal(t, http.StatusSeeOther, postWith(t.Context(), c, html.UnescapeString(form[1]), fields.Encode()).Code)
 	require.NotContains(t, result.to(t, c).Body.String(), `id="resume"`, "after the back button")
 }

@@ -96,10 +96,7 @@ func TestConsoleLogin(t *testing.T) {
 		jar, err := cookiejar.New(nil)
 		require.NoError(t, err)
 		client := &http.Client{Jar: jar}
-		_, body := get(t, client, home)
-		token := regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(body)
-		require.NotNil(t, token, body)
-		resp, err := client.PostForm(home+"login", url.Values{"token": {token[1]}, "user": {"root"}, "password": {"r00t"}})
+		resp, err := client.PostForm(home+"login", url.Values{"user": {"root"}, "password": {"r00t"}})
 		require.NoError(t, err)
 		b, err := io.ReadAll(resp.Body)
 		require.NoError(t, errors.Join(err, resp.Body.Close()))
