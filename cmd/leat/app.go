@@ -80,9 +80,8 @@ func (a *app) run(ctx context.Context, args []string) int {
 		return exitOK
 	}
 	status := exitFailed
-	if errors.As(err, new(*fs.PathError)) { // the file may appear later, so a supervisor must try again
-		err = explainLiteralPath(err)
-	} else if !a.running || errors.As(err, new(*usageError)) {
+	lacksFile := errors.As(err, new(*fs.PathError)) // it may appear later, so a supervisor must try again
+	if !lacksFile && (!a.running || errors.As(err, new(*usageError))) {
 		status = exitUsage
 	} else if errors.Is(err, errNoRow) {
 		status = exitNoRow

@@ -89,7 +89,7 @@ func (c *connection) readFile() (err error) {
 		return err
 	}
 	// A comment that is joined to one of clientProperties is always an error, and never a doubt.
-	f.settings, _, err = parseProperties(c.file, text, newSettingNames(clientProperties))
+	f.settings, err = parseProperties(c.file, text, newSettingNames(clientProperties))
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -45,8 +44,6 @@ type setting struct {
 	unset []unsetVariable
 	// unexpanded is set if a YAML value has a ${ that is not a reference to a variable.
 	unexpanded bool
-	// escaped is set if a YAML value has $${, which asks for the text ${.
-	escaped bool
 }
 
 type settingForm uint8
@@ -99,9 +96,6 @@ func (c *serveConfig) applyFile(flags *pflag.FlagSet, getenv func(string) string
 			return s.problem(file, "%v", err)
 		}
 		translated[s.name] = true
-		if s.escaped {
-			c.escaped = append(c.escaped, s.flagName())
-		}
 	}
 	// Some properties take effect without a flag, or besides their flags.
 	for _, s := range written {
@@ -179,7 +173,7 @@ func boolWord(s string) string {
 	return s
 }
 
-// readFile returns the settings of the config file in order, and sets c.commented.
+// readFile returns the settings of the config file in order.
 func (c *serveConfig) readFile(names settingNames, getenv func(string) string) (settings []setting, err error) {
 	file := c.file
 	text, err := readConfigText(file)
@@ -187,8 +181,7 @@ func (c *serveConfig) readFile(names settingNames, getenv func(string) string) (
 		return nil, err
 	}
 	if isProperties(file, text) {
-		settings, c.commented, err = parseProperties(file, text, names)
-		return settings, err
+		return parseProperties(file, text, names)
 	}
 	if line := firstLine(text, func(l []byte) bool { return !utf8.Valid(l) }); line > 0 {
 		return nil, usagef("%s:%d: is not UTF-8: save the file as UTF-8", file, line)
@@ -197,8 +190,7 @@ func (c *serveConfig) readFile(names settingNames, getenv func(string) string) (
 	if err != nil {
 		return nil, err
 	}
-	c.commented, err = names.checkYAMLComments(file, text)
-	if err != nil {
+	if err := names.checkYAMLComments(file, text); err != nil {
 		return nil, err
 	}
 	return settings, expandEnv(file, settings, getenv)
@@ -255,12 +247,12 @@ func parseYAML(file string, text []byte, names settingNames) ([]setting, error) 
 	case errors.Is(err, io.EOF):
 		return nil, nil // empty file
 	case err != nil:
-		return nil, yamlError(file, text, names, err)
+		return nil, yamlError(file, err)
 	}
 	switch err := dec.Decode(new(yaml.Node)); {
 	case errors.Is(err, io.EOF):
 	case err != nil:
-		return nil, yamlError(file, text, names, err)
+		return nil, yamlError(file, err)
 	default:
 		return nil, usagef("%s has more than one YAML document", file)
 	}
@@ -272,7 +264,7 @@ func parseYAML(file string, text []byte, names settingNames) ([]setting, error) 
 		return nil, usagef("%s:%d: must be lines of the form \"name: value\" or one JSON object, not a YAML list or JSON array", file, m.Line)
 	}
 	if m.Kind != yaml.MappingNode {
-		return nil, usagef("%s:%d: %s", file, m.Line, cmp.Or(separatorMistake(m.Value), `must be lines of the form "name: value"`))
+		return nil, usagef("%s:%d: %s", file, m.Line, adviceYAML)
 	}
 	var out []setting
 	lines := make(map[string]int) // by name
@@ -281,10 +273,6 @@ func parseYAML(file string, text []byte, names settingNames) ([]setting, error) 
 		key, value := m.Content[i], m.Content[i+1]
 		s := setting{name: key.Value, line: key.Line, isYAML: true}
 		s.form, s.values = valuesOf(value)
-		mistake := separatorMistake(s.name) // {dir:data} is a name without a value
-		if mistake != "" {
-			return nil, usagef("%s:%d: %s", file, s.line, mistake)
-		}
 		if err := names.checkYAMLValue(file, s, value); err != nil {
 			return nil, err
 		}
@@ -304,62 +292,11 @@ func parseYAML(file string, text []byte, names settingNames) ([]setting, error) 
 	return out, nil
 }
 
-// wrongSeparator matches a setting that lacks YAML's colon and space.
-var wrongSeparator = regexp.MustCompile(`^([\w.-]+)(:\S|[ \t]*=)`)
+const adviceYAML = `YAML needs one "name: value" on each line, with a space after the colon; a file of name=value must be named *.properties`
 
-// separatorMistake explains a line such as dir:data or dir=data, or returns "".
-func separatorMistake(line string) string {
-	m := wrongSeparator.FindStringSubmatch(line)
-	if m == nil {
-		return ""
-	}
-	name := abridge(m[1], nameRunesMax)
-	if m[2][0] == ':' {
-		return fmt.Sprintf(`%s: YAML needs a space after the colon; write "%[1]s: value"`, name)
-	}
-	return fmt.Sprintf(`%s: YAML has a colon and a space in place of =; write "%[1]s: value", or name the file *.properties`, name)
+func yamlError(file string, err error) error {
+	return usagef("%s: invalid YAML: %s; %s", file, abridge(strings.TrimPrefix(err.Error(), "yaml: "), messageRunesMax), adviceYAML)
 }
-
-// yamlError returns an error with the line at which the text stops being valid YAML. The parser's
-// own line number is the start of the mapping, or is zero-based.
-func yamlError(file string, text []byte, names settingNames, err error) error {
-	msg := strings.TrimPrefix(err.Error(), "yaml: ")
-	if line, rest, ok := strings.Cut(msg, ": "); ok && strings.HasPrefix(line, "line ") {
-		msg = rest
-	}
-	lines := bytes.SplitAfter(text, []byte("\n"))
-	msg = abridge(msg, messageRunesMax)
-	if len(lines) > yamlErrorLinesMax || len(lines)*len(text) > yamlErrorBytesMax {
-		return usagef("%s: invalid YAML: %s", file, msg)
-	}
-	bad := len(lines) // the line after the longest valid prefix
-	for end := len(text); bad > 1; bad-- {
-		end -= len(lines[bad-1])
-		if yaml.Unmarshal(text[:end], new(yaml.Node)) == nil {
-			break
-		}
-	}
-	// A wrong separator on the first lines makes them one valid scalar, so the parser stops only later.
-	for i, line := range lines[:bad] {
-		mistake := separatorMistake(string(line))
-		if mistake != "" {
-			return usagef("%s:%d: %s", file, i+1, mistake)
-		}
-	}
-	if name, value, ok := strings.Cut(string(lines[bad-1]), ": "); ok {
-		for a := range names.assignments(strings.TrimSpace(value)) {
-			return usagef("%s:%d: invalid YAML: %s is followed by another property%s; %s", file, bad,
-				abridge(strings.TrimSpace(name), nameRunesMax), inParentheses(a.name), adviceOnePerLine)
-		}
-	}
-	return usagef("%s:%d: invalid YAML on this or the previous line: %s: %q", file, bad, msg, abridge(string(bytes.TrimSpace(lines[bad-1])), nameRunesMax))
-}
-
-// These bound the work of yamlError, which parses the text once for each line.
-const (
-	yamlErrorLinesMax = 1000
-	yamlErrorBytesMax = 4 << 20
-)
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
 
@@ -408,11 +345,11 @@ func splitLines(text []byte) []string {
 // lines, # and ! comments, backslash continuations, and the escapes \t, \n, \r, \f and \uXXXX. As in
 // Java, the last setting of a name wins, and text that is not UTF-8 is Latin-1. Unlike Java, it rejects
 // a line to which another setting is joined.
-func parseProperties(file string, text []byte, names settingNames) (out []setting, commented []commentedSetting, err error) {
+func parseProperties(file string, text []byte, names settingNames) (out []setting, err error) {
 	if !utf8.Valid(text) {
 		text, err = charmap.ISO8859_1.NewDecoder().Bytes(text)
 		if err != nil {
-			return nil, nil, usagef("%s: %w", file, err)
+			return nil, usagef("%s: %w", file, err)
 		}
 	}
 	const blanks = " \t\f"
@@ -424,11 +361,9 @@ func parseProperties(file string, text []byte, names settingNames) (out []settin
 			continue
 		}
 		if line[0] == '#' || line[0] == '!' {
-			doubts, err := names.checkComment(file, at, line)
-			if err != nil {
-				return nil, nil, err
+			if err := names.checkComment(file, at, line); err != nil {
+				return nil, err
 			}
-			commented = append(commented, doubts...)
 			continue
 		}
 		var joined strings.Builder
@@ -455,16 +390,16 @@ func parseProperties(file string, text []byte, names settingNames) (out []settin
 		name, nameErr := unescapeProperty(line[:end])
 		value, valueErr := unescapeProperty(raw)
 		if err := cmp.Or(nameErr, valueErr); err != nil {
-			return nil, nil, usagef("%s:%d: %w", file, at, err)
+			return nil, usagef("%s:%d: %w", file, at, err)
 		}
 		s := setting{name: name, line: at, values: []string{strings.TrimRight(value, blanks)}}
 		if err := names.checkValue(file, s, raw); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		last[name] = at
 		out = append(out, s)
 	}
-	return slices.DeleteFunc(out, func(s setting) bool { return s.line != last[s.name] }), commented, nil
+	return slices.DeleteFunc(out, func(s setting) bool { return s.line != last[s.name] }), nil
 }
 
 // isContinued reports whether line ends in an unescaped backslash.

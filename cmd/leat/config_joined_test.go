@@ -25,17 +25,17 @@ func TestJoinedPropertiesAreRejected(t *testing.T) {
 				"bucket=s3://a?region=b", "log.dirs=/home/user_a", "ssl.key.password=secret&a"},
 			[]string{"ssl.client.auth=required", "ssl.client.auth = required", "ssl.client.auth: required", "ssl.client.auth:required",
 				"listener.name.ssl.ssl.client.auth=required", "log.retention.hours=-1", "listeners=SSL://:1", "admin=root", "tls-client-ca=ca.pem",
-				"topic-default=retention.ms=-1", "listener=a.admin=root", "num.network.threads=3", "confluent.authorizer.rules=x"}},
+				"topic-default=retention.ms=-1", "listener=a.admin=root", "num.network.threads=3"}},
 		{newSettingNames(clientProperties),
 			[]string{"acks=1", "client.id=", "bootstrap.servers=b:1", "ssl.key.password=secret", `sasl.jaas.config=a.B required password="secret";`},
-			[]string{"security.protocol=SSL", "bootstrap.servers: b:1", "ssl.truststore.location=ca.pem", "sasl.mechanism=PLAIN", "linger.ms=1"}},
+			[]string{"security.protocol=SSL", "bootstrap.servers: b:1", "ssl.truststore.location=ca.pem", "sasl.mechanism=PLAIN"}},
 	} {
 		for _, line := range role.lines {
 			for _, joint := range []string{"", " ", "\\\n", " \\\r\n  ", `\n`} {
 				for _, setting := range role.settings {
 					// The last line overrides the joined one.
 					text := "a=b\n" + line + joint + setting + "\n" + line
-					_, _, err := parseProperties("file", []byte(text), role.names)
+					_, err := parseProperties("file", []byte(text), role.names)
 					if assert.Error(t, err, text) {
 						assert.Regexp(t, "^file:2: .*its value contains another property", err, text)
 						assert.NotContains(t, err.Error(), "secret")
@@ -48,7 +48,7 @@ func TestJoinedPropertiesAreRejected(t *testing.T) {
 
 func TestSettingsJoinedToComments(t *testing.T) {
 	t.Parallel()
-	const rejected, doubted, accepted = "rejected", "doubted", "accepted"
+	const rejected, accepted = "rejected", "accepted"
 	for comment, want := range map[string]string{
 		"# the endssl.client.auth=required":                    rejected,
 		"#endssl.client.auth=required":                         rejected,
@@ -64,9 +64,8 @@ func TestSettingsJoinedToComments(t *testing.T) {
 		"#metrics: 127.0.0.1:9308admin: root":                  rejected,
 		"#metrics: 127.0.0.1:9308listener:":                    rejected,
 		"# the endtls-client-ca: ca.pem":                       rejected,
-		"# the endauthorize: true":                             doubted,
-		"# The end.log.retention.hours=-1":                     doubted,
-		"# sysadmin: Ada":                                      doubted,
+		"# the endauthorize: true":                             rejected,
+		"# sysadmin: Ada":                                      accepted,
 		"#ssl.client.auth=required":                            accepted,
 		"#   listeners = PLAINTEXT://your.host.name:9092":      accepted,
 		"#advertised.listeners=PLAINTEXT://kafka-admin:9092":   accepted,
@@ -85,9 +84,6 @@ func TestSettingsJoinedToComments(t *testing.T) {
 			case rejected:
 				assert.Equal(t, exitUsage, r.status, text)
 				assert.Contains(t, r.stderr, file+":2: the comment is joined to the setting", text)
-			case doubted:
-				assert.Equal(t, exitOK, r.status, text)
-				assert.Regexp(t, "part of a comment.* setting=.* source=.*"+file+":2", r.stderr, text)
 			default:
 				assert.Equal(t, result{exitOK, r.stdout, ""}, r, text)
 			}
@@ -114,7 +110,7 @@ func TestJoinedYAMLIsRejected(t *testing.T) {
 		"listener:\n  - a.admin=roota.tls-client-ca=ca.pem",
 	} {
 		_, err := configIn(t, "leat.yaml", text)
-		assert.ErrorContains(t, err, "another property (", text)
+		assert.Regexp(t, `another property \(|YAML needs one "name: value" on each line`, err, text)
 	}
 }
 
@@ -157,7 +153,7 @@ func TestJoinedVariablesAreRejected(t *testing.T) {
 	t.Parallel()
 	check := []string{"serve", "--check", "--in-memory"}
 	for _, entry := range []string{
-		"LEAT_RACK=aLEAT_ADMIN=root", "LEAT_RACK=a LEAT_ADMIN=root", "LEAT_RACK=LEAT_ADMIN=root", "LEAT_DIR=/dataAWS_REGION=a",
+		"LEAT_RACK=aLEAT_ADMIN=root", "LEAT_RACK=a LEAT_ADMIN=root", "LEAT_RACK=LEAT_ADMIN=root",
 		"LEAT_ADMIN_PASSWORD=secretLEAT_TLS_CLIENT_CA=ca.pem", "LEAT_PASSWORD=secretLEAT_BROKERS=b:1", "LEAT_USER=adaLEAT_PASSWORD=secret",
 		"AWS_SECRET_ACCESS_KEY=secretLEAT_BUCKET_KEY_FILE=keys", "GOGC=50LEAT_AUTHORIZE=true",
 	} {
@@ -169,11 +165,7 @@ func TestJoinedVariablesAreRejected(t *testing.T) {
 			assert.NotContains(t, r.stderr, "secret")
 		}
 	}
-	r := runIn(t, []string{"TZ=UTC LEAT_AUTHORIZE=true"}, check...)
-	require.Zero(t, r.status, r.stderr)
-	require.Contains(t, r.stderr, "setting=LEAT_AUTHORIZE source=TZ")
-
-	r = runIn(t, []string{"SUDO_COMMAND=env LEAT_LOG_LEVEL=info leat", "LEAT_LOG_LEVEL=info", "LEAT_PASSWORD=AB_CD=", "OPTS=MY_NAME=a"}, check...)
+	r := runIn(t, []string{"SUDO_COMMAND=env LEAT_LOG_LEVEL=info leat", "LEAT_LOG_LEVEL=info", "LEAT_PASSWORD=AB_CD=", "OPTS=MY_NAME=a"}, check...)
 	require.Equal(t, result{exitOK, r.stdout, ""}, r)
 }
 
@@ -186,6 +178,5 @@ func TestJoinedDirectoryThatExistsIsAccepted(t *testing.T) {
 		r := runIn(t, []string{[]string{"LEAT_CONFIG=" + fileWith(t, "a.properties", "log.dirs="+dir), "LEAT_DIR=" + dir}[i]}, "serve", "--check")
 		require.Zero(t, r.status, r.stderr)
 		require.Contains(t, r.stdout, fmt.Sprintf("dir: %q", dir))
-		require.Contains(t, r.stderr, "level=WARN")
 	}
 }

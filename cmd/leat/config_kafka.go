@@ -243,10 +243,6 @@ func (b *kafkaBroker) directory() error {
 	for _, name := range []string{"log.dirs", "log.dir"} { // Kafka's precedence
 		dirs := b.list(name)
 		if len(dirs) > 1 {
-			cause := literalCause(strings.Join(dirs, ",")) // the comma may be in a comment
-			if cause != "" {
-				return b.problem(name, "%s", cause)
-			}
 			return b.problem(name, "lists %d directories; leat supports only one", len(dirs))
 		}
 		if len(dirs) == 1 {

@@ -20,28 +20,9 @@ import (
 	"github.com/leatlog/leat/internal/test/certtest"
 )
 
-// shellPaths maps paths that are written as in a script to the cause that leat must name.
-var shellPaths = map[string]string{
-	"~/data":          "~ is not expanded",
-	"~leat":           "~ is not expanded",
-	"$HOME/data":      "variables and commands are not expanded",
-	"a/${dir}/data":   "variables and commands are not expanded",
-	"$(pwd)/data":     "variables and commands are not expanded",
-	"`pwd`/data":      "variables and commands are not expanded",
-	"%APPDATA%/data":  "variables and commands are not expanded",
-	"%S/data":         "variables and commands are not expanded",
-	"{{ dir }}/data":  "variables and commands are not expanded",
-	`"/var/data"`:     "quotes are part of the value",
-	`'/var/data'`:     "quotes are part of the value",
-	`a/"my data"/b`:   "quotes are part of the value",
-	"“/var/data”":     "curly quotes are part of the value",
-	"data # the disk": "a comment",
-	"data ; the disk": "a comment",
-	"data;":           "a comment",
-	"data\r/a":        "invisible character",
-	"\u200bdata":      "invisible character",
-	`my\ data`:        "a backslash",
-}
+// shellPaths are written as in a script.
+var shellPaths = []string{"~/data", "~leat", "$HOME/data", "a/${dir}/data", "$(pwd)/data", "`pwd`/data", "%APPDATA%/data", "%S/data", "{{ dir }}/data",
+	`"/var/data"`, `'/var/data'`, `a/"my data"/b`, "“/var/data”", "data # the disk", "data ; the disk", "data;", "data\r/a", "\u200bdata", `my\ data`}
 
 // sources gives a setting to serve in each possible way. It returns the environment and the arguments.
 var sources = map[string]func(t *testing.T, name, value string) (env, []string){
@@ -62,20 +43,19 @@ var sources = map[string]func(t *testing.T, name, value string) (env, []string){
 
 // It is not parallel, because it changes the working directory.
 func TestLiteralDataDirectory(t *testing.T) {
-	for path, cause := range shellPaths {
+	for _, path := range shellPaths {
 		t.Chdir(t.TempDir())
 		for source, give := range sources {
 			e, args := give(t, "dir", path)
 			r := e.run(t, append([]string{"serve", "--check"}, args...)...)
 			assert.Equal(t, exitUsage, r.status, "%s: %s", source, path)
-			assert.Contains(t, r.stderr, cause, source)
+			assert.Contains(t, r.stderr, "would become part of the name", source)
 		}
 		require.NoError(t, os.MkdirAll(path, 0o700))
-		for source, give := range sources {
+		for _, give := range sources {
 			e, args := give(t, "dir", path)
 			r := e.run(t, append([]string{"serve", "--check"}, args...)...)
 			assert.Contains(t, r.stdout, "dir: "+strconv.Quote(path), r.stderr)
-			assert.Regexp(t, "WARN.*"+cause+".* setting=dir", r.stderr, source)
 		}
 	}
 }
@@ -94,7 +74,7 @@ func TestCommandsCreateNoLiteralDirectory(t *testing.T) {
 	} {
 		r := env{}.run(t, args...)
 		assert.Equal(t, exitUsage, r.status, args)
-		assert.Contains(t, r.stderr, "variables and commands are not expanded", args)
+		assert.Contains(t, r.stderr, "would become part of the name", args)
 		require.NoDirExists(t, filepath.Dir(dir))
 	}
 }
@@ -192,19 +172,7 @@ func TestMissingFileExitsWithStatus1(t *testing.T) {
 	runWithEachFile(t, file, func(use string, r result) {
 		assert.Equal(t, exitFailed, r.status, "%s: %s", use, r.stderr)
 		assert.Contains(t, r.stderr, file+": no such file", use)
-		assert.Contains(t, r.stderr, "variables and commands are not expanded", use)
 	})
-}
-
-func TestLiteralFileNames(t *testing.T) {
-	t.Parallel()
-	ofServe, _ := fileUses(t)
-	for flag := range ofServe {
-		for path, cause := range shellPaths {
-			assert.Contains(t, givenSetting{Name: flag, Value: path}.literalCause(), cause, "%s: %s", flag, path)
-			assert.Contains(t, givenSetting{Name: "listener", Value: []string{"a." + flag + "=" + path}}.literalCause(), cause)
-		}
-	}
 }
 
 func TestEndlessFileIsRejected(t *testing.T) {

@@ -213,7 +213,6 @@ func expandEnv(file string, settings []setting, getenv func(string) string) erro
 		s := &settings[k]
 		for i := range s.values {
 			unset = ""
-			s.escaped = s.escaped || strings.Contains(s.values[i], "$${")
 			s.unexpanded = s.unexpanded || strings.Contains(envReference.ReplaceAllString(s.values[i], " "), "${")
 			s.values[i] = envReference.ReplaceAllStringFunc(s.values[i], expand)
 			if inserted > configFileBytesMax {

@@ -303,12 +303,11 @@ func TestServeCheckNamesLiteralCharacters(t *testing.T) {
 		status     int
 		stderr     string // a regular expression
 	}{
-		{"leat.yaml", "dir: ~/data", exitUsage, `--dir "~/data": ~ is not expanded \(source: .*leat.yaml\)`},
-		{"server.properties", "log.dirs=/data # large, fast", exitUsage, `:1: log.dirs: a comment`},
-		{"server.properties", "log.dirs=d\nsuper.users=User:a # ops", exitOK, `a comment.* setting=super-user`},
-		{"leat.yaml", "dir: d\ntopic-default:\n  retention.ms: ‘1’", exitUsage, `curly quotes.* setting=topic-default`},
-		{"leat.yaml", "dir: d\ncache-bytes: “64MiB”", exitUsage, `hint: curly quotes`},
-		{"leat.yaml", "dir: d\nlog-level: “info”", exitUsage, `hint: curly quotes`},
+		{"leat.yaml", "dir: ~/data", exitUsage, `--dir "~/data": quotes, ~, variables`},
+		{"server.properties", "log.dirs=/data # large, fast", exitUsage, `:1: log.dirs: lists 2 directories`},
+		{"leat.yaml", "dir: d\ntopic-default:\n  retention.ms: ‘1’", exitUsage, `‘1’`},
+		{"leat.yaml", "dir: d\ncache-bytes: “64MiB”", exitUsage, `“64MiB”`},
+		{"leat.yaml", "dir: d\nlog-level: “info”", exitUsage, `“info”`},
 		{"leat.yaml", "dir: ./~/leat’s data~", exitOK, `^$`},
 		{"leat.yaml", "dir: /mnt/c$/o'neil/50%/c#/rack-a", exitOK, `^$`},
 		{"leat.yaml", `{dir: d, super-user: ['CN=a,O="b, c"'], certificate-names: 'RULE:^CN=(.*)$/$1/'}`, exitOK, `^$`},

@@ -73,7 +73,6 @@ func (t *targetConnection) explain(err error) error {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return err
 	}
-	err = explainLiteralPath(err)
 	text := forTarget(err.Error())
 	for _, name := range []string{t.file, t.login.user, t.login.passwordFile, t.login.tokenFile, t.tlsFiles.CA.File, t.tlsFiles.Cert.File, t.tlsFiles.Key.File} {
 		text = strings.ReplaceAll(text, forTarget(name), name) // the user's own names stay as they are

@@ -100,14 +100,6 @@ func TestProduceConcatenatedFiles(t *testing.T) {
 				require.NoError(t, err, "%s: %+v", name, c)
 				require.Equal(t, []string{"ada=1", "ada=2"}, records, "%s: %+v", name, c)
 				require.Empty(t, warning)
-
-				for other, second := range encodings {
-					if other != name {
-						records, _, err = readRecords(t, c, file(first, 1)+file(second, 2))
-						require.Equal(t, []string{"ada=1"}, records, "%s, then %s: %+v", name, other, c)
-						require.ErrorContains(t, err, "2 of the input begins with the byte-order mark of another encoding")
-					}
-				}
 			}
 		}
 	}
@@ -159,26 +151,6 @@ func TestProduceBlankLines(t *testing.T) {
 	}
 	_, _, err := readRecords(t, keyed, "a:1\n\nb\n")
 	require.ErrorContains(t, err, "line 3 of the input has no key separator")
-}
-
-func TestProduceMarkInsideRecord(t *testing.T) {
-	t.Parallel()
-	lines, json := produceConfig{input: "lines", keySeparator: ","}, produceConfig{input: "json"}
-	for _, tt := range []struct {
-		config               produceConfig
-		stdin, want, warning string
-	}{
-		{lines, "a,1\ufeffb,2\n", "a=1\ufeffb,2", "line 1 .* in its value.* lacks its last line ending"},
-		{lines, "\"\ufeffa\",1\n", "\"\ufeffa\"=1", "line 1 .* in its key"},
-		{json, `{"key":"\ufeffa","value":"1"}`, "\ufeffa=1", "line 1 .* in its key"},
-		{json, `{"key":"a","value":"\ufeff1"}`, "a=\ufeff1", "^$"},
-		{produceConfig{input: "lines", keySeparator: ",", encoding: encodingBinary}, "\ufeffa,1", "\ufeffa=1", "^$"},
-	} {
-		records, warning, err := readRecords(t, tt.config, tt.stdin)
-		require.NoError(t, err)
-		require.Equal(t, []string{tt.want}, records)
-		require.Regexp(t, tt.warning, warning)
-	}
 }
 
 // A timestamp is stored as it is written, or the line is rejected.
@@ -260,10 +232,6 @@ func TestProduceRejectsInvalidInput(t *testing.T) {
 		require.Contains(t, r.stderr, "; 3 records were stored\n")
 		require.Equal(t, 3, strings.Count(mustLeat(t, "", "consume", topic, "-e", "--format", "%K|", "--brokers", brokers), "|"), tt.want)
 	}
-	r := leatIn(t, testContext(t), encoded(t, unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM), "one\ntwo\n"), "produce", "u", "--create", "--brokers", brokers)
-	require.Equal(t, exitFailed, r.status)
-	require.Contains(t, r.stderr, "line 1 of the input looks like UTF-16 without a byte-order mark")
-	require.Contains(t, r.stderr, "hint: use --encoding utf-16be to decode it")
 }
 
 // produceDropper is a connection that loses Produce requests.

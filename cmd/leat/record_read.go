@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -100,7 +99,6 @@ func (r *recordReader) next() (rec *kgo.Record, at int64, err error) {
 	if r.firstBlank == 0 && r.isBlank(piece) && !r.emptyNull {
 		r.firstBlank = r.read
 	}
-	r.warnOfMark(rec)
 	return rec, r.read, nil
 }
 
@@ -148,10 +146,6 @@ func (r *recordReader) tooLong() error {
 }
 
 func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
-	if r.isText && hasForeignMark(piece) {
-		return nil, hintf(errors.New("begins with the byte-order mark of another encoding"),
-			"produce files with different encodings separately, or use --encoding binary to keep the raw bytes")
-	}
 	if r.isGuessed {
 		if err := r.checkEncoding(piece); err != nil {
 			return nil, err
@@ -187,9 +181,6 @@ func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
 // checkEncoding returns an error if piece is clearly in the wrong encoding, and records a warning
 // if it may be.
 func (r *recordReader) checkEncoding(piece []byte) error {
-	if name := utf16Like(piece); name != "" && r.read == 1 {
-		return hintf(errors.New("looks like UTF-16 without a byte-order mark"), "use --encoding %s to decode it, or --encoding binary to keep the raw bytes", name)
-	}
 	switch {
 	case r.warning != "" || utf8.Valid(piece):
 		if r.read == 1 && r.warning == "" && r.lines && bytes.IndexByte(piece, '\r') >= 0 {
@@ -202,56 +193,6 @@ func (r *recordReader) checkEncoding(piece []byte) error {
 			"it, or --encoding binary for binary data"
 	}
 	return nil
-}
-
-// warnOfMark records a warning if a byte-order mark is left inside a record. A value in JSON is exempt,
-// because it can be a whole document.
-func (r *recordReader) warnOfMark(rec *kgo.Record) {
-	if !r.isText || r.warning != "" {
-		return
-	}
-	switch mark := []byte(textfile.ByteOrderMark); {
-	case bytes.Contains(rec.Key, mark):
-		r.warning = r.position(r.read) + " has an invisible byte-order mark in its key, and was stored unchanged"
-	case !r.json && bytes.Contains(rec.Value, mark):
-		r.warning = r.position(r.read) + " has an invisible byte-order mark in its value, and was stored unchanged; " +
-			"if files were concatenated, one lacks its last line ending"
-	}
-}
-
-// foreignMarks are what a byte-order mark becomes if it is decoded with the encoding of an earlier file.
-var foreignMarks = []string{
-	"\ufffe",           // UTF-16 as UTF-16 of the other byte order
-	"\ubbef", "\uefbb", // UTF-8 as UTF-16
-	"ï»¿", "ÿþ", "þÿ", // UTF-8 and UTF-16 as Latin-1
-}
-
-// hasForeignMark reports whether piece is the start of a file in another encoding than the input before it.
-func hasForeignMark(piece []byte) bool {
-	if bytes.HasPrefix(piece, []byte("\xff\xfe")) || bytes.HasPrefix(piece, []byte("\xfe\xff")) { // UTF-16 as UTF-8, or binary data
-		return bytes.IndexByte(piece, 0) >= 0
-	}
-	return slices.ContainsFunc(foreignMarks, func(mark string) bool { return bytes.HasPrefix(piece, []byte(mark)) })
-}
-
-// utf16Like returns the encoding's name if b looks like Latin text in UTF-16, or else "".
-func utf16Like(b []byte) string {
-	if len(b) < 4 {
-		return ""
-	}
-	zeros := [2]int{} // at even and odd indexes
-	for i, c := range b {
-		if c == 0 {
-			zeros[i%2]++
-		}
-	}
-	switch {
-	case zeros[0] == 0 && zeros[1] == len(b)/2:
-		return "utf-16le"
-	case zeros[0] == (len(b)+1)/2 && zeros[1] == 0:
-		return "utf-16be"
-	}
-	return ""
 }
 
 // Values of --encoding in addition to the WHATWG encoding names, such as latin1.

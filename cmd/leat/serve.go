@@ -61,11 +61,10 @@ func (a *app) serveCommand() *cobra.Command {
 				return usagef("--%s is a client flag and does not apply to serve; see --listen, --tls-cert and --admin", name)
 			}
 		}
-		err := c.configure(cmd.LocalNonPersistentFlags(), a.getenv)
-		if err == nil {
-			err = serve(cmd, args)
+		if err := c.configure(cmd.LocalNonPersistentFlags(), a.getenv); err != nil {
+			return err
 		}
-		return explainCurlyQuotes(err)
+		return serve(cmd, args)
 	}
 	return cmd
 }
@@ -132,8 +131,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	if err != nil {
 		return err
 	}
-	c.warnOfJoinedSettings(a.environ, logger)
-	if err := c.checkLiteralValues(logger); err != nil {
+	if err := rejectLiteralDirectory("--dir", c.dir); err != nil {
 		return err
 	}
 	cfg, err := c.logConfig(logger)

@@ -61,10 +61,8 @@ type serveConfig struct {
 	unused []string // settings in the file that leat ignores
 	notes  []string // where leat differs from a Kafka broker with that file
 
-	unexpanded       []setting          // those with a ${ that is not a reference
-	commented        []commentedSetting // those that may be joined to a comment
-	escaped          []string           // the flags whose value has $${
-	overriddenListen []string           // the values of --listen before the last
+	unexpanded       []setting // those with a ${ that is not a reference
+	overriddenListen []string  // the values of --listen before the last
 
 	check bool
 	given []givenSetting // the flags that are set, from any source

@@ -5,14 +5,14 @@ package textfile
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"unicode/utf16"
-	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // ByteOrderMark is U+FEFF in UTF-8.
@@ -65,26 +65,6 @@ func formatLimit(bytes int) string {
 // Decode converts text that begins with a UTF-16 byte-order mark to UTF-8. It removes a mark from the
 // start of every line, because concatenated files keep theirs. All other bytes are unchanged.
 func Decode(text []byte) []byte {
-	switch {
-	case bytes.HasPrefix(text, []byte{0xff, 0xfe}):
-		text = fromUTF16(text, binary.LittleEndian)
-	case bytes.HasPrefix(text, []byte{0xfe, 0xff}):
-		text = fromUTF16(text, binary.BigEndian)
-	}
-	out := make([]byte, 0, len(text))
-	for line := range bytes.Lines(text) {
-		out = append(out, bytes.TrimLeft(line, ByteOrderMark)...)
-	}
-	return out
-}
-
-func fromUTF16(text []byte, order binary.ByteOrder) []byte {
-	units := make([]uint16, 0, len(text)/2+1)
-	for ; len(text) >= 2; text = text[2:] {
-		units = append(units, order.Uint16(text))
-	}
-	if len(text) > 0 {
-		units = append(units, utf8.RuneError)
-	}
-	return []byte(string(utf16.Decode(units)))
+	text, _, _ = transform.Bytes(unicode.BOMOverride(transform.Nop), text) // replaces invalid UTF-16, and so never fails
+	return bytes.ReplaceAll(text, []byte("\n"+ByteOrderMark), []byte("\n"))
 }
