@@ -31,7 +31,7 @@ func newAbortHistory(t *testing.T, o Options) *abortHistory {
 func (h *abortHistory) toggle(producer int64, end recordbatch.Marker) {
 	first, open := h.first[producer]
 	if !open {
-		h.first[producer] = appendTo(h.t, h.p, inTransaction(h.t, h.p, producer, 0, h.next[producer], kv{"k", "v", 0}))
+		h.first[producer] = appendTo(h.t, h.p, inTransaction(h.t, h.p, producer, 0, h.next[producer], keyValue{"k", "v", 0}))
 		h.next[producer]++
 		return
 	}

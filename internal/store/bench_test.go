@@ -91,9 +91,9 @@ func BenchmarkCompact(b *testing.B) {
 				p, err := s.Partition(1)
 				require.NoError(b, err)
 				for i := range batches {
-					records := make([]kv, perBatch)
+					records := make([]keyValue, perBatch)
 					for j := range records {
-						records[j] = kv{key: fmt.Sprint((i*perBatch + j) % (batches * perBatch / 10)), value: string(value)}
+						records[j] = keyValue{key: fmt.Sprint((i*perBatch + j) % (batches * perBatch / 10)), value: string(value)}
 					}
 					appendTo(b, p, keyed(b, nobody, 1, records...))
 				}

@@ -5,21 +5,21 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 )
 
 // writeKeys sets n keys of a kind to values of the given size, or deletes them if it is negative.
 func writeKeys(t *testing.T, s *Store, kind byte, n, size int) {
 	t.Helper()
-	require.NoError(t, s.writeDirectly(false, func(b *pebble.Batch) error {
+	require.NoError(t, s.writeDirectly(false, func(b *kv.Batch) error {
 		for i := range n {
 			if key := append(keys.Partition(kind, 1), 1, byte(i)); size < 0 {
-				require.NoError(t, b.Delete(key, nil))
+				require.NoError(t, b.Delete(key))
 			} else {
-				require.NoError(t, b.Set(key, make([]byte, size), nil))
+				require.NoError(t, b.Set(key, make([]byte, size)))
 			}
 		}
 		return nil
@@ -163,8 +163,8 @@ func TestSweepUnderOverlappingSnapshots(t *testing.T) {
 		require.Zero(t, s.GarbageBytes())
 
 		// What is left of the rewrite must not keep the census from completing.
-		require.NoError(t, s.writeDirectly(false, func(b *pebble.Batch) error {
-			return b.RangeKeyDelete(keys.Partition(keys.KindAborted, 1), keys.Partition(keys.KindAborted, 2), nil)
+		require.NoError(t, s.writeDirectly(false, func(b *kv.Batch) error {
+			return b.RangeKeyDelete(keys.Partition(keys.KindAborted, 1), keys.Partition(keys.KindAborted, 2))
 		}))
 		require.NoError(t, s.Flush())
 		sweepAfter(t, s, time.Minute)

@@ -46,9 +46,9 @@ func spillFiles(t testing.TB, fsys FS, dir string) (paths []string) {
 // appendKeys appends one record for each key in [from, to).
 func appendKeys(t testing.TB, p *Partition, from, to, perBatch int, value string) {
 	t.Helper()
-	var records []kv
+	var records []keyValue
 	for key := from; key < to; key++ {
-		if records = append(records, kv{key: fmt.Sprint("key-", key), value: value}); len(records) == perBatch || key == to-1 {
+		if records = append(records, keyValue{key: fmt.Sprint("key-", key), value: value}); len(records) == perBatch || key == to-1 {
 			appendTo(t, p, keyed(t, nobody, 10, records...))
 			records = records[:0]
 		}
@@ -199,9 +199,9 @@ func (x *txnRun) flipSpilledBit() {
 func (x *txnRun) checkCompactedTo() {
 	got, _, err := readCommitted(x.p, x.m.start, 1<<20)
 	x.ok(err)
-	want := slices.DeleteFunc(x.m.committed(), func(r kv) bool { return r.offset < x.m.start })
-	split := func(log []kv) (state map[string]kv, duplicates int, rest []kv) {
-		state = map[string]kv{}
+	want := slices.DeleteFunc(x.m.committed(), func(r keyValue) bool { return r.offset < x.m.start })
+	split := func(log []keyValue) (state map[string]keyValue, duplicates int, rest []keyValue) {
+		state = map[string]keyValue{}
 		for _, r := range log {
 			if r.offset >= x.p.CompactedTo() {
 				rest = append(rest, r)
@@ -210,7 +210,7 @@ func (x *txnRun) checkCompactedTo() {
 			}
 			state[r.key] = r
 		}
-		maps.DeleteFunc(state, func(_ string, r kv) bool { return r.value == "-" })
+		maps.DeleteFunc(state, func(_ string, r keyValue) bool { return r.value == "-" })
 		return state, duplicates, rest
 	}
 	gotState, duplicates, gotRest := split(got)

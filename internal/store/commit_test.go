@@ -11,7 +11,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
@@ -19,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 )
 
 // overlap is a store whose commit of the batch at offset 1 hangs in the value log's fsync.
@@ -183,7 +183,7 @@ func TestBuildSeesOverlappedCommit(t *testing.T) {
 	withOverlap(t, func(t *testing.T, o *overlap) {
 		batches := 0
 		o.start(func() error {
-			return o.s.commit(&task{wake: make(chan signal, 1), build: func(*pebble.Batch) error {
+			return o.s.commit(&task{wake: make(chan signal, 1), build: func(*kv.Batch) error {
 				batches = countKeys(t, o.s, keys.KindData)
 				return nil
 			}})

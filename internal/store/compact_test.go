@@ -17,13 +17,13 @@ import (
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
-// kv is a record in the compaction tests. Reads fill in the offset.
-type kv struct {
+// keyValue is a record in the compaction tests. Reads fill in the offset.
+type keyValue struct {
 	key, value string // value "-" is a tombstone, key "-" is null
 	offset     base.Offset
 }
 
-func (r kv) bytes() (key, value []byte) {
+func (r keyValue) bytes() (key, value []byte) {
 	if r.key != "-" {
 		key = []byte(r.key)
 	}
@@ -33,7 +33,7 @@ func (r kv) bytes() (key, value []byte) {
 	return key, value
 }
 
-func keyed(t testing.TB, o recordbatch.FinishOptions, ts int64, records ...kv) *Append {
+func keyed(t testing.TB, o recordbatch.FinishOptions, ts int64, records ...keyValue) *Append {
 	t.Helper()
 	return toAppend(t, batchtest.New(t, o, func(b *recordbatch.Builder) error {
 		for _, r := range records {
@@ -49,9 +49,9 @@ func keyed(t testing.TB, o recordbatch.FinishOptions, ts int64, records ...kv) *
 var nobody = recordbatch.FinishOptions{ProducerID: -1}
 
 // readAll returns all records from an offset on, skipping empty batches.
-func readAll(t testing.TB, p *Partition, from base.Offset) []kv {
+func readAll(t testing.TB, p *Partition, from base.Offset) []keyValue {
 	t.Helper()
-	var out []kv
+	var out []keyValue
 	var f Fetch
 	for from < p.HighWatermark() {
 		require.NoError(t, p.Read(&f, from, 64<<10))
@@ -71,7 +71,7 @@ func readAll(t testing.TB, p *Partition, from base.Offset) []kv {
 	return out
 }
 
-func decodeBatch(b []byte) (recordbatch.Header, []kv, error) {
+func decodeBatch(b []byte) (recordbatch.Header, []keyValue, error) {
 	h, err := recordbatch.Verify(b)
 	if err != nil {
 		return h, nil, err
@@ -80,10 +80,10 @@ func decodeBatch(b []byte) (recordbatch.Header, []kv, error) {
 	if err := it.Reset(b, nil); err != nil {
 		return h, nil, err
 	}
-	var out []kv
+	var out []keyValue
 	for it.Next() {
 		r := it.Record()
-		x := kv{key: string(r.Key), value: string(r.Value), offset: r.Offset}
+		x := keyValue{key: string(r.Key), value: string(r.Value), offset: r.Offset}
 		if r.Key == nil {
 			x.key = "-"
 		}
@@ -132,10 +132,10 @@ func TestCompactKeepsLastRecordPerKey(t *testing.T) {
 			s, p := openPartition(t, Options{})
 			o := nobody
 			o.Codec = codec
-			appendTo(t, p, keyed(t, o, 10, kv{"a", "1", 0}, kv{"b", "1", 0}))
-			appendTo(t, p, keyed(t, o, 20, kv{"a", "2", 0}))
-			appendTo(t, p, keyed(t, o, 30, kv{"-", "x", 0}, kv{"a", "3", 0}, kv{"c", "1", 0}))
-			appendTo(t, p, keyed(t, o, 40, kv{"d", "1", 0}))
+			appendTo(t, p, keyed(t, o, 10, keyValue{"a", "1", 0}, keyValue{"b", "1", 0}))
+			appendTo(t, p, keyed(t, o, 20, keyValue{"a", "2", 0}))
+			appendTo(t, p, keyed(t, o, 30, keyValue{"-", "x", 0}, keyValue{"a", "3", 0}, keyValue{"c", "1", 0}))
+			appendTo(t, p, keyed(t, o, 40, keyValue{"d", "1", 0}))
 			dirty, err := p.Cleanable(CompactOptions{})
 			require.NoError(t, err)
 			require.Equal(t, 1.0, dirty.Ratio)
@@ -146,7 +146,7 @@ func TestCompactKeepsLastRecordPerKey(t *testing.T) {
 			before := p.SizeBytes()
 
 			st := compact(t, p, CompactOptions{Now: 1000})
-			want := []kv{{"b", "1", 1}, {"a", "3", 4}, {"c", "1", 5}, {"d", "1", 6}}
+			want := []keyValue{{"b", "1", 1}, {"a", "3", 4}, {"c", "1", 5}, {"d", "1", 6}}
 			require.Equal(t, want, readAll(t, p, 0), "from memory")
 			require.Equal(t, base.Offset(7), st.CompactedTo)
 			require.Equal(t, int64(1), st.BatchesRemoved)
@@ -169,7 +169,7 @@ func TestCompactKeepsLastRecordPerKey(t *testing.T) {
 			require.Equal(t, int64(4), p.Records())
 			require.Equal(t, before-st.BytesRemoved, p.SizeBytes())
 			require.NoError(t, p.valid())
-			require.Equal(t, base.Offset(7), appendTo(t, p, keyed(t, o, 50, kv{"a", "4", 0})))
+			require.Equal(t, base.Offset(7), appendTo(t, p, keyed(t, o, 50, keyValue{"a", "4", 0})))
 			dirty, err = p.Cleanable(CompactOptions{})
 			require.NoError(t, err)
 			require.InDelta(t, 0.25, dirty.Ratio, 0.15)
@@ -180,12 +180,12 @@ func TestCompactKeepsLastRecordPerKey(t *testing.T) {
 
 func TestCompactTombstones(t *testing.T) {
 	s, p := openPartition(t, Options{})
-	appendTo(t, p, keyed(t, nobody, 10, kv{"a", "1", 0}, kv{"b", "1", 0}))
-	appendTo(t, p, keyed(t, nobody, 10, kv{"a", "-", 0}))
-	appendTo(t, p, keyed(t, nobody, 10, kv{"c", "1", 0}))
+	appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", "1", 0}, keyValue{"b", "1", 0}))
+	appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", "-", 0}))
+	appendTo(t, p, keyed(t, nobody, 10, keyValue{"c", "1", 0}))
 	o := CompactOptions{Now: 1000, DeleteRetention: time.Second}
 	compact(t, p, o)
-	want := []kv{{"b", "1", 1}, {"a", "-", 2}, {"c", "1", 3}}
+	want := []keyValue{{"b", "1", 1}, {"a", "-", 2}, {"c", "1", 3}}
 	require.Equal(t, want, readAll(t, p, 0))
 	// The horizon counts from the first compaction, not from the last.
 	o.Now = 1999
@@ -193,7 +193,7 @@ func TestCompactTombstones(t *testing.T) {
 	s, p = reopen(t, s, 1)
 	o.Now = 2000
 	require.Equal(t, int64(1), compact(t, p, o).Tombstones)
-	require.Equal(t, []kv{want[0], want[2]}, readAll(t, p, 0))
+	require.Equal(t, []keyValue{want[0], want[2]}, readAll(t, p, 0))
 	require.NoError(t, s.Close())
 }
 
@@ -201,17 +201,17 @@ func TestCompactTombstones(t *testing.T) {
 // that advances it, and that the log end offset is preserved.
 func TestCompactKeepsTheLastBatch(t *testing.T) {
 	s, p := openPartition(t, Options{})
-	appendTo(t, p, keyed(t, nobody, 10, kv{"a", "1", 0}))
-	appendTo(t, p, keyed(t, nobody, 10, kv{"a", "-", 0}))
+	appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", "1", 0}))
+	appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", "-", 0}))
 	compact(t, p, CompactOptions{Now: 1000})
 	compact(t, p, CompactOptions{Now: 1000})
 	require.Empty(t, readAll(t, p, 0))
 	require.Zero(t, p.Records())
 	s, p = reopen(t, s, 1)
 	require.Empty(t, readAll(t, p, 0))
-	require.Equal(t, base.Offset(2), appendTo(t, p, keyed(t, nobody, 10, kv{"b", "1", 0})))
+	require.Equal(t, base.Offset(2), appendTo(t, p, keyed(t, nobody, 10, keyValue{"b", "1", 0})))
 	require.Equal(t, int64(1), compact(t, p, CompactOptions{Now: 1000}).BatchesRemoved, "it is not the last any more")
-	require.Equal(t, []kv{{"b", "1", 2}}, readAll(t, p, 0))
+	require.Equal(t, []keyValue{{"b", "1", 2}}, readAll(t, p, 0))
 	require.NoError(t, p.TrimTo(3))
 	compact(t, p, CompactOptions{Now: 1000})
 	require.Zero(t, p.SizeBytes())
@@ -221,11 +221,11 @@ func TestCompactKeepsTheLastBatch(t *testing.T) {
 func TestCompactHonoursTheMinimumLag(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	for i := range 4 {
-		appendTo(t, p, keyed(t, nobody, int64(1000*(i+1)), kv{"a", fmt.Sprint(i), 0}))
+		appendTo(t, p, keyed(t, nobody, int64(1000*(i+1)), keyValue{"a", fmt.Sprint(i), 0}))
 	}
 	st := compact(t, p, CompactOptions{Now: 10_000, MinLag: 7 * time.Second})
 	require.Equal(t, base.Offset(3), st.CompactedTo, "3000 is 7 s old, 4000 is not")
-	require.Equal(t, []kv{{"a", "2", 2}, {"a", "3", 3}}, readAll(t, p, 0))
+	require.Equal(t, []keyValue{{"a", "2", 2}, {"a", "3", 3}}, readAll(t, p, 0))
 	require.NoError(t, s.Close())
 }
 
@@ -236,7 +236,7 @@ func TestCompactKeepsTheIdempotenceState(t *testing.T) {
 		t.Run(fmt.Sprintf("trim=%v", trim), func(t *testing.T) {
 			s, p := openPartition(t, Options{})
 			of := func(seq int32) *Append {
-				a := keyed(t, recordbatch.FinishOptions{ProducerID: 9, BaseSequence: seq}, 10, kv{"a", "1", 0}, kv{"b", "2", 0})
+				a := keyed(t, recordbatch.FinishOptions{ProducerID: 9, BaseSequence: seq}, 10, keyValue{"a", "1", 0}, keyValue{"b", "2", 0})
 				a.Partition = p
 				require.NoError(t, s.Append([]*Append{a}, AppendHooks{}))
 				return a
@@ -244,7 +244,7 @@ func TestCompactKeepsTheIdempotenceState(t *testing.T) {
 			for i := range int32(7) {
 				require.NoError(t, of(i*2).Err)
 			}
-			appendTo(t, p, keyed(t, nobody, 10, kv{"a", "1", 0}, kv{"b", "2", 0}))
+			appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", "1", 0}, keyValue{"b", "2", 0}))
 			if trim {
 				require.NoError(t, p.TrimTo(16))
 			} else {
@@ -271,13 +271,13 @@ func TestCompactKeepsTheIdempotenceState(t *testing.T) {
 // large one, which does not.
 func TestCompactInBoundedMemory(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	var logs [2][]kv
+	var logs [2][]keyValue
 	var stats [2]CompactStats
-	var appends [][]kv
+	var appends [][]keyValue
 	for range 400 {
-		var b []kv
+		var b []keyValue
 		for range 1 + r.IntN(5) {
-			b = append(b, kv{key: fmt.Sprint(r.IntN(600)), value: fmt.Sprint(r.Int())})
+			b = append(b, keyValue{key: fmt.Sprint(r.IntN(600)), value: fmt.Sprint(r.Int())})
 		}
 		appends = append(appends, b)
 	}
@@ -299,9 +299,9 @@ func TestCompactInBoundedMemory(t *testing.T) {
 
 func TestCompactBatchLargerThanKeyMap(t *testing.T) {
 	s, p := openPartition(t, Options{})
-	var b []kv
+	var b []keyValue
 	for i := range 500 {
-		b = append(b, kv{key: fmt.Sprint(i), value: "x"})
+		b = append(b, keyValue{key: fmt.Sprint(i), value: "x"})
 	}
 	appendTo(t, p, keyed(t, nobody, 10, b...))
 	appendTo(t, p, keyed(t, nobody, 10, b...))
@@ -313,7 +313,7 @@ func TestCompactBatchLargerThanKeyMap(t *testing.T) {
 func TestCompactCanBeCancelledAndIsPaced(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	for i := range 100 {
-		appendTo(t, p, keyed(t, nobody, 10, kv{"a", fmt.Sprint(i), 0}))
+		appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", fmt.Sprint(i), 0}))
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -327,7 +327,7 @@ func TestCompactCanBeCancelledAndIsPaced(t *testing.T) {
 	require.ErrorIs(t, err, context.DeadlineExceeded, "at a byte a second it takes hours")
 	require.NoError(t, p.valid())
 	compact(t, p, CompactOptions{Now: 1000})
-	require.Equal(t, []kv{{"a", "99", 99}}, readAll(t, p, 0))
+	require.Equal(t, []keyValue{{"a", "99", 99}}, readAll(t, p, 0))
 	require.NoError(t, s.Close())
 	_, err = p.Compact(t.Context(), CompactOptions{})
 	require.ErrorIs(t, err, ErrClosed)
@@ -338,14 +338,14 @@ func TestCompactCanBeCancelledAndIsPaced(t *testing.T) {
 func TestCompactWithConcurrentOperations(t *testing.T) {
 	s, p := openPartition(t, Options{TailCacheBytes: 32 << 10})
 	const writers, perWriter = 4, 300
-	last := make([]map[string]kv, writers)
+	last := make([]map[string]keyValue, writers)
 	var work, wg sync.WaitGroup
 	for w := range writers {
-		last[w] = map[string]kv{}
+		last[w] = map[string]keyValue{}
 		work.Go(func() {
 			r := rand.New(rand.NewPCG(uint64(w), 7))
 			for i := range perWriter {
-				b := []kv{{key: fmt.Sprint(w, r.IntN(20)), value: fmt.Sprint(i)}, {key: fmt.Sprint(w, r.IntN(20)), value: fmt.Sprint(i)}}
+				b := []keyValue{{key: fmt.Sprint(w, r.IntN(20)), value: fmt.Sprint(i)}, {key: fmt.Sprint(w, r.IntN(20)), value: fmt.Sprint(i)}}
 				at := appendTo(t, p, keyed(t, nobody, 10, b...))
 				for j, x := range b {
 					x.offset = at + base.Offset(j)
@@ -388,13 +388,13 @@ func TestCompactWithConcurrentOperations(t *testing.T) {
 	close(done)
 	wg.Wait()
 	compact(t, p, CompactOptions{Now: 1000})
-	want := map[string]kv{}
+	want := map[string]keyValue{}
 	for _, m := range last {
 		for k, x := range m {
 			want[k] = x
 		}
 	}
-	got := map[string]kv{}
+	got := map[string]keyValue{}
 	for _, x := range readAll(t, p, 0) {
 		got[x.key] = x
 	}

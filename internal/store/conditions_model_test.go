@@ -142,7 +142,7 @@ func (x *txnRun) commitAfterReads() {
 	}
 	other, err := x.s.Partition(2)
 	x.ok(err)
-	a := keyed(x.t, nobody, 1, kv{key: "decided", value: "v"})
+	a := keyed(x.t, nobody, 1, keyValue{key: "decided", value: "v"})
 	a.Partition = other
 	var want bool
 	if x.rows && x.r.IntN(3) > 0 {

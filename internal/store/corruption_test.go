@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -297,7 +298,7 @@ func TestCorruptRecords(t *testing.T) {
 	bad := appendTo(t, p, sealed(t, -1, -1, -1, 20, "b"))
 	appendTo(t, p, sealed(t, -1, -1, -1, 30, "c"))
 	put := func(key, value []byte) {
-		require.NoError(t, s.db.Set(key, value, nil))
+		require.NoError(t, kv.PebbleDB(s.db).Set(key, value, nil))
 	}
 	data, index := keys.Entry(keys.KindData, 1, bad), keys.Entry(keys.KindIndex, 1, bad)
 	good, ok, err := s.get(data)
@@ -347,13 +348,13 @@ func TestCorruptRecords(t *testing.T) {
 	_, err = s.Partition(1)
 	corrupt(err)
 	for _, kind := range []byte{keys.KindState, keys.KindProducers} {
-		require.NoError(t, s.db.Set(keys.Partition(kind, 9), []byte("nonsense"), nil))
+		require.NoError(t, kv.PebbleDB(s.db).Set(keys.Partition(kind, 9), []byte("nonsense"), nil))
 		_, err = s.Partition(9)
 		require.ErrorIs(t, err, ErrCorrupt)
 		require.ErrorContains(t, err, "cannot be decoded")
-		require.NoError(t, s.db.Delete(keys.Partition(kind, 9), nil))
+		require.NoError(t, kv.PebbleDB(s.db).Delete(keys.Partition(kind, 9), nil))
 	}
-	require.NoError(t, s.db.Set(keys.Meta(formatKey), []byte{formatNewest + 1}, nil))
+	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Meta(formatKey), []byte{formatNewest + 1}, nil))
 	require.NoError(t, s.Close())
 	_, err = Open(s.opts)
 	require.ErrorIs(t, err, ErrNewerFormat)

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
@@ -71,7 +72,7 @@ func (s *Store) FillHole(h Hole) error {
 			return true
 		})
 		if err == nil {
-			err = p.change(func(b *pebble.Batch, st *layout.PartitionState) (err error) {
+			err = p.change(func(b *kv.Batch, st *layout.PartitionState) (err error) {
 				for at, e := range entries {
 					err = errors.Join(err, p.fill(b, st, at, e, h.rows))
 				}
@@ -82,7 +83,7 @@ func (s *Store) FillHole(h Hole) error {
 	return err
 }
 
-func (p *Partition) fill(b *pebble.Batch, st *layout.PartitionState, at base.Offset, e layout.IndexEntry, rows []holeRow) (err error) {
+func (p *Partition) fill(b *kv.Batch, st *layout.PartitionState, at base.Offset, e layout.IndexEntry, rows []holeRow) (err error) {
 	var batch []byte
 	records := int32(1)
 	if e.Txn.IsMarker() && e.Records > 0 {
@@ -96,7 +97,7 @@ func (p *Partition) fill(b *pebble.Batch, st *layout.PartitionState, at base.Off
 	st.RecordRewrite(int64(e.Size)-int64(len(batch)), int64(e.Records-records))
 	e.Size, e.Records = int32(len(batch)), records
 	position := cmp.Or(base.Offset(e.Position), at)
-	return errors.Join(b.Set(keys.Entry(keys.KindData, p.id, position), batch, nil), p.setIndex(b, at, &e))
+	return errors.Join(b.Set(keys.Entry(keys.KindData, p.id, position), batch), p.setIndex(b, at, &e))
 }
 
 // batchOfRows returns the batch for an index entry, with the records of those rows that lie within its offsets.

@@ -10,7 +10,7 @@ import (
 
 // Compaction keeps the log's last batch, which need not be its last committed one.
 func TestLastRecordCoversCompactedTombstone(t *testing.T) {
-	for name, records := range map[string][]kv{
+	for name, records := range map[string][]keyValue{
 		"older row remains": {{key: "a", value: "1"}, {key: "b", value: "1"}, {key: "b", value: "-"}},
 		"no row remains":    {{key: "b", value: "1"}, {key: "b", value: "2"}, {key: "b", value: "-"}},
 	} {
@@ -43,7 +43,7 @@ func TestHashCoversTrackedLastRecord(t *testing.T) {
 		r := newReplica(t, s, 16)
 		r.create(7)
 		r.mustAppend(7, "plain")
-		x := inTransaction(t, r.partition(7), 1, 0, 0, kv{key: "a", value: "open"})
+		x := inTransaction(t, r.partition(7), 1, 0, 0, keyValue{key: "a", value: "open"})
 		i := r.save(7, x)
 		r.apply(func(a *Apply) {
 			c := r.command(7, i, x)

@@ -149,8 +149,8 @@ func (x *metamorphic) partition() (base.PartitionID, *Partition, *modelPartition
 	return id, p, x.m.partitions[id]
 }
 
-func (x *metamorphic) records() []kv {
-	out := make([]kv, 1+x.r.IntN(4))
+func (x *metamorphic) records() []keyValue {
+	out := make([]keyValue, 1+x.r.IntN(4))
 	for i := range out {
 		out[i].key = fmt.Sprint("k", x.r.IntN(12))
 		if x.r.IntN(8) == 0 {

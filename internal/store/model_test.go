@@ -15,9 +15,9 @@ import (
 
 type modelBatch struct {
 	base, last base.Offset
-	records    []kv  // with their offsets; fewer after a compaction
-	ts         int64 // timestamp of all its original records
-	horizon    int64 // delete horizon of its tombstones; 0 for none
+	records    []keyValue // with their offsets; fewer after a compaction
+	ts         int64      // timestamp of all its original records
+	horizon    int64      // delete horizon of its tombstones; 0 for none
 }
 
 type modelProducer struct {
@@ -45,7 +45,7 @@ func newModelPartition() *modelPartition {
 
 // modelAppend is a batch to append to the model.
 type modelAppend struct {
-	records []kv
+	records []keyValue
 	ts      int64
 	id      int64 // -1: not idempotent
 	epoch   int16
@@ -110,7 +110,7 @@ func (m *modelPartition) trim(to base.Offset) {
 
 // readable reports whether a batch has records that are not below the log start.
 func (m *modelPartition) readable(b *modelBatch) bool {
-	return slices.ContainsFunc(b.records, func(r kv) bool { return r.offset >= m.start })
+	return slices.ContainsFunc(b.records, func(r keyValue) bool { return r.offset >= m.start })
 }
 
 // offsetForTime models OffsetForTime: the first batch with a record at or after ms.
@@ -163,7 +163,7 @@ func (m *modelPartition) compact(o CompactOptions) {
 			kept = append(kept, b)
 			continue
 		}
-		var records []kv
+		var records []keyValue
 		tombstone := false
 		for _, r := range b.records {
 			gone := b.horizon > 0 && b.horizon <= o.Now

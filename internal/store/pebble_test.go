@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 )
 
 // The tests in this file check the assumptions in docs/internals/dependencies.md.
@@ -23,7 +24,7 @@ func TestPebbleMarksMissingStatistics(t *testing.T) {
 			defer func() { require.NoError(t, db.Close()) }()
 			require.NoError(t, errors.Join(write(db), db.Flush()))
 			synctest.Wait()
-			runs, err := (&Store{db: database{db}}).tableRuns()
+			runs, err := (&Store{db: kv.DBOf(db)}).tableRuns()
 			require.NoError(t, err)
 			return runs[keys.KindRows][0].unknown
 		}

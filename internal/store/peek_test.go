@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 )
 
 // TestPeekMatchesOpenPartition peeks at partitions in various states before and after they are
@@ -90,7 +91,7 @@ func TestPeekReportsCorruptPartition(t *testing.T) {
 		require.NoError(t, err)
 		appendTo(t, p, sealed(t, -1, -1, -1, 5, "x"))
 	}
-	require.NoError(t, s.db.Set(keys.Entry(keys.KindIndex, 2, 0), []byte("no entry"), nil))
+	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Entry(keys.KindIndex, 2, 0), []byte("no entry"), nil))
 	var bad []int
 	require.NoError(t, s.Peek([]base.PartitionID{1, 2, 3}, func(i int, k Peek, err error) {
 		if err != nil {

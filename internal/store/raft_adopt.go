@@ -72,15 +72,15 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		// unnecessary, so no producer that may still retry a batch is expired.
 		p.app.Shard, p.app.AppendedAt = a.Shard, now
 		err := errors.Join(
-			tx.b.Set(keys.Partition(keys.KindState, id), p.app.Encode(), nil),
+			tx.b.Set(keys.Partition(keys.KindState, id), p.app.Encode()),
 			p.snapshotProducers(tx.b),
-			tx.b.Set(keys.Member(a.Shard, id), []byte{layout.MemberVersion}, nil),
+			tx.b.Set(keys.Member(a.Shard, id), []byte{layout.MemberVersion}),
 		)
 		if x.Table && unused {
-			err = errors.Join(err, tx.b.Set(keys.Partition(keys.KindRows, id), new(layout.RowsState).Encode(), nil))
+			err = errors.Join(err, tx.b.Set(keys.Partition(keys.KindRows, id), new(layout.RowsState).Encode()))
 		}
 		if !x.Table && p.rows.Load() != nil { // a former table that has not been opened since
-			err = errors.Join(err, tx.b.DeleteRange(keys.Partition(keys.KindRows, id), keys.PartitionEnd(keys.KindRows, id), nil))
+			err = errors.Join(err, tx.b.DeleteRange(keys.Partition(keys.KindRows, id), keys.PartitionEnd(keys.KindRows, id)))
 		}
 		if err != nil {
 			return err
@@ -105,13 +105,13 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		}
 	})
 	return errors.Join(
-		tx.b.Set(keys.Shard(keys.KindShard, a.Shard), rec.Encode(), nil),
+		tx.b.Set(keys.Shard(keys.KindShard, a.Shard), rec.Encode()),
 		// Assume transactions: only a full index scan could rule them out.
-		tx.b.Set(keys.ShardSetting(a.Shard, transactionsSetting), nil, nil),
-		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftBootstrap), r.Bootstrap, nil),
-		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftState), r.State, nil),
-		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftSnapshot), layout.EncodeRaftSnapshot(index, r.Snapshot), nil),
-		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftStart), layout.EncodeRaftStart(index+1, index), nil),
+		tx.b.Set(keys.ShardSetting(a.Shard, transactionsSetting), nil),
+		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftBootstrap), r.Bootstrap),
+		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftState), r.State),
+		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftSnapshot), layout.EncodeRaftSnapshot(index, r.Snapshot)),
+		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftStart), layout.EncodeRaftStart(index+1, index)),
 		setMeta(tx.b, formatKey, []byte{byte(format)}),
 	)
 }
@@ -125,9 +125,9 @@ func (tx *Tx) adoptShares(shard base.ShardID, p *Partition) error {
 	from, to := queue.HoldKeys()
 	for _, g := range groups {
 		x := p.Share(g.Name)
-		err = errors.Join(err, tx.b.DeleteRange(x.key(from), x.key(to), nil))
+		err = errors.Join(err, tx.b.DeleteRange(x.key(from), x.key(to)))
 	}
-	return errors.Join(err, tx.b.Set(keys.ShardSetting(shard, sharesSetting), nil, nil))
+	return errors.Join(err, tx.b.Set(keys.ShardSetting(shard, sharesSetting), nil))
 }
 
 // ForcedReplica holds the Raft records that Tx.ForceReplica writes for a forced reconfiguration.
@@ -146,7 +146,7 @@ type ForcedReplica struct {
 func (tx *Tx) ForceReplica(f ForcedReplica) error {
 	errs := []error{tx.s.newSegments(f.Shard, f.Replica).remove()} // they may be from entries that are lost
 	set := func(what byte, v []byte) {
-		errs = append(errs, tx.b.Set(keys.RaftMeta(f.Shard, f.Replica, what), v, nil))
+		errs = append(errs, tx.b.Set(keys.RaftMeta(f.Shard, f.Replica, what), v))
 	}
 	if f.Bootstrap != nil {
 		set(keys.RaftBootstrap, f.Bootstrap)
@@ -162,7 +162,7 @@ func (tx *Tx) ForceReplica(f ForcedReplica) error {
 	}
 	for _, e := range f.Entries {
 		out := layout.RaftEntry{Head: e.Head}
-		errs = append(errs, tx.b.Set(keys.RaftEntry(f.Shard, f.Replica, e.Index), out.AppendTo(nil), nil))
+		errs = append(errs, tx.b.Set(keys.RaftEntry(f.Shard, f.Replica, e.Index), out.AppendTo(nil)))
 	}
 	return errors.Join(errs...)
 }

@@ -43,19 +43,19 @@ func unreplicated(t testing.TB, fs FS) {
 	for i := range int32(8) {
 		large := strings.Repeat("x", 150_000*int(i%2))
 		appendTo(t, plain, sealed(t, 5, 0, 2*i, 10, fmt.Sprint("plain", i), large))
-		appendTo(t, part(adoptedCompacted), keyed(t, nobody, 10, kv{fmt.Sprint("k", i%3), fmt.Sprint("v", i), 0}))
+		appendTo(t, part(adoptedCompacted), keyed(t, nobody, 10, keyValue{fmt.Sprint("k", i%3), fmt.Sprint("v", i), 0}))
 	}
 	_, err = plain.Trim(3)
 	require.NoError(t, err)
 	x := part(adoptedTransacts)
-	appendTo(t, x, inTransaction(t, x, 1, 0, 0, kv{"a", "aborted", 0}))
-	appendTo(t, x, inTransaction(t, x, 2, 0, 0, kv{"b", "committed", 0}))
+	appendTo(t, x, inTransaction(t, x, 1, 0, 0, keyValue{"a", "aborted", 0}))
+	appendTo(t, x, inTransaction(t, x, 2, 0, 0, keyValue{"b", "committed", 0}))
 	appendTo(t, x, marker(t, x, 1, 0, aborts))
 	appendTo(t, x, marker(t, x, 2, 0, commits))
-	appendTo(t, x, inTransaction(t, x, 3, 0, 0, kv{"c", "open", 0}))
+	appendTo(t, x, inTransaction(t, x, 3, 0, 0, keyValue{"c", "open", 0}))
 	for _, p := range []*Partition{rows, part(adoptedTable)} {
 		require.NoError(t, p.KeepRows(true))
-		appendTo(t, p, keyed(t, nobody, 10, kv{"k", "row", 0}, kv{"l", "row", 0}))
+		appendTo(t, p, keyed(t, nobody, 10, keyValue{"k", "row", 0}, keyValue{"l", "row", 0}))
 	}
 	require.NoError(t, s.Close())
 }
@@ -155,7 +155,7 @@ func TestAdoptShard(t *testing.T) {
 	// A table keeps maintaining its rows, and a former table has none.
 	_, _, err = r.partition(adoptedRows).Row([]byte("k"))
 	require.ErrorIs(t, err, ErrNoRows)
-	_, _, err = r.append(adoptedTable, keyed(t, nobody, 10, kv{"k", "newer", 0}))
+	_, _, err = r.append(adoptedTable, keyed(t, nobody, 10, keyValue{"k", "newer", 0}))
 	require.NoError(t, err)
 	for key, want := range map[string]string{"k": "newer", "l": "row"} {
 		row, ok, err := r.partition(adoptedTable).Row([]byte(key))
@@ -180,7 +180,7 @@ func TestAdoptShard(t *testing.T) {
 	p := r.partition(adoptedCompacted)
 	require.NoError(t, s.RemoveLogTo(16, 1, r.last))
 	require.Positive(t, compact(t, p, CompactOptions{}).RecordsRemoved)
-	require.Equal(t, []kv{{"k0", "v6", 6}, {"k1", "v7", 7}, {"k2", "v5", 5}}, sortedKeys(readAll(t, p, 0)))
+	require.Equal(t, []keyValue{{"k0", "v6", 6}, {"k1", "v7", 7}, {"k2", "v5", 5}}, sortedKeys(readAll(t, p, 0)))
 	r.trim(adoptedPlain, 17)
 	r.trim(adoptedCompacted, 1)
 	r.trim(adoptedTransacts, 1)
@@ -201,7 +201,7 @@ func TestAdoptShard(t *testing.T) {
 }
 
 // sortedKeys returns the keyed records in key order.
-func sortedKeys(all []kv) (out []kv) {
+func sortedKeys(all []keyValue) (out []keyValue) {
 	for _, key := range []string{"k0", "k1", "k2"} {
 		for _, r := range all {
 			if r.key == key {

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -30,7 +31,7 @@ func TestRegressedAppliedIndexIsRejected(t *testing.T) {
 	r.mustAppend(7, "b")
 	require.NoError(t, s.RemoveLogTo(16, 1, 2))
 	old := layout.ShardRecord{Applied: 1}
-	require.NoError(t, s.db.Set(keys.Shard(keys.KindShard, 16), old.Encode(), nil))
+	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Shard(keys.KindShard, 16), old.Encode(), nil))
 	require.NoError(t, s.Close())
 	s = openMem(t, fs)
 	_, err := s.AppliedIndex(16)

@@ -68,8 +68,8 @@ func (a *Apply) CreatePartition(id base.PartitionID) error {
 	a.s.mu.Unlock()
 	a.touch(p).created = true
 	err = errors.Join(
-		a.b.Set(keys.Partition(keys.KindState, id), p.app.Encode(), nil),
-		a.b.Set(keys.Member(a.sh.id, id), []byte{layout.MemberVersion}, nil),
+		a.b.Set(keys.Partition(keys.KindState, id), p.app.Encode()),
+		a.b.Set(keys.Member(a.sh.id, id), []byte{layout.MemberVersion}),
 	)
 	if err != nil {
 		return a.broken(err)
@@ -239,7 +239,7 @@ func (a *Apply) reject(p *Partition, producer, now int64, err error) error {
 // replica that expired the producer earlier stores the same time.
 func (a *Apply) storeAppendTime(p *Partition, now int64) error {
 	p.app.AppendedAt = now
-	if err := a.b.Set(keys.Partition(keys.KindState, p.id), p.app.Encode(), nil); err != nil {
+	if err := a.b.Set(keys.Partition(keys.KindState, p.id), p.app.Encode()); err != nil {
 		return a.broken(err)
 	}
 	return nil
@@ -305,7 +305,7 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 		}
 	}
 	if p.abortedTo.Load() > 0 {
-		if err := a.b.DeleteRange(keys.Entry(keys.KindAborted, p.id, 0), keys.Entry(keys.KindAborted, p.id, x.cut), nil); err != nil {
+		if err := a.b.DeleteRange(keys.Entry(keys.KindAborted, p.id, 0), keys.Entry(keys.KindAborted, p.id, x.cut)); err != nil {
 			return err
 		}
 	}
@@ -324,7 +324,7 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 		}
 	}
 	return errors.Join(
-		a.b.DeleteRange(keys.Entry(keys.KindIndex, p.id, 0), keys.Entry(keys.KindIndex, p.id, x.cut), nil),
+		a.b.DeleteRange(keys.Entry(keys.KindIndex, p.id, 0), keys.Entry(keys.KindIndex, p.id, x.cut)),
 		a.removeData(p.id, x.position, x.firstLogged, int64(x.logged)),
 		// A restart rebuilds the producer state from the last snapshot and the index entries after it. Without a new
 		// snapshot, this replica would forget producers that the others remember.
@@ -351,7 +351,7 @@ func (a *Apply) DropPartition(id base.PartitionID, position base.RaftIndex) erro
 		t.garbage = uint64(max(0, size))
 	}
 	err = errors.Join(a.removeData(id, position, first, size), a.s.removeKeys(a.b, id, false), a.removeRows(t, true), a.removeShares(id))
-	if err = errors.Join(err, a.b.Delete(keys.Member(a.sh.id, id), nil)); err != nil {
+	if err = errors.Join(err, a.b.Delete(keys.Member(a.sh.id, id))); err != nil {
 		return a.broken(err)
 	}
 	return nil
@@ -361,9 +361,9 @@ func (a *Apply) DropPartition(id base.PartitionID, position base.RaftIndex) erro
 // of the data that it still refers to, late bytes in total, is deferred.
 func (a *Apply) removeData(id base.PartitionID, upTo, first base.RaftIndex, late int64) error {
 	if upTo == 0 { // no data, or only the first batch of an adopted partition
-		return a.b.Delete(keys.Position(id, 0), nil)
+		return a.b.Delete(keys.Position(id, 0))
 	}
-	err := a.b.DeleteRange(keys.Position(id, 0), keys.Position(id, min(upTo+1, first)), nil)
+	err := a.b.DeleteRange(keys.Position(id, 0), keys.Position(id, min(upTo+1, first)))
 	if upTo >= first {
 		err = errors.Join(err, deferRemoval(a.b, a.sh.id, upTo, id, keys.DeferredAll, late))
 	}
@@ -373,7 +373,7 @@ func (a *Apply) removeData(id base.PartitionID, upTo, first base.RaftIndex, late
 // Set writes a shard setting. Settings are included in the shard's Raft snapshots.
 func (a *Apply) Set(name string, value []byte) error {
 	if a.err == nil {
-		a.err = a.b.Set(keys.ShardSetting(a.sh.id, name), value, nil)
+		a.err = a.b.Set(keys.ShardSetting(a.sh.id, name), value)
 	}
 	return a.err
 }
@@ -381,7 +381,7 @@ func (a *Apply) Set(name string, value []byte) error {
 // Delete removes a shard setting.
 func (a *Apply) Delete(name string) error {
 	if a.err == nil {
-		a.err = a.b.Delete(keys.ShardSetting(a.sh.id, name), nil)
+		a.err = a.b.Delete(keys.ShardSetting(a.sh.id, name))
 	}
 	return a.err
 }

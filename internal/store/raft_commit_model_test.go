@@ -61,7 +61,7 @@ func (x *raftTxnRun) newCommit() *commitCommand {
 		q := txnRequest{kind: layout.TxnData, producer: recordbatch.NoProducerID, epoch: -1, seq: -1}
 		for range 1 + x.r.IntN(3) {
 			x.values++
-			q.records = append(q.records, kv{key: fmt.Sprint("k", x.r.IntN(10)), value: fmt.Sprintf("v%0*d", 1+x.r.IntN(300), x.values)})
+			q.records = append(q.records, keyValue{key: fmt.Sprint("k", x.r.IntN(10)), value: fmt.Sprintf("v%0*d", 1+x.r.IntN(300), x.values)})
 		}
 		x.expect(m, &q)
 		if x.tables {

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 )
 
 // newCommit returns a commit with a batch of one value for each partition.
@@ -103,7 +104,7 @@ func TestCorruptBatchOfACommitNamesItsPartition(t *testing.T) {
 	r.saveCommit(c)
 	flipped := bytes.Clone(c.Parts[1].Batch)
 	flipped[len(flipped)-2] ^= 1
-	require.NoError(t, s.db.Set(keys.Position(8, r.last), flipped, pebble.Sync))
+	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Position(8, r.last), flipped, pebble.Sync))
 	err := s.LogEntries(16, 1, r.last, r.last+1, math.MaxUint64, func(LogEntry) (bool, error) { return true, nil })
 	require.ErrorIs(t, err, ErrCorrupt)
 	require.ErrorContains(t, err, "partition 8")

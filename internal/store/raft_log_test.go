@@ -10,7 +10,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
@@ -18,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
@@ -73,7 +73,7 @@ func setApplied(t testing.TB, s *Store, id base.ShardID, to base.RaftIndex) {
 	sh, err := s.shard(id)
 	require.NoError(t, err)
 	rec := layout.ShardRecord{Applied: to}
-	require.NoError(t, s.writeDirectly(false, func(b *pebble.Batch) error { return b.Set(keys.Shard(keys.KindShard, id), rec.Encode(), nil) }))
+	require.NoError(t, s.writeDirectly(false, func(b *kv.Batch) error { return b.Set(keys.Shard(keys.KindShard, id), rec.Encode()) }))
 	sh.applied.Store(uint64(to))
 }
 
@@ -372,19 +372,19 @@ func TestLogEntriesDetectsCorruptPayload(t *testing.T) {
 	good, _, err := s.get(keys.Position(7, 2))
 	require.NoError(t, err)
 	for _, bad := range [][]byte{append([]byte("x"), good[1:]...), good[1:], append(good[:len(good):len(good)], 0), {}} {
-		require.NoError(t, s.db.Set(keys.Position(7, 2), bad, nil))
+		require.NoError(t, kv.PebbleDB(s.db).Set(keys.Position(7, 2), bad, nil))
 		var out *CorruptLogError
 		require.ErrorAs(t, read(), &out)
 		require.Equal(t, base.RaftIndex(2), out.Index)
 		require.ErrorIs(t, out, ErrCorrupt)
 	}
-	require.NoError(t, s.db.Delete(keys.Position(7, 2), nil))
+	require.NoError(t, kv.PebbleDB(s.db).Delete(keys.Position(7, 2), nil))
 	require.ErrorIs(t, read(), ErrCorrupt)
-	require.NoError(t, s.db.Set(keys.Position(7, 2), good, nil))
+	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Position(7, 2), good, nil))
 	require.NoError(t, read())
-	require.NoError(t, s.db.Delete(keys.RaftEntry(16, 1, 2), nil))
+	require.NoError(t, kv.PebbleDB(s.db).Delete(keys.RaftEntry(16, 1, 2), nil))
 	require.ErrorIs(t, read(), ErrCorrupt)
-	require.NoError(t, s.db.Set(keys.RaftEntry(16, 1, 2), []byte{9}, nil))
+	require.NoError(t, kv.PebbleDB(s.db).Set(keys.RaftEntry(16, 1, 2), []byte{9}, nil))
 	require.ErrorIs(t, read(), ErrCorrupt)
 }
 

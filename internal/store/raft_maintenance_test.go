@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -102,7 +103,7 @@ func testRaftConcurrentOperations(t *testing.T, apart int) {
 		appliers.Go(func() {
 			for n := range batches {
 				value := fmt.Sprint("v", n)
-				x := keyed(t, nobody, r.now, kv{key: fmt.Sprint("k", n%7), value: value + strings.Repeat("x", n*5)})
+				x := keyed(t, nobody, r.now, keyValue{key: fmt.Sprint("k", n%7), value: value + strings.Repeat("x", n*5)})
 				to := p
 				if n%3 == 0 {
 					to = q
@@ -244,7 +245,7 @@ func TestRemovedReplicaLogDefersNoRemoval(t *testing.T) {
 	r := newReplica(t, s, 16)
 	r.create(7)
 	for range 3 {
-		_, _, err := r.append(7, keyed(t, nobody, r.now, kv{key: "k", value: "v"}))
+		_, _, err := r.append(7, keyed(t, nobody, r.now, keyValue{key: "k", value: "v"}))
 		require.NoError(t, err)
 	}
 	require.NoError(t, s.RemoveLogTo(16, 1, r.last))
@@ -271,22 +272,30 @@ func TestReadOfCorruptReplicatedBatch(t *testing.T) {
 	index, _, err := s.get(keys.Entry(keys.KindIndex, 7, 4))
 	require.NoError(t, err)
 	restore := func() {
-		require.NoError(t, s.db.Set(keys.Position(7, 4), data, nil))
-		require.NoError(t, s.db.Set(keys.Entry(keys.KindIndex, 7, 4), index, nil))
+		require.NoError(t, kv.PebbleDB(s.db).Set(keys.Position(7, 4), data, nil))
+		require.NoError(t, kv.PebbleDB(s.db).Set(keys.Entry(keys.KindIndex, 7, 4), index, nil))
 		require.NoError(t, p.valid())
 	}
 	other, _, err := s.get(keys.Position(7, 3))
 	require.NoError(t, err)
 	for name, damage := range map[string]func() error{
-		"flipped": func() error { return s.db.Set(keys.Position(7, 4), append([]byte("x"), data[:len(data)-1]...), nil) },
-		"payload": func() error { b := bytes.Clone(data); b[len(b)-1] ^= 1; return s.db.Set(keys.Position(7, 4), b, nil) },
-		"cut":     func() error { return s.db.Set(keys.Position(7, 4), data[:len(data)-1], nil) },
-		"missing": func() error { return s.db.Delete(keys.Position(7, 4), nil) },
-		"index":   func() error { return s.db.Set(keys.Entry(keys.KindIndex, 7, 4), []byte{1}, nil) },
-		"position": func() error {
-			return s.db.Set(keys.Entry(keys.KindIndex, 7, 4), (&layout.IndexEntry{ProducerID: -1}).AppendTo(nil), nil)
+		"flipped": func() error {
+			return kv.PebbleDB(s.db).Set(keys.Position(7, 4), append([]byte("x"), data[:len(data)-1]...), nil)
 		},
-		"longer": func() error { return s.db.Set(keys.Position(7, 4), append(bytes.Clone(other), other...), nil) },
+		"payload": func() error {
+			b := bytes.Clone(data)
+			b[len(b)-1] ^= 1
+			return kv.PebbleDB(s.db).Set(keys.Position(7, 4), b, nil)
+		},
+		"cut":     func() error { return kv.PebbleDB(s.db).Set(keys.Position(7, 4), data[:len(data)-1], nil) },
+		"missing": func() error { return kv.PebbleDB(s.db).Delete(keys.Position(7, 4), nil) },
+		"index":   func() error { return kv.PebbleDB(s.db).Set(keys.Entry(keys.KindIndex, 7, 4), []byte{1}, nil) },
+		"position": func() error {
+			return kv.PebbleDB(s.db).Set(keys.Entry(keys.KindIndex, 7, 4), (&layout.IndexEntry{ProducerID: -1}).AppendTo(nil), nil)
+		},
+		"longer": func() error {
+			return kv.PebbleDB(s.db).Set(keys.Position(7, 4), append(bytes.Clone(other), other...), nil)
+		},
 	} {
 		require.NoError(t, damage(), name)
 		var f Fetch

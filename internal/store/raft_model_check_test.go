@@ -146,8 +146,8 @@ func (m *modelPartition) checkLatest(p *Partition) error {
 	if p.HighWatermark() != m.next || p.LogStart() != m.start || p.MaxTimestamp() > m.maxTime() {
 		return fmt.Errorf("has [%d, %d), time %d; want [%d, %d), %d", p.LogStart(), p.HighWatermark(), p.MaxTimestamp(), m.start, m.next, m.maxTime())
 	}
-	want, got := map[string]kv{}, map[string]kv{}
-	note := func(to map[string]kv, r kv) {
+	want, got := map[string]keyValue{}, map[string]keyValue{}
+	note := func(to map[string]keyValue, r keyValue) {
 		switch {
 		case r.key == "-" || r.offset < m.start:
 		case r.value == "-":

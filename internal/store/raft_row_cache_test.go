@@ -22,11 +22,11 @@ func requireLookupsMatchScans(t *testing.T, v *RowView, p *Partition, keys ...st
 	for _, key := range keys {
 		want, err := readRows(v, p, []byte(key), []byte(key+"\x00"))
 		require.NoError(t, err)
-		var got []kv
+		var got []keyValue
 		row, ok, err := v.Row(p, []byte(key))
 		require.NoError(t, err)
 		if ok {
-			got = []kv{{key, string(row.Value), row.Offset}}
+			got = []keyValue{{key, string(row.Value), row.Offset}}
 		}
 		require.Equal(t, want, got)
 		if _, hit := v.cachedReplicatedRow(p, []byte(key)); hit {
@@ -44,11 +44,11 @@ func requireRowsMatchScans(t *testing.T, p *Partition, keys ...string) {
 	for _, key := range keys {
 		want, err := readRows(v, p, []byte(key), []byte(key+"\x00"))
 		require.NoError(t, err)
-		var got []kv
+		var got []keyValue
 		row, ok, err := p.Row([]byte(key))
 		require.NoError(t, err)
 		if ok {
-			got = []kv{{key, string(row.Value), row.Offset}}
+			got = []keyValue{{key, string(row.Value), row.Offset}}
 		}
 		require.Equal(t, want, got)
 	}

@@ -112,12 +112,12 @@ func TestRowLocksDoNotBlockBlindWrites(t *testing.T) {
 	r.create(8)
 	require.NoError(t, r.update(7, 1, 0, &UpdateConditions{Ranges: true, Newest: -1}, "a", "1", "b", "1"))
 	r.put(7, "a", "2")
-	r.mustTransact(7, inTransaction(t, r.partition(7), 2, 0, 0, kv{"b", "2", 0}))
+	r.mustTransact(7, inTransaction(t, r.partition(7), 2, 0, 0, keyValue{"b", "2", 0}))
 	r.end(7, 1, 0, commits)
 	r.end(7, 2, 0, aborts)
 	got, err := readRows(r.s.RowView(), r.partition(7), nil, nil)
 	require.NoError(t, err)
-	require.Equal(t, []kv{{"a", "2", 2}, {"b", "1", 1}}, got)
+	require.Equal(t, []keyValue{{"a", "2", 2}, {"b", "1", 1}}, got)
 
 	require.ErrorIs(t, r.update(8, 1, 1, wasRead("a", -1), "a", "1"), ErrNoRows)
 	require.ErrorIs(t, r.update(8, 1, 1, wasRead()), ErrNoRows)
@@ -330,7 +330,7 @@ func TestTableDropAndCreateInOneApply(t *testing.T) {
 	r.createTable(7)
 	r.put(7, "a", "1", "b", "1")
 	require.NoError(t, r.update(7, 1, 0, wasRead("a", 0), "c", "1"))
-	batch := keyed(t, nobody, r.now, kv{"b", "2", 0})
+	batch := keyed(t, nobody, r.now, keyValue{"b", "2", 0})
 	i := r.save(7, batch)
 	recreate := func(a *Apply) {
 		require.NoError(t, a.DropPartition(7, i-1))
@@ -343,16 +343,16 @@ func TestTableDropAndCreateInOneApply(t *testing.T) {
 	recreate(a)
 	require.NoError(t, a.Discard())
 	require.NoError(t, r.partition(7).validLocks())
-	check := func(want ...kv) {
+	check := func(want ...keyValue) {
 		t.Helper()
 		v := r.s.RowView()
 		got, err := readRows(v, r.partition(7), nil, nil)
 		require.NoError(t, errors.Join(err, v.Close()))
 		require.Equal(t, want, got)
 	}
-	check(kv{"a", "1", 0}, kv{"b", "1", 1})
+	check(keyValue{"a", "1", 0}, keyValue{"b", "1", 1})
 	r.apply(recreate)
-	check(kv{"b", "2", 0})
+	check(keyValue{"b", "2", 0})
 	require.NoError(t, r.update(7, 2, 0, wasRead("c", -1), "a", "2"), "nothing is held any more")
 	require.NoError(t, r.partition(7).validLocks())
 }

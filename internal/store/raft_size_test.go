@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 )
 
 func TestShardBytes(t *testing.T) {
@@ -33,16 +34,16 @@ func TestShardBytes(t *testing.T) {
 	key := keys.Partition(keys.KindState, 2)
 	state, _, err := s.get(key)
 	require.NoError(t, err)
-	require.NoError(t, s.db.Set(key, []byte{0xff}, pebble.NoSync))
+	require.NoError(t, kv.PebbleDB(s.db).Set(key, []byte{0xff}, pebble.NoSync))
 	_, err = s.ShardBytes(7)
 	require.ErrorIs(t, err, ErrCorrupt)
-	require.NoError(t, s.db.Set(key, state, pebble.NoSync))
+	require.NoError(t, kv.PebbleDB(s.db).Set(key, state, pebble.NoSync))
 	requireBatches(s, 2)
 	require.Empty(t, s.partitions, "no partition was opened")
 
-	require.NoError(t, s.db.Set(key, []byte{0xff}, pebble.NoSync))
+	require.NoError(t, kv.PebbleDB(s.db).Set(key, []byte{0xff}, pebble.NoSync))
 	requireBatches(s, 2) // the state is read once
-	require.NoError(t, s.db.Set(key, state, pebble.NoSync))
+	require.NoError(t, kv.PebbleDB(s.db).Set(key, state, pebble.NoSync))
 	newReplica(t, s, 7).mustAppend(1, "c")
 	requireBatches(s, 3)
 

@@ -48,16 +48,16 @@ func transactingShard(t testing.TB, s *Store) *replica {
 	r.create(7, 8)
 	p := r.partition(7)
 	r.mustAppend(7, "plain")
-	r.mustTransact(7, inTransaction(t, p, 1, 0, 0, kv{"a", "aborted", 0}))
-	r.mustTransact(7, inTransaction(t, p, 2, 0, 0, kv{"b", strings.Repeat("committed", 500), 0}))
-	r.mustTransact(7, inTransaction(t, p, 3, 0, 0, kv{"c", "open", 0}))
-	r.mustTransact(7, inTransaction(t, p, 5, 0, 0, kv{"d", "committed", 0}))
+	r.mustTransact(7, inTransaction(t, p, 1, 0, 0, keyValue{"a", "aborted", 0}))
+	r.mustTransact(7, inTransaction(t, p, 2, 0, 0, keyValue{"b", strings.Repeat("committed", 500), 0}))
+	r.mustTransact(7, inTransaction(t, p, 3, 0, 0, keyValue{"c", "open", 0}))
+	r.mustTransact(7, inTransaction(t, p, 5, 0, 0, keyValue{"d", "committed", 0}))
 	r.mustTransact(7, marker(t, p, 1, 0, aborts))
 	r.mustTransact(7, marker(t, p, 2, 0, commits))
 	r.mustTransact(7, marker(t, p, 5, 1, recordbatch.Marker{Commit: true, CoordinatorEpoch: 4}))
-	r.mustTransact(7, inTransaction(t, p, 4, 0, 0, kv{"e", "open", 0}))
+	r.mustTransact(7, inTransaction(t, p, 4, 0, 0, keyValue{"e", "open", 0}))
 	r.mustAppend(7, "plain")
-	r.mustTransact(7, inTransaction(t, p, 6, 4, recordbatch.NoSequence, kv{"f", "offsets", 0}))
+	r.mustTransact(7, inTransaction(t, p, 6, 4, recordbatch.NoSequence, keyValue{"f", "offsets", 0}))
 	return r
 }
 
@@ -76,8 +76,8 @@ func TestSnapshotWithOpenTransactions(t *testing.T) {
 			r := newReplica(t, s, 16)
 			r.create(7)
 			p := r.partition(7)
-			r.mustTransact(7, inTransaction(t, p, 9, 0, 0, kv{"x", "old", 0}))
-			r.mustTransact(7, inTransaction(t, p, 3, 0, 0, kv{"x", "old", 0}))
+			r.mustTransact(7, inTransaction(t, p, 9, 0, 0, keyValue{"x", "old", 0}))
+			r.mustTransact(7, inTransaction(t, p, 3, 0, 0, keyValue{"x", "old", 0}))
 			r.mustTransact(7, marker(t, p, 3, 0, aborts))
 		},
 	} {
@@ -102,22 +102,22 @@ func TestSnapshotWithOpenTransactions(t *testing.T) {
 				first, ended := p.Transaction(producer)
 				require.Equal(t, want, [2]base.Offset{first, ended}, "producer %d", producer)
 			}
-			late := inTransaction(t, p, 1, 0, 1, kv{"a", "late", 0})
+			late := inTransaction(t, p, 1, 0, 1, keyValue{"a", "late", 0})
 			late.Ended = -1
 			_, err := r.transact(7, late)
 			require.ErrorIs(t, err, ErrTransactionEnded)
 			_, err = r.transact(7, marker(t, p, 5, 1, recordbatch.Marker{CoordinatorEpoch: 3}))
 			require.ErrorIs(t, err, ErrCoordinatorFenced)
-			_, err = r.transact(7, inTransaction(t, p, 6, 3, recordbatch.NoSequence, kv{"f", "offsets", 0}))
+			_, err = r.transact(7, inTransaction(t, p, 6, 3, recordbatch.NoSequence, keyValue{"f", "offsets", 0}))
 			require.ErrorIs(t, err, ErrInvalidProducerEpoch)
 			_, _, err = r.append(7, sealed(t, 3, 0, 1, r.now, "plain"))
 			require.ErrorIs(t, err, ErrInvalidTransactionState)
-			r.mustTransact(7, inTransaction(t, p, 3, 0, 1, kv{"c", "open", 0}))
+			r.mustTransact(7, inTransaction(t, p, 3, 0, 1, keyValue{"c", "open", 0}))
 			require.Equal(t, base.Offset(12), r.mustTransact(7, marker(t, p, 3, 0, aborts)))
 			require.Equal(t, base.Offset(8), p.LastStable())
 			got, _, err := readCommitted(p, 3, 1<<20)
 			require.NoError(t, err)
-			require.Equal(t, []kv{{"d", "committed", 4}}, got)
+			require.Equal(t, []keyValue{{"d", "committed", 4}}, got)
 		}
 	}
 
@@ -136,7 +136,7 @@ func TestSnapshotWithoutTransactionsIsBackwardCompatible(t *testing.T) {
 	r.mustAppend(7, "a")
 	// A command from before transaction support is non-transactional, whatever its batch header
 	// says.
-	_, _, err := r.append(7, keyed(t, recordbatch.FinishOptions{ProducerID: 1, Transactional: true}, 5, kv{"a", "1", 0}))
+	_, _, err := r.append(7, keyed(t, recordbatch.FinishOptions{ProducerID: 1, Transactional: true}, 5, keyValue{"a", "1", 0}))
 	require.NoError(t, err)
 	require.Equal(t, base.Offset(2), r.partition(7).LastStable())
 	stream := export(t, s, 16)
@@ -144,7 +144,7 @@ func TestSnapshotWithoutTransactionsIsBackwardCompatible(t *testing.T) {
 	require.EqualValues(t, formatRaft, s.format.version.Load())
 
 	// A stream of the old version must not contain transactions.
-	r.mustTransact(7, inTransaction(t, r.partition(7), 2, 0, 0, kv{"a", "1", 0}))
+	r.mustTransact(7, inTransaction(t, r.partition(7), 2, 0, 0, keyValue{"a", "1", 0}))
 	stream = export(t, s, 16)
 	stream[len(streamMagic)] = streamVersion
 	_, err = importShard(openMem(t, NewMemFS()), 16, bytes.NewReader(stream), nil, nil)
@@ -171,7 +171,7 @@ func TestImportWithTransactionsDetectsCorruption(t *testing.T) {
 	source := openMem(t, NewMemFS())
 	r := newReplica(t, source, 16)
 	r.create(7)
-	r.mustTransact(7, inTransaction(t, r.partition(7), 1, 0, 0, kv{"a", "aborted", 0}))
+	r.mustTransact(7, inTransaction(t, r.partition(7), 1, 0, 0, keyValue{"a", "aborted", 0}))
 	r.mustTransact(7, marker(t, r.partition(7), 1, 0, aborts))
 	stream := export(t, source, 16)
 	golden.Hex(t, "shard-stream-transactions", stream)
@@ -264,12 +264,12 @@ func TestReadCommittedOfAReplica(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	var log []*Append
 	streams := map[int][]byte{} // by number of entries covered
-	open, want := map[int64][]kv{}, []kv(nil)
+	open, want := map[int64][]keyValue{}, []keyValue(nil)
 	seq := map[int64]int32{}
 	for i := range entries {
 		producer := 1 + rnd.Int64N(3)
 		if len(open[producer]) == 0 || rnd.IntN(3) > 0 {
-			x := kv{key: fmt.Sprint("k", i), value: fmt.Sprint("v", i, strings.Repeat("x", rnd.IntN(200)))}
+			x := keyValue{key: fmt.Sprint("k", i), value: fmt.Sprint("v", i, strings.Repeat("x", rnd.IntN(200)))}
 			log = append(log, inTransaction(t, r.partition(7), producer, 0, seq[producer], x))
 			x.offset = r.mustTransact(7, log[i])
 			open[producer] = append(open[producer], x)
@@ -288,8 +288,8 @@ func TestReadCommittedOfAReplica(t *testing.T) {
 		}
 	}
 	stable := r.partition(7).LastStable()
-	want = slices.DeleteFunc(want, func(x kv) bool { return x.offset >= stable })
-	slices.SortFunc(want, func(a, b kv) int { return int(a.offset - b.offset) })
+	want = slices.DeleteFunc(want, func(x keyValue) bool { return x.offset >= stable })
+	slices.SortFunc(want, func(a, b keyValue) int { return int(a.offset - b.offset) })
 
 	for _, tail := range []int64{1, 1 << 20} {
 		s, err := Open(Options{Dir: "log", FS: NewMemFS(), TailCacheBytes: tail, MemTableBytes: 64 << 10})
@@ -309,7 +309,7 @@ func TestReadCommittedOfAReplica(t *testing.T) {
 				return nil
 			})
 		})
-		got := make([][]kv, 2)
+		got := make([][]keyValue, 2)
 		for i := range got {
 			working.Go(func() {
 				wake := make(chan struct{}, 1)
@@ -371,9 +371,9 @@ func TestProducerExpiryIsEqualOnAllReplicas(t *testing.T) {
 		r := newReplica(t, s, 16)
 		r.create(7)
 		p := r.partition(7)
-		r.mustTransact(7, inTransaction(t, p, 1, 0, 0, kv{"a", "1", 0}))
+		r.mustTransact(7, inTransaction(t, p, 1, 0, 0, keyValue{"a", "1", 0}))
 		r.mustTransact(7, marker(t, p, 1, 0, commits))
-		began, late := r.now, inTransaction(t, p, 1, 0, 1, kv{"a", "2", 0})
+		began, late := r.now, inTransaction(t, p, 1, 0, 1, keyValue{"a", "2", 0})
 		r.now += producers.ReplicatedExpiration.Milliseconds() + 1
 		if i == 2 {
 			p.app.producers.Expire(r.now - producers.ReplicatedExpiration.Milliseconds())

@@ -83,7 +83,7 @@ func (r *Replayer) Apply(commits []byte) (rest []byte, err error) {
 	// Not Store.apply, which would count garbage for the files that it knows.
 	return rest, r.s.writing("replaying a commit", func() error {
 		_, _, ranges, err := inspectBatch(b)
-		return errors.Join(err, r.s.limitRangeDeletions(ranges), r.s.db.applyUncaptured(b, false), b.Close())
+		return errors.Join(err, r.s.limitRangeDeletions(ranges), r.s.db.ApplyUncaptured(b, false), b.Close())
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 )
 
 func TestRevisitSurvivesRestart(t *testing.T) {
@@ -38,7 +39,7 @@ func TestRevisitSurvivesRestart(t *testing.T) {
 	compact(t, p, CompactOptions{Now: 3000})
 	requireRevisit(0, "the row is gone")
 
-	require.NoError(t, s.db.Set(keys.Revisit(p.id), outdated, pebble.Sync))
+	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Revisit(p.id), outdated, pebble.Sync))
 	requireRevisit(1, "an earlier version has compacted")
 	require.NoError(t, s.Close())
 }

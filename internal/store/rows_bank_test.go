@@ -39,7 +39,7 @@ func TestRowViewSeesCommitsAtomically(t *testing.T) {
 			for i := range 100 {
 				var group []*Append
 				for _, p := range ps {
-					a := keyed(t, nobody, 1, kv{key: "k", value: fmt.Sprint(w, "/", i)})
+					a := keyed(t, nobody, 1, keyValue{key: "k", value: fmt.Sprint(w, "/", i)})
 					a.Partition = p
 					group = append(group, a)
 				}
@@ -77,13 +77,13 @@ func transfer(t testing.TB, s *Store, ps []*Partition, rnd *rand.Rand, receipt s
 				}
 			}
 			if balance += by - 2*i*by; balance == 0 {
-				group = append(group, keyed(t, nobody, 1, kv{key: key, value: "-"}))
+				group = append(group, keyed(t, nobody, 1, keyValue{key: key, value: "-"}))
 			} else {
-				group = append(group, keyed(t, nobody, 1, kv{key: key, value: strconv.Itoa(balance)}))
+				group = append(group, keyed(t, nobody, 1, keyValue{key: key, value: strconv.Itoa(balance)}))
 			}
 			reads = append(reads, read)
 		}
-		group = append(group, keyed(t, nobody, 1, kv{key: receipt, value: strings.Repeat("x", rnd.IntN(2000))}))
+		group = append(group, keyed(t, nobody, 1, keyValue{key: receipt, value: strings.Repeat("x", rnd.IntN(2000))}))
 		for i := range group {
 			group[i].Partition = ps[i]
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 )
 
 // The stored offset survives a restart, but not a compaction by a version that does not update it.
@@ -26,7 +27,7 @@ func TestTombstonesFromAfterRestart(t *testing.T) {
 	s, p = reopen(t, s, p.id)
 	require.Equal(t, base.Offset(2), p.TombstonesFrom())
 
-	require.NoError(t, s.db.Set(keys.Tombstones(p.id), outdated, pebble.Sync))
+	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Tombstones(p.id), outdated, pebble.Sync))
 	s, p = reopen(t, s, p.id)
 	require.Equal(t, base.Offset(4), p.TombstonesFrom())
 	require.NoError(t, s.Close())

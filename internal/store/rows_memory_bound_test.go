@@ -56,7 +56,7 @@ func TestRowsPageCountsKeys(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	p := tables(t, s, 1)[0]
 	for n := range 4 {
-		appendTo(t, p, keyed(t, recordbatch.FinishOptions{ProducerID: -1}, 1, kv{key: fmt.Sprintf("%*d", rowsPageBytes, n), value: "v"}))
+		appendTo(t, p, keyed(t, recordbatch.FinishOptions{ProducerID: -1}, 1, keyValue{key: fmt.Sprintf("%*d", rowsPageBytes, n), value: "v"}))
 	}
 	v := s.RowView()
 	defer v.Close()

@@ -18,8 +18,8 @@ import (
 )
 
 // rowsOf returns the latest committed record of each key, excluding tombstones, in key order.
-func (m *txnModel) rowsOf() []kv {
-	newest := map[string]kv{}
+func (m *txnModel) rowsOf() []keyValue {
+	newest := map[string]keyValue{}
 	counts := m.counts()
 	for i, b := range m.log {
 		if !counts[i] {
@@ -31,8 +31,8 @@ func (m *txnModel) rowsOf() []kv {
 			}
 		}
 	}
-	maps.DeleteFunc(newest, func(_ string, r kv) bool { return r.value == "-" })
-	return slices.SortedFunc(maps.Values(newest), func(a, b kv) int { return cmp.Compare(a.key, b.key) })
+	maps.DeleteFunc(newest, func(_ string, r keyValue) bool { return r.value == "-" })
+	return slices.SortedFunc(maps.Values(newest), func(a, b keyValue) int { return cmp.Compare(a.key, b.key) })
 }
 
 // checkRows compares a full scan, a range scan and a lookup with the model.
@@ -48,7 +48,7 @@ func (m *txnModel) checkRows(r *rand.Rand, p *Partition) (err error) {
 		return fmt.Errorf("rows are %v, want %v", got, want)
 	}
 	from, to := fmt.Sprint("k", r.IntN(10)), fmt.Sprint("k", r.IntN(10))
-	want = slices.DeleteFunc(want, func(r kv) bool { return r.key < from || r.key >= to })
+	want = slices.DeleteFunc(want, func(r keyValue) bool { return r.key < from || r.key >= to })
 	if got, err = readRows(v, p, []byte(from), []byte(to)); err != nil || !slices.Equal(got, want) {
 		return fmt.Errorf("rows of [%s, %s) are %v, want %v: %v", from, to, got, want, err)
 	}
@@ -63,12 +63,12 @@ func (m *txnModel) checkRows(r *rand.Rand, p *Partition) (err error) {
 	return v.Durable(context.Background())
 }
 
-func readRows(v *RowView, p *Partition, from, to []byte) (out []kv, err error) {
+func readRows(v *RowView, p *Partition, from, to []byte) (out []keyValue, err error) {
 	for r, err := range v.Rows(p, KeyRange{From: from, To: to}) {
 		if err != nil {
 			return out, err
 		}
-		out = append(out, kv{string(r.Key), string(r.Value), r.Offset})
+		out = append(out, keyValue{string(r.Key), string(r.Value), r.Offset})
 	}
 	return out, nil
 }

@@ -20,7 +20,7 @@ func TestRangeSeesWritesOfSameCommit(t *testing.T) {
 		for key, want := range map[string]error{"a": nil, "b": ErrRowChanged, "c": nil} {
 			s := openMem(t, NewMemFS())
 			ps := tables(t, s, 2)
-			write, reader := keyed(t, by, 1, kv{key: key, value: "v"}), keyed(t, nobody, 1, kv{key: "decided", value: "v"})
+			write, reader := keyed(t, by, 1, keyValue{key: key, value: "v"}), keyed(t, nobody, 1, keyValue{key: "decided", value: "v"})
 			write.Partition, write.Ended = ps[0], -1
 			reader.Partition, reader.Ranges = ps[1], []RangeRead{{ps[0], RangeCondition{-1, rangeOfB}}}
 			require.NoError(t, s.Append([]*Append{write, reader}, AppendHooks{}))

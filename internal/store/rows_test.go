@@ -24,6 +24,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 )
 
 // tables returns partitions that keep rows.
@@ -44,9 +45,9 @@ func put(t testing.TB, p *Partition, kvs ...string) *Append {
 	return a
 }
 
-func pairs(kvs []string) (out []kv) {
+func pairs(kvs []string) (out []keyValue) {
 	for i := 0; i < len(kvs); i += 2 {
-		out = append(out, kv{key: kvs[i], value: kvs[i+1]})
+		out = append(out, keyValue{key: kvs[i], value: kvs[i+1]})
 	}
 	return out
 }
@@ -99,7 +100,7 @@ func TestRowHasAllRecordFields(t *testing.T) {
 	require.Equal(t, Row{Key: []byte("k"), Value: []byte("v"), Headers: headers, Timestamp: 7}, r)
 	all, err := readRows(v, p, nil, nil)
 	require.NoError(t, err)
-	require.Equal(t, []kv{{"", "of the empty key", 2}, {"k", "v", 0}}, all)
+	require.Equal(t, []keyValue{{"", "of the empty key", 2}, {"k", "v", 0}}, all)
 
 	recordbatch.SetLogAppendTime(batch, 5000)
 	recordbatch.Reseal(batch)
@@ -159,7 +160,7 @@ func TestCommitValidatesRowReads(t *testing.T) {
 			ps := tables(t, s, 2)
 			put(t, ps[0], "a", "1", "b", "1")
 			v := s.RowView()
-			a := keyed(t, nobody, 1, kv{key: "decided", value: "v"})
+			a := keyed(t, nobody, 1, keyValue{key: "decided", value: "v"})
 			a.Partition = ps[1]
 			if c.key == "" {
 				newest, err := v.Newest(ps[0])
@@ -181,7 +182,7 @@ func TestCommitValidatesRowReads(t *testing.T) {
 				put(t, ps[0], c.between...)
 			}
 			require.NoError(t, ps[0].TrimTo(c.trimTo))
-			other := keyed(t, nobody, 1, kv{key: "with", value: "v"})
+			other := keyed(t, nobody, 1, keyValue{key: "with", value: "v"})
 			other.Partition, a.With = ps[0], 1
 			require.NoError(t, s.Append([]*Append{a, other}, AppendHooks{}))
 			if c.refused {
@@ -204,7 +205,7 @@ func TestRowIsDurable(t *testing.T) {
 	p := tables(t, s, 1)[0]
 	put(t, p, "k", "1")
 	disk.HangSync()
-	a := keyed(t, nobody, 1, kv{key: "k", value: "2"})
+	a := keyed(t, nobody, 1, keyValue{key: "k", value: "2"})
 	a.Partition = p
 	applied, stored := make(chan struct{}), make(chan error, 1)
 	go func() { stored <- s.Append([]*Append{a}, AppendHooks{Applied: func() { close(applied) }}) }()
@@ -249,12 +250,12 @@ func TestRowsRejectMisuse(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, -1, at)
 
-	bad := keyed(t, nobody, 1, kv{key: "k", value: "v"})
+	bad := keyed(t, nobody, 1, keyValue{key: "k", value: "v"})
 	bad.Batch[len(bad.Batch)-1] = 9
 	bad.Partition = ps[0]
 	require.NoError(t, s.Append([]*Append{bad}, AppendHooks{}))
 	require.ErrorIs(t, bad.Err, recordbatch.ErrCorrupt)
-	alone := keyed(t, nobody, 1, kv{key: "k", value: "v"})
+	alone := keyed(t, nobody, 1, keyValue{key: "k", value: "v"})
 	alone.Partition, alone.Reads = ps[2], []RowRead{{ps[1], []byte("k"), -1}}
 	require.NoError(t, s.Append([]*Append{alone}, AppendHooks{}))
 	require.ErrorIs(t, alone.Err, ErrNoRows)
@@ -396,7 +397,7 @@ func TestRowReadMarksCorruptRowsLost(t *testing.T) {
 		s := openMem(t, NewMemFS())
 		p := tables(t, s, 2)[0]
 		put(t, p, "a", "1", "b", "1")
-		require.NoError(t, s.db.Set(keys.AppendRow(nil, p.id, []byte("a")), []byte("damaged"), pebble.Sync))
+		require.NoError(t, kv.PebbleDB(s.db).Set(keys.AppendRow(nil, p.id, []byte("a")), []byte("damaged"), pebble.Sync))
 		v := s.RowView()
 		err := read(v, p)
 		require.ErrorIs(t, err, ErrCorrupt)
@@ -416,7 +417,7 @@ func TestKeepRowsWithCorruptBatch(t *testing.T) {
 	p := openPartitions(t, s, 1)[0]
 	put(t, p, "a", "1")
 	put(t, p, "a", "2")
-	require.NoError(t, s.db.Set(keys.Entry(keys.KindData, p.id, 1), bytes.Repeat([]byte("damaged"), 20), pebble.Sync))
+	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Entry(keys.KindData, p.id, 1), bytes.Repeat([]byte("damaged"), 20), pebble.Sync))
 	for range 2 {
 		require.NoError(t, p.KeepRows(true))
 		_, _, err := p.Row([]byte("a"))
@@ -435,7 +436,7 @@ func TestRowsLost(t *testing.T) {
 	p := tables(t, s, 2)[0]
 	put(t, p, "a", "1")
 	appendTo(t, p, withEnded(keyed(t, recordbatch.FinishOptions{ProducerID: 7, Transactional: true}, 1, pairs([]string{"a", "2", "b", "2"})...), -1))
-	require.NoError(t, s.db.Set(keys.AppendOpenRow(nil, p.id, 7, []byte("a")), []byte("damaged"), pebble.Sync))
+	require.NoError(t, kv.PebbleDB(s.db).Set(keys.AppendOpenRow(nil, p.id, 7, []byte("a")), []byte("damaged"), pebble.Sync))
 	require.NoError(t, endTransaction(t, p, 7, -1, true).Err)
 	put(t, p, "c", "1")
 	for range 2 {
@@ -456,7 +457,7 @@ func TestRowsLost(t *testing.T) {
 // checkFold compares all rows with the committed records.
 func checkFold(t *testing.T, p *Partition) {
 	t.Helper()
-	want := map[string]kv{}
+	want := map[string]keyValue{}
 	records, _, err := readCommitted(p, p.LogStart(), 1<<20)
 	require.NoError(t, err)
 	for _, r := range records {

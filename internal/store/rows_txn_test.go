@@ -18,7 +18,7 @@ import (
 func transact(t testing.TB, p *Partition, producer int64, i int, commit bool) {
 	_, ended := p.Transaction(producer)
 	a := keyed(t, recordbatch.FinishOptions{ProducerID: producer, BaseSequence: int32(2 * i), Transactional: true}, 1,
-		kv{key: fmt.Sprint("k", i), value: "-"}, kv{key: fmt.Sprint("t", i), value: "v"})
+		keyValue{key: fmt.Sprint("k", i), value: "-"}, keyValue{key: fmt.Sprint("t", i), value: "v"})
 	a.Partition, a.Ended = p, ended
 	if err := p.store.Append([]*Append{a}, AppendHooks{}); err != nil || a.Err != nil {
 		t.Error(err, a.Err)
@@ -61,7 +61,7 @@ func TestRowsOfTransactionsInOneCommit(t *testing.T) {
 	defer v.Close()
 	got, err := readRows(v, p, nil, nil)
 	require.NoError(t, err)
-	require.Equal(t, []kv{{"b", "2", 3}, {"c", "2", 4}}, got)
+	require.Equal(t, []keyValue{{"b", "2", 3}, {"c", "2", 4}}, got)
 }
 
 // Neither a call nor a transaction can write more rows than a commit can hold.
@@ -71,7 +71,7 @@ func TestRowsTooLarge(t *testing.T) {
 	ps := tables(t, s, 2)
 	large := func(p *Partition, producer int64, seq int32) *Append {
 		o := recordbatch.FinishOptions{ProducerID: producer, BaseSequence: seq, Transactional: producer >= 0}
-		a := withEnded(keyed(t, o, 1, kv{key: "k", value: strings.Repeat("x", 59)}), -1)
+		a := withEnded(keyed(t, o, 1, keyValue{key: "k", value: strings.Repeat("x", 59)}), -1)
 		a.Partition = p
 		return a
 	}

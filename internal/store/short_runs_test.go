@@ -9,10 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 )
 
 // appendMixed appends overwritten values, tombstones, and transactions that span several batches.
@@ -20,9 +20,9 @@ func appendMixed(t *testing.T, p *Partition, round int) {
 	r := rand.New(rand.NewPCG(1, uint64(round)))
 	for i := range 6 {
 		producer := int64(100*round + i)
-		appendTo(t, p, inTransaction(t, p, producer, 0, 0, kv{key: fmt.Sprint("tx", producer%4), value: "v"}))
+		appendTo(t, p, inTransaction(t, p, producer, 0, 0, keyValue{key: fmt.Sprint("tx", producer%4), value: "v"}))
 		for range 3 {
-			appendTo(t, p, keyed(t, nobody, 10, kv{key: fmt.Sprint(r.IntN(12)), value: []string{"-", "v", "w"}[r.IntN(3)]}))
+			appendTo(t, p, keyed(t, nobody, 10, keyValue{key: fmt.Sprint(r.IntN(12)), value: []string{"-", "v", "w"}[r.IntN(3)]}))
 		}
 		if i%3 == 0 {
 			appendTo(t, p, marker(t, p, producer, 0, aborts))
@@ -73,13 +73,13 @@ func TestCompactContinuesAnInterruptedRun(t *testing.T) {
 // openWithLargeKeys returns a store whose sstables have about 20 MB of one key kind.
 func openWithLargeKeys(t *testing.T) *Store {
 	s, p := openPartition(t, Options{})
-	appendTo(t, p, keyed(t, nobody, 10, kv{key: "k", value: "v"}))
+	appendTo(t, p, keyed(t, nobody, 10, keyValue{key: "k", value: "v"}))
 	random := rand.NewChaCha8([32]byte{})
-	require.NoError(t, s.writeDirectly(false, func(b *pebble.Batch) (err error) {
+	require.NoError(t, s.writeDirectly(false, func(b *kv.Batch) (err error) {
 		for range 1000 {
 			key := make([]byte, 20_000)
 			_, _ = random.Read(key) // never fails
-			err = errors.Join(err, b.Set(append(keys.Partition(keys.KindShare, 9), key...), nil, nil))
+			err = errors.Join(err, b.Set(append(keys.Partition(keys.KindShare, 9), key...), nil))
 		}
 		return err
 	}))

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
@@ -27,7 +27,7 @@ func TestTransferAfterExpiry(t *testing.T) {
 			t.Run(fmt.Sprint(name, " ", installed), func(t *testing.T) {
 				r := newReplica(t, openMem(t, NewMemFS()), 16)
 				r.create(7)
-				r.mustTransact(7, inTransaction(t, r.partition(7), 1, 0, 0, kv{"t", "in a transaction", 0}))
+				r.mustTransact(7, inTransaction(t, r.partition(7), 1, 0, 0, keyValue{"t", "in a transaction", 0}))
 				r.fill(7, 0, 20)
 				x := newTransfer(t, r.s, openMem(t, NewMemFS()), 4<<10)
 				if installed {
@@ -61,7 +61,7 @@ func TestTransferAfterExpiryInEarlierVersion(t *testing.T) {
 			r.fill(7, 5, 7)
 			require.EqualValues(t, 1, r.compact(7))
 			p := r.partition(7)
-			require.NoError(t, p.change(func(_ *pebble.Batch, st *layout.PartitionState) error { st.CompactedTo = 0; return nil }, nil))
+			require.NoError(t, p.change(func(_ *kv.Batch, st *layout.PartitionState) error { st.CompactedTo = 0; return nil }, nil))
 			require.NoError(t, p.reload())
 			require.Zero(t, p.CompactedTo())
 			if compactedAgain {
@@ -87,7 +87,7 @@ func TestSegmentsAfterExpiryInEarlierVersion(t *testing.T) {
 	r.fill(7, 20, 22)
 	require.EqualValues(t, 1, r.compact(7))
 	p := r.partition(7)
-	require.NoError(t, p.change(func(_ *pebble.Batch, st *layout.PartitionState) error { st.CompactedTo = 0; return nil }, nil))
+	require.NoError(t, p.change(func(_ *kv.Batch, st *layout.PartitionState) error { st.CompactedTo = 0; return nil }, nil))
 	require.NoError(t, p.reload())
 
 	x.from = r.s

@@ -518,15 +518,15 @@ func TestReplicatedCompaction(t *testing.T) {
 	s := openMem(t, fs)
 	r := newReplica(t, s, 16)
 	r.create(7)
-	add := func(records ...kv) {
+	add := func(records ...keyValue) {
 		t.Helper()
 		_, _, err := r.append(7, keyed(t, nobody, r.now, records...))
 		require.NoError(t, err)
 	}
 	for i := range 20 {
-		add(kv{key: "a", value: fmt.Sprint(i)}, kv{key: fmt.Sprint("k", i%3), value: "x"})
+		add(keyValue{key: "a", value: fmt.Sprint(i)}, keyValue{key: fmt.Sprint("k", i%3), value: "x"})
 	}
-	add(kv{key: "k0", value: "-"})
+	add(keyValue{key: "k0", value: "-"})
 	compacted := func(base.PartitionID) bool { return true }
 	before := hashOf(t, s, 16, nil)
 	latest := hashOf(t, s, 16, compacted)
@@ -547,7 +547,7 @@ func TestReplicatedCompaction(t *testing.T) {
 	require.NotEqual(t, before, hashOf(t, s, 16, nil))
 	require.LessOrEqual(t, p.CompactedTo(), base.Offset(20))
 
-	add(kv{key: "a", value: "last"})
+	add(keyValue{key: "a", value: "last"})
 	latest = hashOf(t, s, 16, compacted)
 	require.NoError(t, s.RemoveLogTo(16, 1, math.MaxUint64))
 	st, err = p.Compact(t.Context(), CompactOptions{Now: r.now, DeleteRetention: 1})

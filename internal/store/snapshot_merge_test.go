@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -37,7 +38,7 @@ func TestChangeAfterFailedInstall(t *testing.T) {
 	table := s.fs.PathJoin(s.stagedDir(16, applied), layerTableName(0, 0))
 	require.NoError(t, s.fs.Rename(table, table+".away"))
 	require.Error(t, s.InstallShard(16, applied))
-	changed := p.change(func(*pebble.Batch, *layout.PartitionState) error { return nil }, nil)
+	changed := p.change(func(*kv.Batch, *layout.PartitionState) error { return nil }, nil)
 
 	require.NoError(t, s.fs.Rename(table+".away", table))
 	require.NoError(t, s.InstallShard(16, applied))
@@ -75,7 +76,7 @@ func TestInstallOverCorruptIndex(t *testing.T) {
 			if c.unopened {
 				x.to.Forget(lagging.partition(c.id))
 			}
-			require.NoError(t, x.to.db.Set(keys.Entry(keys.KindIndex, c.id, c.at), []byte{0xff}, pebble.Sync))
+			require.NoError(t, kv.PebbleDB(x.to.db).Set(keys.Entry(keys.KindIndex, c.id, c.at), []byte{0xff}, pebble.Sync))
 			require.NoError(t, x.to.InstallShard(16, applied))
 			damaged, err := x.to.DamagedShards()
 			require.NoError(t, err)
@@ -161,7 +162,7 @@ func TestInstallMarksCorruptReplicaDurably(t *testing.T) {
 	applied, err := newTransfer(t, r.s, lagging.s, 1<<30).stage()
 	require.NoError(t, err)
 	lagging.fill(7, 10, 12)
-	require.NoError(t, lagging.s.db.Set(keys.Entry(keys.KindIndex, 7, 10), []byte{0xff}, pebble.Sync))
+	require.NoError(t, kv.PebbleDB(lagging.s.db).Set(keys.Entry(keys.KindIndex, 7, 10), []byte{0xff}, pebble.Sync))
 	require.NoError(t, lagging.s.InstallShard(16, applied))
 	restart := func() (*Store, error) {
 		disk = disk.CrashClone(vfs.CrashCloneCfg{})
@@ -187,7 +188,7 @@ func laggingTable(t *testing.T) (*replica, *faultdisk.Mem) {
 	r := newReplica(t, openMem(t, NewMemFS()), 16)
 	r.createTable(7)
 	r.fill(7, 0, 6)
-	r.mustTransact(7, inTransaction(t, r.partition(7), 1, 0, 0, kv{"key0004", "aborted later", 0}))
+	r.mustTransact(7, inTransaction(t, r.partition(7), 1, 0, 0, keyValue{"key0004", "aborted later", 0}))
 	disk := faultdisk.NewMem()
 	newTransfer(t, r.s, openMem(t, disk), 1<<30).complete(t, false)
 	r.end(7, 1, 0, aborts)

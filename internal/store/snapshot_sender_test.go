@@ -147,8 +147,8 @@ func TestTransferSendsOnlyWhatIsMissing(t *testing.T) {
 	for id := range base.PartitionID(3) {
 		r.fill(7+id, 0, 100)
 	}
-	r.mustTransact(8, inTransaction(t, r.partition(8), 1, 0, 0, kv{"key0001", "committed later", 0}))
-	r.mustTransact(8, inTransaction(t, r.partition(8), 2, 0, 0, kv{"key0002", "aborted later", 0}))
+	r.mustTransact(8, inTransaction(t, r.partition(8), 1, 0, 0, keyValue{"key0001", "committed later", 0}))
+	r.mustTransact(8, inTransaction(t, r.partition(8), 2, 0, 0, keyValue{"key0002", "aborted later", 0}))
 	x := newTransfer(t, r.s, openMem(t, NewMemFS()), 1<<30)
 	x.complete(t, false)
 	require.Greater(t, x.sent, 400_000)

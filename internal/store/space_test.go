@@ -37,9 +37,9 @@ func tableOnFullDisk(t *testing.T) (*Store, *Partition) {
 // entryOfRows returns a Raft entry that sets n keys to value; the value "-" deletes.
 func entryOfRows(t *testing.T, p *Partition, n int, value string) *LogEntry {
 	t.Helper()
-	rows := make([]kv, n)
+	rows := make([]keyValue, n)
 	for i := range rows {
-		rows[i] = kv{key: strconv.Itoa(i), value: value}
+		rows[i] = keyValue{key: strconv.Itoa(i), value: value}
 	}
 	return &LogEntry{Partition: p.ID(), Payload: keyed(t, nobody, 1, rows...).Batch}
 }
@@ -94,9 +94,9 @@ func TestAdmitEntryAcceptsMarkerWithoutSpace(t *testing.T) {
 func loadTransaction(t *testing.T, p *Partition, keyBytes, valueBytes int, each func()) {
 	t.Helper()
 	for sequence := 0; ; {
-		rows := make([]kv, (256<<10)/(keyBytes+valueBytes+50))
+		rows := make([]keyValue, (256<<10)/(keyBytes+valueBytes+50))
 		for i := range rows {
-			rows[i] = kv{key: strconv.Itoa(sequence+i) + strings.Repeat("k", keyBytes), value: strings.Repeat("v", valueBytes)}
+			rows[i] = keyValue{key: strconv.Itoa(sequence+i) + strings.Repeat("k", keyBytes), value: strings.Repeat("v", valueBytes)}
 		}
 		a := withEnded(keyed(t, recordbatch.FinishOptions{ProducerID: 7, BaseSequence: int32(sequence), Transactional: true}, 1, rows...), -1)
 		a.Partition, a.Records = p, true

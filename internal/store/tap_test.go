@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
@@ -35,7 +36,7 @@ func TestTapPausesForWhatItCannotReplay(t *testing.T) {
 	for name, change := range map[string]func(s *Store) error{
 		"ingestion": func(s *Store) error { return s.ingest(nil) },
 		"merge": func(s *Store) error {
-			return s.writeDirectly(true, func(b *pebble.Batch) error { return b.Merge(keys.Meta("x"), nil, nil) })
+			return s.writeDirectly(true, func(b *kv.Batch) error { return kv.PebbleBatch(b).Merge(keys.Meta("x"), nil, nil) })
 		},
 		"overflow": func(s *Store) error { return s.Update(func(tx *Tx) error { return tx.Set("x", make([]byte, 1<<20)) }) },
 	} {
@@ -89,9 +90,10 @@ func replayBatch(r *Replayer, repr []byte) error {
 func TestReplayerRejectsMalformedBatches(t *testing.T) {
 	r, err := OpenReplayer(Options{Dir: "replayed", FS: NewMemFS()})
 	require.NoError(t, err)
-	var b pebble.Batch
+	s, _ := openTapped(t, TapOptions{})
+	b := s.db.NewBatch()
 	long := bytes.Repeat([]byte{0xfe}, 200) // its length takes two bytes
-	require.NoError(t, errors.Join(b.Set(long, long, nil), b.LogData(long, nil), b.Delete(long, nil)))
+	require.NoError(t, errors.Join(b.Set(long, long), b.LogData(long), b.Delete(long)))
 	whole := b.Repr()
 	for n := range len(whole) { // a cut between operations leaves the count too high
 		require.ErrorIs(t, replayBatch(r, whole[:n]), ErrBadCommit, "the first %d bytes", n)
@@ -103,8 +105,8 @@ func TestReplayerRejectsMalformedBatches(t *testing.T) {
 		endless = append(endless, 0x80) // the length continues
 		require.ErrorIs(t, replayBatch(r, endless), ErrBadCommit)
 	}
-	var keyless pebble.Batch
-	require.NoError(t, keyless.RangeKeyDelete(nil, long, nil))
+	var keyless kv.Batch
+	require.NoError(t, keyless.RangeKeyDelete(nil, long))
 	require.ErrorIs(t, replayBatch(r, keyless.Repr()), ErrBadCommit)
 	require.NoError(t, replayBatch(r, whole))
 	require.NoError(t, r.Close())
@@ -120,8 +122,8 @@ func TestOpenSurvivesMalformedKeys(t *testing.T) {
 					o := Options{Dir: "replayed", FS: NewMemFS(), MemTableBytes: 1 << 20}
 					r, err := OpenReplayer(o)
 					require.NoError(t, err)
-					var b pebble.Batch
-					require.NoError(t, errors.Join(b.Set(key, nil, nil), replayBatch(r, b.Repr()), r.Close()))
+					var b kv.Batch
+					require.NoError(t, errors.Join(b.Set(key, nil), replayBatch(r, b.Repr()), r.Close()))
 					if s, err := Open(o); !errors.Is(err, ErrCorrupt) {
 						require.NoError(t, err)
 						require.NoError(t, s.Close())
@@ -141,8 +143,8 @@ func TestHighValueFileNumbersOverwriteNothing(t *testing.T) {
 		require.NoError(t, s.Close())
 		r, err := OpenReplayer(o)
 		require.NoError(t, err)
-		var b pebble.Batch
-		require.NoError(t, errors.Join(b.Set(keys.Value(n, 0, 0), nil, nil), replayBatch(r, b.Repr()), r.Close()))
+		var b kv.Batch
+		require.NoError(t, errors.Join(b.Set(keys.Value(n, 0, 0), nil), replayBatch(r, b.Repr()), r.Close()))
 
 		s, p = openPartition(t, o)
 		for range 3 {
@@ -198,11 +200,12 @@ func FuzzRemoteRef(f *testing.F) {
 
 // Reclaiming space deletes range keys, to make Pebble compact a range.
 func TestOperationsOfTheStoreCanBeReplayed(t *testing.T) {
-	var b pebble.Batch
+	s, _ := openTapped(t, TapOptions{})
+	b := s.db.NewBatch()
 	from, to := []byte{1}, []byte{2}
-	require.NoError(t, errors.Join(b.Set(from, nil, nil), b.Delete(from, nil), b.DeleteRange(from, to, nil),
-		b.RangeKeyDelete(from, to, nil), b.LogData(nil, nil)))
+	require.NoError(t, errors.Join(b.Set(from, nil), b.Delete(from), b.DeleteRange(from, to),
+		b.RangeKeyDelete(from, to), b.LogData(nil)))
 	require.NoError(t, eachValueRef(b.Repr(), nil))
-	require.NoError(t, b.Merge(from, to, nil))
+	require.NoError(t, kv.PebbleBatch(b).Merge(from, to, nil))
 	require.ErrorContains(t, eachValueRef(b.Repr(), nil), "cannot be replayed")
 }

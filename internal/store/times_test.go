@@ -7,11 +7,11 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -35,7 +35,7 @@ func spanning(t testing.TB, span int32, first, last int64) *Append {
 // cover everything ever appended to the partition.
 func rewriteLegacyTimestamps(t testing.TB, p *Partition, highest int64) {
 	t.Helper()
-	require.NoError(t, p.store.commit(&task{wake: make(chan signal, 1), build: func(b *pebble.Batch) error {
+	require.NoError(t, p.store.commit(&task{wake: make(chan signal, 1), build: func(b *kv.Batch) error {
 		return p.scanIndex(0, p.HighWatermark(), func(at base.Offset, e *layout.IndexEntry) bool {
 			e.MaxTimestamp = max(highest, e.MaxTimestamp)
 			highest = e.MaxTimestamp
@@ -158,7 +158,7 @@ func TestTimestampQueriesMatchStoredBatches(t *testing.T) {
 func TestTimesBefore1970(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	for i, ms := range []int64{-5000, -3000, -4000} {
-		appendTo(t, p, keyed(t, nobody, ms, kv{"a", "1", 0}))
+		appendTo(t, p, keyed(t, nobody, ms, keyValue{"a", "1", 0}))
 		require.Equal(t, []int64{-5000, -3000, -3000}[i], p.MaxTimestamp())
 	}
 	at, found, err := p.OffsetForTime(0, -4500)
@@ -180,17 +180,17 @@ func TestTimesBefore1970(t *testing.T) {
 // records.
 func TestCompactWithFutureTimestamps(t *testing.T) {
 	s, p := openPartition(t, Options{})
-	appendTo(t, p, keyed(t, nobody, 10, kv{"a", "1", 0}))
-	appendTo(t, p, keyed(t, nobody, future, kv{"b", "1", 0}))
-	appendTo(t, p, keyed(t, nobody, 20, kv{"a", "2", 0}))
-	appendTo(t, p, keyed(t, nobody, 30, kv{"b", "2", 0}))
-	appendTo(t, p, keyed(t, nobody, 980, kv{"a", "3", 0}))
+	appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", "1", 0}))
+	appendTo(t, p, keyed(t, nobody, future, keyValue{"b", "1", 0}))
+	appendTo(t, p, keyed(t, nobody, 20, keyValue{"a", "2", 0}))
+	appendTo(t, p, keyed(t, nobody, 30, keyValue{"b", "2", 0}))
+	appendTo(t, p, keyed(t, nobody, 980, keyValue{"a", "3", 0}))
 	o := CompactOptions{Now: 1000, MinLag: 500_000_000, Ahead: 100_000_000}
 	dirty, err := p.Cleanable(o)
 	require.NoError(t, err)
 	require.Positive(t, dirty.Bytes)
 	compact(t, p, o)
-	require.Equal(t, []kv{{"a", "2", 2}, {"b", "2", 3}, {"a", "3", 4}}, readAll(t, p, 0))
+	require.Equal(t, []keyValue{{"a", "2", 2}, {"b", "2", 3}, {"a", "3", 4}}, readAll(t, p, 0))
 	require.Equal(t, base.Offset(4), p.CompactedTo())
 	require.Equal(t, int64(980), p.MaxTimestamp())
 	require.NoError(t, s.Close())
@@ -200,7 +200,7 @@ func TestTimeScanFindsABatchThatIsTrimmedMeanwhile(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	defer func() { require.NoError(t, s.Close()) }()
 	for _, ms := range []int64{10, 20} {
-		appendTo(t, p, keyed(t, nobody, ms, kv{"a", "1", 0}))
+		appendTo(t, p, keyed(t, nobody, ms, keyValue{"a", "1", 0}))
 	}
 	require.NoError(t, p.scanTimes(func(scan *timeScan) error {
 		require.True(t, scan.holding(0))

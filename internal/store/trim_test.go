@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -172,7 +173,7 @@ func TestTrimInStepsBoundsEachApply(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []base.Offset{600}, steps, "the totals are valid")
 
-	require.NoError(t, p.change(func(_ *pebble.Batch, st *layout.PartitionState) error { st.CompactedTo = 1200; return nil }, nil))
+	require.NoError(t, p.change(func(_ *kv.Batch, st *layout.PartitionState) error { st.CompactedTo = 1200; return nil }, nil))
 	_, err = trim(1201)
 	require.ErrorAs(t, err, new(*OffsetOutOfRangeError))
 	require.Equal(t, base.Offset(600), p.LogStart())
@@ -207,10 +208,10 @@ func TestTrimAfterIncompleteCompaction(t *testing.T) {
 		recordbatch.SetLeaderEpoch(batch, 0)
 		var e layout.IndexEntry
 		require.NoError(t, p.scanIndex(at, at+1, func(_ base.Offset, x *layout.IndexEntry) bool { e = *x; return false }))
-		require.NoError(t, p.change(func(b *pebble.Batch, st *layout.PartitionState) error {
+		require.NoError(t, p.change(func(b *kv.Batch, st *layout.PartitionState) error {
 			st.RecordRewrite(int64(e.Size)-int64(len(batch)), 0)
 			e.Size = int32(len(batch))
-			return errors.Join(b.Set(keys.Entry(keys.KindData, p.id, at), batch, nil), p.setIndex(b, at, &e))
+			return errors.Join(b.Set(keys.Entry(keys.KindData, p.id, at), batch), p.setIndex(b, at, &e))
 		}, nil))
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, "later"))
 		require.NoError(t, p.TrimTo(at+10))

@@ -21,7 +21,7 @@ func TestReadCommittedDuringCompaction(t *testing.T) {
 	for _, tail := range []int64{1 << 10, 1 << 20} {
 		t.Run(fmt.Sprint("tail=", tail), func(t *testing.T) {
 			s, p := openPartition(t, Options{TailCacheBytes: tail, MemTableBytes: 64 << 10})
-			want := make([][]kv, producers)
+			want := make([][]keyValue, producers)
 			var writing, working sync.WaitGroup
 			for i := range want {
 				r := rand.New(rand.NewPCG(uint64(i), 1))
@@ -35,7 +35,7 @@ func TestReadCommittedDuringCompaction(t *testing.T) {
 					for n := range transactions {
 						commit := r.IntN(2) == 0
 						for range 1 + r.IntN(3) {
-							x := kv{key: fmt.Sprint(i, "/", seq), value: fmt.Sprint(n, commit)}
+							x := keyValue{key: fmt.Sprint(i, "/", seq), value: fmt.Sprint(n, commit)}
 							a := inTransaction(t, p, int64(i), 0, seq, x)
 							try(a)
 							if seq++; commit {
@@ -56,7 +56,7 @@ func TestReadCommittedDuringCompaction(t *testing.T) {
 					return err
 				})
 			})
-			got := make([][]kv, readers)
+			got := make([][]keyValue, readers)
 			for i := range got {
 				working.Go(func() {
 					wake := make(chan struct{}, 1)
@@ -85,7 +85,7 @@ func TestReadCommittedDuringCompaction(t *testing.T) {
 			close(done)
 			working.Wait()
 			all := slices.Concat(want...)
-			slices.SortFunc(all, func(a, b kv) int { return int(a.offset - b.offset) })
+			slices.SortFunc(all, func(a, b keyValue) int { return int(a.offset - b.offset) })
 			for i := range got {
 				require.Equal(t, all, got[i])
 			}
@@ -103,9 +103,9 @@ func TestReadCommittedDuringCompaction(t *testing.T) {
 func TestTailReadDetectsRemovedMarkers(t *testing.T) {
 	for compactions, same := range []bool{true, true, true, false} {
 		s, p := openPartition(t, Options{})
-		appendTo(t, p, inTransaction(t, p, 1, 0, 0, kv{"a", "aborted", 0}))
+		appendTo(t, p, inTransaction(t, p, 1, 0, 0, keyValue{"a", "aborted", 0}))
 		appendTo(t, p, marker(t, p, 1, 0, aborts))
-		appendTo(t, p, keyed(t, nobody, 10, kv{"b", "plain", 0}))
+		appendTo(t, p, keyed(t, nobody, 10, keyValue{"b", "plain", 0}))
 		f := Fetch{Committed: true, HighWatermark: 3, end: 3}
 		found, err := p.readTail(&f, 0, 1<<20)
 		require.NoError(t, err)

@@ -30,7 +30,7 @@ type txnRequest struct {
 	ended    base.Offset
 	newEpoch bool
 	epochOf  int32 // coordinator epoch
-	records  []kv
+	records  []keyValue
 	update   *UpdateConditions // for a replicated partition
 	holds    bool              // conditions only, without a batch
 }
@@ -177,7 +177,7 @@ func (m *txnModel) stable() base.Offset {
 }
 
 // committed returns the committed records below the last stable offset, including removed ones.
-func (m *txnModel) committed() (out []kv) {
+func (m *txnModel) committed() (out []keyValue) {
 	counts, stable := m.counts(), m.stable()
 	for i, b := range m.log {
 		if b.at >= stable {
@@ -353,7 +353,7 @@ func (x *txnRun) request(m *txnModel) txnRequest {
 		if x.r.IntN(5) > 0 {
 			value = fmt.Sprint("v", x.values, strings.Repeat("x", x.r.IntN(300)))
 		}
-		a.records = append(a.records, kv{key: fmt.Sprint("k", x.r.IntN(cmp.Or(x.keys, 10))), value: value})
+		a.records = append(a.records, keyValue{key: fmt.Sprint("k", x.r.IntN(cmp.Or(x.keys, 10))), value: value})
 	}
 	return a
 }

@@ -9,11 +9,12 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/producers"
 )
 
 // inTransaction returns a transactional batch whose Ended matches the partition's current state.
-func inTransaction(t testing.TB, p *Partition, producer int64, epoch int16, seq int32, records ...kv) *Append {
+func inTransaction(t testing.TB, p *Partition, producer int64, epoch int16, seq int32, records ...keyValue) *Append {
 	t.Helper()
 	o := recordbatch.FinishOptions{ProducerID: producer, ProducerEpoch: epoch, BaseSequence: seq, Transactional: true}
 	a := keyed(t, o, 10, records...)
@@ -38,7 +39,7 @@ var (
 
 // readCommitted reads like a Kafka consumer with isolation.level=read_committed. It returns the
 // records and the next offset.
-func readCommitted(p *Partition, from base.Offset, maxBytes int) (out []kv, next base.Offset, err error) {
+func readCommitted(p *Partition, from base.Offset, maxBytes int) (out []keyValue, next base.Offset, err error) {
 	f := Fetch{Committed: true}
 	for {
 		if err := p.Read(&f, from, maxBytes); err != nil {
@@ -81,15 +82,15 @@ func readCommitted(p *Partition, from base.Offset, maxBytes int) (out []kv, next
 func TestTransactionsMoveTheLastStableOffset(t *testing.T) {
 	s, p := openPartition(t, Options{TailCacheBytes: 1})
 	require.Equal(t, base.Offset(0), p.LastStable())
-	appendTo(t, p, keyed(t, nobody, 10, kv{"a", "plain", 0}))
+	appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", "plain", 0}))
 	require.Equal(t, base.Offset(1), p.LastStable())
 	version := s.format.version.Load()
 	require.Less(t, version, int32(formatTransactions), "without transactions older versions can open it")
 
-	appendTo(t, p, inTransaction(t, p, 1, 0, 0, kv{"b", "aborted", 0}))
+	appendTo(t, p, inTransaction(t, p, 1, 0, 0, keyValue{"b", "aborted", 0}))
 	require.Equal(t, int32(formatTransactions), s.format.version.Load())
-	appendTo(t, p, inTransaction(t, p, 2, 0, 0, kv{"c", "committed", 0}))
-	appendTo(t, p, keyed(t, nobody, 10, kv{"d", "between", 0}))
+	appendTo(t, p, inTransaction(t, p, 2, 0, 0, keyValue{"c", "committed", 0}))
+	appendTo(t, p, keyed(t, nobody, 10, keyValue{"d", "between", 0}))
 	for range 2 {
 		require.Equal(t, base.Offset(1), p.LastStable())
 		require.Equal(t, base.Offset(4), p.HighWatermark())
@@ -97,7 +98,7 @@ func TestTransactionsMoveTheLastStableOffset(t *testing.T) {
 		require.Equal(t, [2]base.Offset{2, -1}, [2]base.Offset{first, ended})
 		got, next, err := readCommitted(p, 0, 1<<20)
 		require.NoError(t, err)
-		require.Equal(t, []kv{{"a", "plain", 0}}, got)
+		require.Equal(t, []keyValue{{"a", "plain", 0}}, got)
 		require.Equal(t, base.Offset(1), next)
 		s, p = reopen(t, s, 1)
 	}
@@ -111,7 +112,7 @@ func TestTransactionsMoveTheLastStableOffset(t *testing.T) {
 		require.Equal(t, [2]base.Offset{-1, 5}, [2]base.Offset{first, ended})
 		got, next, err := readCommitted(p, 0, 1)
 		require.NoError(t, err)
-		require.Equal(t, []kv{{"a", "plain", 0}, {"c", "committed", 2}, {"d", "between", 3}}, got)
+		require.Equal(t, []keyValue{{"a", "plain", 0}, {"c", "committed", 2}, {"d", "between", 3}}, got)
 		require.Equal(t, base.Offset(6), next)
 		require.Len(t, readAll(t, p, 0), 6, "read_uncommitted sees everything, including markers")
 		s, p = reopen(t, s, 1)
@@ -127,7 +128,7 @@ func TestTransactionRejections(t *testing.T) {
 		require.NoError(t, s.Append([]*Append{a}, AppendHooks{}))
 		return a.Err
 	}
-	x := kv{"k", "v", 0}
+	x := keyValue{"k", "v", 0}
 	late := inTransaction(t, p, 1, 0, 1, x)
 	lateMarker := marker(t, p, 1, 0, aborts)
 	require.NoError(t, try(inTransaction(t, p, 1, 0, 0, x)))
@@ -184,9 +185,9 @@ func TestTransactionRejections(t *testing.T) {
 // TestRetentionPassesAnOpenTransaction checks that the transaction stays open and ends normally.
 func TestRetentionPassesAnOpenTransaction(t *testing.T) {
 	s, p := openPartition(t, Options{})
-	appendTo(t, p, inTransaction(t, p, 1, 0, 0, kv{"a", "1", 0}, kv{"b", "1", 0}))
+	appendTo(t, p, inTransaction(t, p, 1, 0, 0, keyValue{"a", "1", 0}, keyValue{"b", "1", 0}))
 	for i := range int32(4) {
-		appendTo(t, p, inTransaction(t, p, 1, 0, 2+i, kv{"c", "1", 0}))
+		appendTo(t, p, inTransaction(t, p, 1, 0, 2+i, keyValue{"c", "1", 0}))
 	}
 	for _, to := range []base.Offset{1, 3, 6} {
 		require.NoError(t, p.TrimTo(to))
@@ -199,12 +200,12 @@ func TestRetentionPassesAnOpenTransaction(t *testing.T) {
 			s, p = reopen(t, s, 1)
 		}
 	}
-	appendTo(t, p, inTransaction(t, p, 1, 0, 6, kv{"d", "1", 0}))
+	appendTo(t, p, inTransaction(t, p, 1, 0, 6, keyValue{"d", "1", 0}))
 	appendTo(t, p, marker(t, p, 1, 0, aborts))
-	appendTo(t, p, keyed(t, nobody, 10, kv{"e", "1", 0}))
+	appendTo(t, p, keyed(t, nobody, 10, keyValue{"e", "1", 0}))
 	got, next, err := readCommitted(p, 6, 1<<20)
 	require.NoError(t, err)
-	require.Equal(t, []kv{{"e", "1", 8}}, got)
+	require.Equal(t, []keyValue{{"e", "1", 8}}, got)
 	require.Equal(t, base.Offset(9), next)
 	require.NoError(t, p.TrimTo(9))
 	require.Zero(t, abortedKeys(t, s), "an aborted transaction entry is removed with its marker")
@@ -227,13 +228,13 @@ func abortedKeys(t testing.TB, s *Store) (n int) {
 // once its data is gone and delete.retention.ms has passed.
 func TestCompactRemovesTransactions(t *testing.T) {
 	s, p := openPartition(t, Options{})
-	appendTo(t, p, inTransaction(t, p, 1, 0, 0, kv{"a", "aborted", 0}))
-	appendTo(t, p, inTransaction(t, p, 2, 0, 0, kv{"a", "committed", 0}, kv{"b", "committed", 0}))
+	appendTo(t, p, inTransaction(t, p, 1, 0, 0, keyValue{"a", "aborted", 0}))
+	appendTo(t, p, inTransaction(t, p, 2, 0, 0, keyValue{"a", "committed", 0}, keyValue{"b", "committed", 0}))
 	appendTo(t, p, marker(t, p, 2, 0, commits)) // 3
-	appendTo(t, p, inTransaction(t, p, 1, 0, 1, kv{"a", "aborted", 0}))
+	appendTo(t, p, inTransaction(t, p, 1, 0, 1, keyValue{"a", "aborted", 0}))
 	appendTo(t, p, marker(t, p, 1, 0, aborts)) // 5
-	appendTo(t, p, inTransaction(t, p, 3, 0, 0, kv{"b", "open", 0}))
-	appendTo(t, p, keyed(t, nobody, 10, kv{"b", "plain", 0}))
+	appendTo(t, p, inTransaction(t, p, 3, 0, 0, keyValue{"b", "open", 0}))
+	appendTo(t, p, keyed(t, nobody, 10, keyValue{"b", "plain", 0}))
 	at := func(now time.Duration) []base.Offset {
 		t.Helper()
 		st := compact(t, p, CompactOptions{Now: now.Milliseconds(), DeleteRetention: time.Hour})
@@ -249,7 +250,7 @@ func TestCompactRemovesTransactions(t *testing.T) {
 	require.Equal(t, []base.Offset{1, 2, 3, 5, 6, 7}, at(4*time.Hour), "the marker advances readers to the open transaction")
 
 	appendTo(t, p, marker(t, p, 3, 0, commits)) // 8
-	appendTo(t, p, keyed(t, nobody, 10, kv{"c", "plain", 0}))
+	appendTo(t, p, keyed(t, nobody, 10, keyValue{"c", "plain", 0}))
 	require.Equal(t, []base.Offset{1, 3, 5, 7, 8, 9}, at(5*time.Hour))
 	require.Equal(t, []base.Offset{1, 3, 5, 7, 8, 9}, at(5*time.Hour+59*time.Minute), "marker 3 still has a record")
 	require.Equal(t, []base.Offset{1, 3, 7, 8, 9}, at(6*time.Hour))
@@ -258,7 +259,7 @@ func TestCompactRemovesTransactions(t *testing.T) {
 	for range 2 {
 		got, next, err := readCommitted(p, 0, 1<<20)
 		require.NoError(t, err)
-		require.Equal(t, []kv{{"a", "committed", 1}, {"b", "plain", 7}, {"c", "plain", 9}}, got)
+		require.Equal(t, []keyValue{{"a", "committed", 1}, {"b", "plain", 7}, {"c", "plain", 9}}, got)
 		require.Equal(t, base.Offset(10), next)
 		_, ended := p.Transaction(1)
 		require.Equal(t, base.Offset(5), ended, "known after the marker is gone")
@@ -271,9 +272,9 @@ func TestCompactRemovesTransactions(t *testing.T) {
 // aborted records, and that other readers are unaffected.
 func TestReadCommittedWithCorruptAbortedEntry(t *testing.T) {
 	s, p := openPartition(t, Options{})
-	appendTo(t, p, inTransaction(t, p, 1, 0, 0, kv{"a", "aborted", 0}))
+	appendTo(t, p, inTransaction(t, p, 1, 0, 0, keyValue{"a", "aborted", 0}))
 	at := appendTo(t, p, marker(t, p, 1, 0, aborts))
-	require.NoError(t, s.db.Set(keys.Entry(keys.KindAborted, 1, at), []byte("nonsense"), nil))
+	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Entry(keys.KindAborted, 1, at), []byte("nonsense"), nil))
 	for range 2 { // from memory, and from disk
 		f := Fetch{Committed: true}
 		require.ErrorIs(t, p.Read(&f, 0, 1<<20), ErrCorrupt)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 )
 
 // readHookFS calls a function after each read of an sstable.
@@ -119,7 +120,7 @@ func compactWithBadBlock(t *testing.T, n int64, fault func([]byte) error) bool {
 
 // storedBatchKeys counts the batches of a partition in the database.
 func storedBatchKeys(t *testing.T, s *Store, id base.PartitionID) (n int) {
-	it, err := s.db.uncaptured.NewIter(&pebble.IterOptions{LowerBound: keys.Partition(keys.KindData, id), UpperBound: keys.PartitionEnd(keys.KindData, id)})
+	it, err := kv.PebbleDB(s.db).NewIter(&pebble.IterOptions{LowerBound: keys.Partition(keys.KindData, id), UpperBound: keys.PartitionEnd(keys.KindData, id)})
 	require.NoError(t, err)
 	for ok := it.First(); ok; ok = it.Next() {
 		n++

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -38,7 +39,7 @@ func TestOpenDoesNotModifyNewerFormat(t *testing.T) {
 	require.NoError(t, s.Update(func(tx *Tx) error {
 		// Simulate a newer version that indexes the value log differently.
 		from, to := []byte{keys.KindValue}, []byte{keys.KindValue + 1}
-		return errors.Join(tx.b.DeleteRange(from, to, nil), tx.Set(formatKey, []byte{formatNewest + 1}))
+		return errors.Join(tx.b.DeleteRange(from, to), tx.Set(formatKey, []byte{formatNewest + 1}))
 	}))
 	require.NoError(t, s.Close())
 	_, err := Open(Options{Dir: "log", FS: fsys})
@@ -266,7 +267,7 @@ func TestReclaimContinuesAfterCorruption(t *testing.T) {
 		appendTo(t, a, sealed(t, -1, -1, -1, 1, strings.Repeat("x", smallValueFileBytes/2)))
 	}
 	require.NoError(t, a.TrimTo(a.HighWatermark()))
-	require.NoError(t, s.db.Set(keys.Partition(keys.KindState, 2), []byte("damage"), pebble.Sync))
+	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Partition(keys.KindState, 2), []byte("damage"), pebble.Sync))
 	files := valueFilesOf(t, fsys)
 	require.Greater(t, len(files), 2)
 	require.NoError(t, s.Close())
@@ -293,7 +294,7 @@ func TestReclaimSkipsBatchThatWasTieredMeanwhile(t *testing.T) {
 		live = append(live, liveValue{p: p.id, at: at, ref: ref})
 	}
 	remote := (&layout.RemoteRef{Segment: Segment{End: 1, Size: 100}, Size: 100}).Encode()
-	require.NoError(t, s.Update(func(tx *Tx) error { return tx.b.Set(keys.Entry(keys.KindData, p.id, 0), remote, nil) }))
+	require.NoError(t, s.Update(func(tx *Tx) error { return tx.b.Set(keys.Entry(keys.KindData, p.id, 0), remote) }))
 
 	all, err := s.moveValues(t.Context(), live)
 	require.NoError(t, err, "the move must not need the bucket")

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -176,7 +177,7 @@ func TestReclaimExaminesPinnedFilesOnce(t *testing.T) {
 
 func TestGarbageWrittenAndDeletedInOneCommit(t *testing.T) {
 	s, p := openPartition(t, Options{ApartBytes: 1})
-	require.NoError(t, s.writeDirectly(true, func(b *pebble.Batch) error {
+	require.NoError(t, s.writeDirectly(true, func(b *kv.Batch) error {
 		require.NoError(t, s.setData(b, p.id, 0, sealed(t, -1, -1, -1, 1, "v").Batch, true))
 		return s.removeKeys(b, p.id, true)
 	}))
@@ -186,8 +187,8 @@ func TestGarbageWrittenAndDeletedInOneCommit(t *testing.T) {
 
 func TestGarbageOfOverwrittenBatches(t *testing.T) {
 	s, p := openPartition(t, Options{ApartBytes: 1})
-	appendTo(t, p, keyed(t, nobody, 1, kv{"a", "1", 0}, kv{"b", "1", 0}))
-	appendTo(t, p, keyed(t, nobody, 2, kv{"a", "2", 0}))
+	appendTo(t, p, keyed(t, nobody, 1, keyValue{"a", "1", 0}, keyValue{"b", "1", 0}))
+	appendTo(t, p, keyed(t, nobody, 2, keyValue{"a", "2", 0}))
 	require.EqualValues(t, 1, compact(t, p, CompactOptions{}).BatchesRewritten)
 	require.NoError(t, s.validGarbage(), "compaction")
 

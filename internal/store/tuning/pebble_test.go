@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/base/goroutine"
+	"github.com/leatlog/leat/internal/store/kv"
 )
 
 // The tests in this file check the assumptions in docs/internals/dependencies.md.
@@ -198,7 +199,7 @@ func TestPebbleReturnsErrorOfManualCompaction(t *testing.T) {
 		require.True(t, pebble.IsCorruptionError(err), "got %v", err)
 
 		flushEachSecond(t, db, 1)
-		require.Equal(t, o.Experimental.MultiLevelCompactionHeuristic, s.alternator.live.Experimental.MultiLevelCompactionHeuristic,
+		require.Equal(t, o.Experimental.MultiLevelCompactionHeuristic, kv.PebbleOptions(s.alternator.live).Experimental.MultiLevelCompactionHeuristic,
 			"automatic compactions write less with three levels")
 	})
 }

@@ -12,7 +12,7 @@ var layers = [][]string{
 	{"internal/admin/bytesize", "internal/base/bufpool", "internal/base/buildinfo", "internal/base/clockguard", "internal/base/fanout", "internal/base/gather", "internal/base/goroutine", "internal/base/openfiles", "internal/admin/recordjson", "internal/base/stdlog/saved", "internal/base/textfile"},
 	{"internal/recordbatch"},
 	{"internal/engine/offload", "internal/base/stdlog", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/wire/errortext", "internal/wire/properties", "internal/base/ratelimit", "internal/base/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
-	{"internal/queue", "internal/tx/turn", "internal/store/diskfs", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/overlay", "internal/store/rowcache", "internal/wire/tableapi", "internal/wire/mirrorstate"},
+	{"internal/store/kv", "internal/queue", "internal/tx/turn", "internal/store/diskfs", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/overlay", "internal/store/rowcache", "internal/wire/tableapi", "internal/wire/mirrorstate"},
 	{"internal/store/cryptfs"},
 	{"internal/wire/queueapi", "internal/store/inuse", "internal/store/producers", "internal/store/tuning", "internal/store/vlog"},
 	{"internal/store/integrity", "internal/store/purge", "internal/store/volume"},
@@ -69,7 +69,7 @@ var owners = []struct {
 }{
 	{
 		dependency: "github.com/cockroachdb/pebble",
-		from:       []string{"internal/store", "internal/store/cryptfs", "internal/store/diskfs", "internal/store/inuse", "internal/store/integrity", "internal/store/overlay", "internal/store/purge", "internal/store/salvage", "internal/store/tuning", "internal/store/vlog", "internal/store/volume", "internal/sim/faultdisk", "internal/test/scale"},
+		from:       []string{"internal/store", "internal/store/cryptfs", "internal/store/diskfs", "internal/store/inuse", "internal/store/integrity", "internal/store/kv", "internal/store/overlay", "internal/store/purge", "internal/store/salvage", "internal/store/tuning", "internal/store/vlog", "internal/store/volume", "internal/sim/faultdisk", "internal/test/scale"},
 		inTests:    []string{"", "cmd/leat", "internal/backup", "internal/test/damage", "internal/test/e2e/...", "replication"}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
 	},
 	{
