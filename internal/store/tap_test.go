@@ -105,7 +105,7 @@ func TestReplayerRejectsMalformedBatches(t *testing.T) {
 		endless = append(endless, 0x80) // the length continues
 		require.ErrorIs(t, replayBatch(r, endless), ErrBadCommit)
 	}
-	var keyless kv.Batch
+	keyless := r.s.db.NewBatch()
 	require.NoError(t, keyless.RangeKeyDelete(nil, long))
 	require.ErrorIs(t, replayBatch(r, keyless.Repr()), ErrBadCommit)
 	require.NoError(t, replayBatch(r, whole))
@@ -122,7 +122,7 @@ func TestOpenSurvivesMalformedKeys(t *testing.T) {
 					o := Options{Dir: "replayed", FS: NewMemFS(), MemTableBytes: 1 << 20}
 					r, err := OpenReplayer(o)
 					require.NoError(t, err)
-					var b kv.Batch
+					b := r.s.db.NewBatch()
 					require.NoError(t, errors.Join(b.Set(key, nil), replayBatch(r, b.Repr()), r.Close()))
 					if s, err := Open(o); !errors.Is(err, ErrCorrupt) {
 						require.NoError(t, err)
@@ -143,7 +143,7 @@ func TestHighValueFileNumbersOverwriteNothing(t *testing.T) {
 		require.NoError(t, s.Close())
 		r, err := OpenReplayer(o)
 		require.NoError(t, err)
-		var b kv.Batch
+		b := r.s.db.NewBatch()
 		require.NoError(t, errors.Join(b.Set(keys.Value(n, 0, 0), nil), replayBatch(r, b.Repr()), r.Close()))
 
 		s, p = openPartition(t, o)
