@@ -1,4 +1,4 @@
-package coordinators_test
+package coordinators
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package controller_test
+package cluster_test
 
 import (
 	"log/slog"

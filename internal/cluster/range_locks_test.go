@@ -1,4 +1,4 @@
-package updates_test
+package cluster_test
 
 import (
 	"testing"

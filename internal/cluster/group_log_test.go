@@ -1,4 +1,4 @@
-package coordinators_test
+package cluster_test
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package core_test
+package cluster_test
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package broker_test
+package cluster_test
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package health_test
+package cluster_test
 
 import (
 	"context"
