@@ -149,7 +149,8 @@ func TestCoordinatorWithStaleMetadataKeepsOffsets(t *testing.T) {
 		commit("x", 1)
 		require.Eventually(t, func() bool { return next.Core.Topic("x") != nil }, 20*time.Second, time.Millisecond)
 
-		follow := sync.OnceFunc(next.Core.BlockAdoption()) // delays applying the metadata
+		next.Core.Adopting.Lock() // delays applying the metadata
+		follow := sync.OnceFunc(next.Core.Adopting.Unlock)
 		defer follow()
 		commit("t", 5)
 		fetch := func(ctx context.Context, c *cluster.Node) ([]coordinator.CommittedOffset, error) {

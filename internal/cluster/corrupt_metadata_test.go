@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/cluster/clustertest"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/join"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -55,12 +56,12 @@ func TestRepeatedRequestGetsTheSameMetadataReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, last := withoutMetadata(t)
 		time.Sleep(5 * time.Second) // for an election
-		successor, err := c.Nodes[0].Parts.Joiner.ServeReplace(t.Context(), last, 3)
+		reply, err := c.Nodes[0].Parts.Joiner.ServeReplace(t.Context(), join.ReplaceRequest{Broker: last, Replica: 3})
 		require.NoError(t, err)
-		require.EqualValues(t, 4, successor)
+		require.EqualValues(t, 4, reply.Replica)
 		time.Sleep(5 * time.Second)
 		require.NoError(t, c.Start(2))
-		require.Equal(t, successor, c.Nodes[2].Parts.Joiner.MetaReplica())
+		require.Equal(t, reply.Replica, c.Nodes[2].Parts.Joiner.MetaReplica())
 		require.Equal(t, last.Directory, c.Nodes[2].Parts.Joiner.Registration("").Directory)
 	})
 }

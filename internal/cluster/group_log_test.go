@@ -34,7 +34,7 @@ func TestGroupLogRejectsEndedLeadership(t *testing.T) {
 	_, err := c.Parts.Groups.GroupLog(t.Context(), p.Number)
 	require.NoError(t, err)
 
-	release := c.Parts.Groups.BlockLoads()
+	c.Parts.Groups.Logs.Lock() // blocks GroupLog just before it records the leadership
 	done := make(chan error, 1)
 	go func() {
 		_, err := c.Parts.Groups.GroupLog(t.Context(), p.Number)
@@ -43,7 +43,7 @@ func TestGroupLogRejectsEndedLeadership(t *testing.T) {
 	testenv.AwaitLocking(t, "(*Groups).GroupLog")
 	at := p.Leader()
 	c.Core.Leaders.Learn(routing.Leadership{Shard: at.Shard, Node: 2, Term: at.Term + 1})
-	release()
+	c.Parts.Groups.Logs.Unlock()
 	require.ErrorIs(t, <-done, coordinator.ErrNotCoordinator)
 }
 

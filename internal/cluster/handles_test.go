@@ -1,4 +1,4 @@
-package cluster
+package cluster_test
 
 import (
 	"bytes"
@@ -7,18 +7,16 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
 
-// Internals of Node, exported for package cluster_test.
+// Internals of Node, exported for package cluster_test_test.
 
-// Leadership is a shard's leader and term.
-type Leadership = routing.Leadership
-
-// Replace replaces the node's replica of a shard with a copy of itself, as a Raft snapshot does.
-func (c *Node) Replace(shard base.ShardID) error {
+// replaceReplica replaces the node's replica of a shard with a copy of itself, as a Raft snapshot does.
+func replaceReplica(c *cluster.Node, shard base.ShardID) error {
 	v, err := c.Core.Store.View(shard)
 	if err != nil {
 		return err
@@ -34,11 +32,8 @@ func (c *Node) Replace(shard base.ShardID) error {
 	return c.Core.Store.InstallShard(shard, applied)
 }
 
-// RowKeysScanned returns the number of keys that the node's scans of rows have stepped over.
-func (c *Node) RowKeysScanned() uint64 { return c.Core.Store.Metrics().RowKeysScanned }
-
 // TransferLeadership transfers the partition's shard from this node to another.
-func (p *Partition) TransferLeadership(ctx context.Context, to base.NodeID) error {
+func (p *nodePartition) TransferLeadership(ctx context.Context, to base.NodeID) error {
 	r, ok := p.node.Core.Machine.Image().Shard(p.Shard()).On(to)
 	if !ok {
 		return fmt.Errorf("node %d has no replica of shard %d", to, p.Shard())
@@ -47,16 +42,18 @@ func (p *Partition) TransferLeadership(ctx context.Context, to base.NodeID) erro
 }
 
 // DeferredBytes returns the size of the shard's deleted data that is still on this node's disk.
-func (p *Partition) DeferredBytes() (int64, error) { return p.node.Core.Store.DeferredBytes(p.Shard()) }
+func (p *nodePartition) DeferredBytes() (int64, error) {
+	return p.node.Core.Store.DeferredBytes(p.Shard())
+}
 
 // ReleaseLog truncates the Raft log of the partition's shard on this node, even if a replica needs it.
-func (p *Partition) ReleaseLog(ctx context.Context) error {
+func (p *nodePartition) ReleaseLog(ctx context.Context) error {
 	raft := p.node.Core.Shards.Get(p.Shard()).Raft
 	return errors.Join(raft.CompactLog(ctx), raft.ReleaseLog(ctx, true))
 }
 
 // LastBatch returns the header of the last batch in this node's replica.
-func (p *Partition) LastBatch() (recordbatch.Header, error) {
+func (p *nodePartition) LastBatch() (recordbatch.Header, error) {
 	var f store.Fetch
 	if err := p.Here().Read(&f, p.HighWatermark()-1, 1); err != nil {
 		return recordbatch.Header{}, err
@@ -64,25 +61,25 @@ func (p *Partition) LastBatch() (recordbatch.Header, error) {
 	return recordbatch.ParseHeader(f.Batches[0])
 }
 
-// Partition is a node's view of a partition.
-type Partition struct {
-	*partitionHandle
-	node *Node
+// nodePartition is a node's view of a partition.
+type nodePartition struct {
+	*cluster.PartitionHandle
+	node *cluster.Node
 }
 
-// Partition returns the node's view of a partition, or nil if unknown.
-func (c *Node) Partition(topic string, number int32) *Partition {
+// partitionAt returns the node's view of a partition, or nil if unknown.
+func partitionAt(c *cluster.Node, topic string, number int32) *nodePartition {
 	if p := c.Core.Partition(base.TopicPartition{Topic: topic, Partition: number}); p != nil {
-		return &Partition{p.Handle().(*partitionHandle), c}
+		return &nodePartition{p.Handle().(*cluster.PartitionHandle), c}
 	}
 	return nil
 }
 
 // Shard returns the partition's Raft group.
-func (p *Partition) Shard() base.ShardID { return p.Partition.Shard }
+func (p *nodePartition) Shard() base.ShardID { return p.Partition.Shard }
 
 // Leadership returns the partition's known leader.
-func (p *Partition) Leadership() Leadership { return p.Leader() }
+func (p *nodePartition) Leadership() routing.Leadership { return p.Leader() }
 
 // StopReconciling stops this node from transferring the shard back to its preferred leader.
-func (p *Partition) StopReconciling() { p.node.Parts.Replicas.StopReconciling(p.Shard()) }
+func (p *nodePartition) StopReconciling() { p.node.Parts.Replicas.StopReconciling(p.Shard()) }

@@ -118,13 +118,13 @@ func TestLeaderLookupWaitsForSuspectedNode(t *testing.T) {
 		lead := c.AwaitLeader(topic)
 		asked := c.Nodes[lead.Core.Self%3]
 
-		asked.Parts.Health.Suspects().Note(lead.Core.Self) // but it is reachable
-		asked.Parts.Health.Suspects().Note(99)             // not a member
-		require.Eventually(t, func() bool { return len(asked.Parts.Health.Suspects().Lost()) == 0 }, 5*time.Second, time.Millisecond)
-		require.Nil(t, asked.Parts.Health.Suspects().At(time.Now()))
+		asked.Parts.Health.Suspects.Note(lead.Core.Self) // but it is reachable
+		asked.Parts.Health.Suspects.Note(99)             // not a member
+		require.Eventually(t, func() bool { return len(asked.Parts.Health.Suspects.Lost()) == 0 }, 5*time.Second, time.Millisecond)
+		require.Nil(t, asked.Parts.Health.Suspects.At(time.Now()))
 		asked.SettleLeaders(t.Context())
 
-		asked.Parts.Health.Suspects().Add(lead.Core.Self, time.Now().Add(time.Hour))
+		asked.Parts.Health.Suspects.Add(lead.Core.Self, time.Now().Add(time.Hour))
 		began := time.Now()
 		asked.SettleLeaders(t.Context())
 		require.GreaterOrEqual(t, time.Since(began), health.SettleMax, "no other leader is elected")
@@ -192,7 +192,8 @@ func TestSuccessorsOmitSuspectAndPutFullDisksLast(t *testing.T) {
 		third, _ := s.On(s.Preferred[2])
 		node := c.Nodes[third.Node-1]
 		require.Equal(t, []base.ReplicaID{second.ID, third.ID}, node.Parts.Health.Successors(img, s, s.Preferred[0]))
-		require.NoError(t, node.Parts.Disks.ReportFull(t.Context(), second.Node))
+		_, err := node.Parts.Disks.ServeDisk(t.Context(), health.DiskReport{Node: second.Node, Full: true})
+		require.NoError(t, err)
 		require.Equal(t, []base.ReplicaID{third.ID, second.ID}, node.Parts.Health.Successors(img, s, s.Preferred[0]))
 	})
 }
@@ -204,7 +205,7 @@ func TestLeaderLookupIgnoresSuspectedOnlyReplica(t *testing.T) {
 		c := clustertest.Open(t, 2, func(cfg *core.Config) { cfg.ReplicationFactor = 1 })
 		lead := c.AwaitLeader(clustertest.CreateTopic(t, c.Nodes[0], engine.NewTopic{Name: "t", Number: 1}))
 		asked, began := c.Nodes[lead.Core.Self%2], time.Now()
-		asked.Parts.Health.Suspects().Add(lead.Core.Self, began.Add(time.Hour))
+		asked.Parts.Health.Suspects.Add(lead.Core.Self, began.Add(time.Hour))
 		asked.SettleLeaders(t.Context())
 		require.Less(t, time.Since(began), replication.DefaultTick)
 	})

@@ -47,12 +47,12 @@ func TestAgeGrowsEachMinute(t *testing.T) {
 		j := join.New(c1)
 		require.NoError(t, j.Load())
 		var loop sync.WaitGroup
-		loop.Go(j.AdvanceAgeLoop)
-		before := j.OwnAge().Age
+		loop.Go(j.Ages.AdvanceLoop)
+		before := j.Ages.Own().Age
 		for i := range uint64(3) {
 			require.Equal(t, join.AgeInterval, (<-clock.set).Sub(time.Time{}))
 			if i > 0 { // the first increment may predate the other node's join
-				require.Equal(t, before+i, two.Parts.Joiner.KnownAge(1).Age)
+				require.Equal(t, before+i, two.Parts.Joiner.Ages.Known(1).Age)
 			}
 			clock.fire <- time.Time{}
 		}
@@ -68,23 +68,23 @@ func TestAgeIsAnnouncedAndPersisted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.Open(t, 2)
 		one, two := c.Nodes[0], c.Nodes[1]
-		require.NoError(t, one.Parts.Joiner.AdvanceAge(t.Context()))
-		own := one.Parts.Joiner.OwnAge()
-		require.Equal(t, own, two.Parts.Joiner.KnownAge(1))
-		require.NoError(t, two.Parts.Joiner.AdvanceAge(t.Context()))
+		require.NoError(t, one.Parts.Joiner.Ages.Advance(t.Context(), false))
+		own := one.Parts.Joiner.Ages.Own()
+		require.Equal(t, own, two.Parts.Joiner.Ages.Known(1))
+		require.NoError(t, two.Parts.Joiner.Ages.Advance(t.Context(), false))
 		again := join.New(core.New(nil, engine.Machine{Store: two.Core.Store, Logger: two.Core.Logger}, two.Core.Config))
 		require.NoError(t, again.Load())
-		require.Equal(t, own, again.KnownAge(1))
+		require.Equal(t, own, again.Ages.Known(1))
 
 		// A new directory starts above the previous one's age, whose last increments some peers may
 		// have missed.
-		one.Parts.Joiner.ReplaceDirectory()
-		fresh := one.Parts.Joiner.OwnAge()
+		replaceDirectory(t, one.Parts.Joiner)
+		fresh := one.Parts.Joiner.Ages.Own()
 		require.Zero(t, fresh.Age)
 		require.False(t, own.Outdates(fresh))
-		require.NoError(t, one.Parts.Joiner.AdvanceAgeAtStart(t.Context()))
-		require.True(t, two.Parts.Joiner.KnownAge(1).Outdates(own))
-		require.Greater(t, one.Parts.Joiner.OwnAge().Age, own.Age+join.NewDirectoryAgeGap)
+		require.NoError(t, one.Parts.Joiner.Ages.Advance(t.Context(), true))
+		require.True(t, two.Parts.Joiner.Ages.Known(1).Outdates(own))
+		require.Greater(t, one.Parts.Joiner.Ages.Own().Age, own.Age+join.NewDirectoryAgeGap)
 	})
 }
 
@@ -94,18 +94,21 @@ func TestOnlyRegisteredDirectoryPassesAgeOfAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.Open(t, 2)
 		one, two := c.Nodes[0].Parts.Joiner, c.Nodes[1].Parts.Joiner
-		predecessor := two.LearnOtherDirectory(1)
-		require.NoError(t, one.AdvanceAge(t.Context()))
-		require.True(t, two.KnownAge(1).Outdates(predecessor))
+		other := two.Ages.Known(1)
+		other.Directory, other.Age = identity.NewDirectory(), other.Age+join.NewDirectoryAgeGap
+		predecessor := two.Ages.Learn(1, other)
+		require.NoError(t, one.Ages.Advance(t.Context(), false))
+		require.True(t, two.Ages.Known(1).Outdates(predecessor))
 
 		synctest.Wait()
-		one.ReplaceDirectory() // with one that is not registered
-		require.NoError(t, one.AdvanceAgeAtStart(t.Context()))
-		successor := two.LearnOtherDirectory(1)
-		require.NoError(t, one.AdvanceAge(t.Context()))
-		require.ErrorContains(t, one.AdvanceAgeAtStart(t.Context()), "stale")
-		require.Equal(t, successor, two.KnownAge(1))
-		require.True(t, successor.Outdates(one.OwnAge()))
+		replaceDirectory(t, one) // with one that is not registered
+		require.NoError(t, one.Ages.Advance(t.Context(), true))
+		other.Directory, other.Age = identity.NewDirectory(), two.Ages.Known(1).Age+join.NewDirectoryAgeGap
+		successor := two.Ages.Learn(1, other)
+		require.NoError(t, one.Ages.Advance(t.Context(), false))
+		require.ErrorContains(t, one.Ages.Advance(t.Context(), true), "stale")
+		require.Equal(t, successor, two.Ages.Known(1))
+		require.True(t, successor.Outdates(one.Ages.Own()))
 	})
 }
 
@@ -257,4 +260,9 @@ func TestOpenSavesReplacedMetaReplica(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, replica.ID, saved.Replica)
 	})
+}
+
+// replaceDirectory gives a node the id of a new directory.
+func replaceDirectory(t *testing.T, j *join.Joiner) {
+	require.NoError(t, j.UpdateIdentity(func(n *identity.Identity) { n.Directory = identity.NewDirectory() }))
 }

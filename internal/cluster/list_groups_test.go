@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/leattest"
 )
@@ -40,21 +41,14 @@ func TestListGroupsRetriesAfterLeadershipTransfer(t *testing.T) {
 		}, 20*time.Second, time.Millisecond)
 		self := at.Node%3 + 1
 		asking := nodes[self]
-		p, err = asking.Parts.Groups.GroupPartition(t.Context(), "g")
-		require.NoError(t, err)
 		for _, former := range []base.NodeID{self%3 + 1, self} {
 			synctest.Wait() // no heartbeat is about to correct the table
 			asking.Core.Leaders.Learn(routing.Leadership{Shard: at.Shard, Node: former, Term: at.Term})
-			all, listed, err := asking.Parts.Groups.ListOnce(t.Context(), p)
+			time.AfterFunc(time.Second/2, func() { asking.Core.Leaders.Learn(at) })
+			all, err := asking.Parts.Groups.ListGroups(t.Context(), coordinator.ListFilter{})
 			require.NoError(t, err)
-			require.Empty(t, all)
-			require.False(t, listed, "node %d asks node %d, and node %d leads", self, former, at.Node)
-
-			asking.Core.Leaders.Learn(at)
-			all, listed, err = asking.Parts.Groups.ListOnce(t.Context(), p)
-			require.NoError(t, err)
-			require.True(t, listed)
-			require.Len(t, all, 1)
+			require.Len(t, all, 1, "node %d asks node %d, and node %d leads", self, former, at.Node)
+			time.Sleep(time.Second)
 		}
 	})
 }

@@ -42,8 +42,8 @@ func (c *testCluster) at(id int) *cluster.Node {
 }
 
 // partition returns a node's view of a partition.
-func (c *testCluster) partition(id int, topic string, number int32) *cluster.Partition {
-	return c.at(id).Partition(topic, number)
+func (c *testCluster) partition(id int, topic string, number int32) *nodePartition {
+	return partitionAt(c.at(id), topic, number)
 }
 
 // lowestVersion makes a cluster start like one that an earlier release has formed, so every Update is a Kafka transaction.

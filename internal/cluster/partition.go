@@ -9,41 +9,41 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// partitionHandle is the engine's handle to a partition. It adds to the core's Partition the methods that
+// PartitionHandle is the engine's handle to a partition. It adds to the core's Partition the methods that
 // need a component.
-type partitionHandle struct {
+type PartitionHandle struct {
 	*core.Partition
 	parts *Parts
 }
 
-var _ engine.Partition = (*partitionHandle)(nil)
+var _ engine.Partition = (*PartitionHandle)(nil)
 
 // Reader implements engine.Partition.
-func (h *partitionHandle) Reader(wake chan<- struct{}, maxBytes int, committed bool) (engine.Reader, error) {
+func (h *PartitionHandle) Reader(wake chan<- struct{}, maxBytes int, committed bool) (engine.Reader, error) {
 	return h.parts.Fetcher.Reader(h.Partition, wake, maxBytes, committed)
 }
 
 // ReadHole is Fetcher.ReadHole, for Kafka clients.
-func (h *partitionHandle) ReadHole(ctx context.Context, f *store.Fetch, from base.Offset, maxBytes int) bool {
+func (h *PartitionHandle) ReadHole(ctx context.Context, f *store.Fetch, from base.Offset, maxBytes int) bool {
 	return h.parts.Fetcher.ReadHole(ctx, h.Partition, f, from, maxBytes)
 }
 
 // Row implements engine.Partition.
-func (h *partitionHandle) Row(ctx context.Context, key []byte) (store.Row, bool, error) {
+func (h *PartitionHandle) Row(ctx context.Context, key []byte) (store.Row, bool, error) {
 	return h.parts.Tables.Row(ctx, h.Partition, key)
 }
 
 // StaleRow implements engine.Partition.
-func (h *partitionHandle) StaleRow(ctx context.Context, key []byte) (store.Row, bool, error) {
+func (h *PartitionHandle) StaleRow(ctx context.Context, key []byte) (store.Row, bool, error) {
 	return h.parts.Tables.StaleRow(ctx, h.Partition, key)
 }
 
 // Trim implements engine.Partition.
-func (h *partitionHandle) Trim(ctx context.Context, to base.Offset) (store.TrimStats, error) {
+func (h *PartitionHandle) Trim(ctx context.Context, to base.Offset) (store.TrimStats, error) {
 	return h.parts.Cleaner.Trim(ctx, h.Partition, to)
 }
 
 // Info implements engine.Partition.
-func (h *partitionHandle) Info(ctx context.Context) (engine.Info, error) {
+func (h *PartitionHandle) Info(ctx context.Context) (engine.Info, error) {
 	return h.parts.Topics.Info(ctx, h.Partition)
 }

@@ -34,7 +34,7 @@ func TestConsumerContinuesAfterReplicaIsReplaced(t *testing.T) {
 		go func() {
 			defer cancel()
 			for range installs {
-				if err := c.at(1).Replace(c.partition(1, "t", 0).Shard()); err != nil {
+				if err := replaceReplica(c.at(1), c.partition(1, "t", 0).Shard()); err != nil {
 					installed <- err
 					return
 				}

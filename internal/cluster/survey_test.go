@@ -9,10 +9,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/cluster/clustertest"
 	"github.com/leatlog/leat/internal/cluster/controller"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -26,19 +26,18 @@ func TestMeasureOmitsUnreadableReplicas(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, closed.Close())
 		var logged strings.Builder
-		c := &core.Core{Store: closed, Raft: n.Core.Raft, Faults: statelog.New(slog.New(slog.NewTextHandler(&logged, nil)), n.Core.Clock), Ctx: n.Core.Ctx}
+		c := core.New(nil, engine.Machine{Store: closed, Clock: n.Core.Clock, Logger: slog.New(slog.NewTextHandler(&logged, nil))}, n.Core.Config)
+		defer c.Cancel()
+		c.Raft = n.Core.Raft
+		surveyor := controller.NewSurveyor(c, nil)
 		c.Shards.Put(16, &core.Shard{ID: 16})
 		for _, id := range []base.ShardID{16, 17, 16} { // a check for space names only the shards that would move
-			report, err := controller.ServeSpace(t.Context(), c, id)
-			require.NoError(t, err)
-			require.Empty(t, report.Bytes)
+			require.Empty(t, surveyor.Measure([]base.ShardID{id}).Bytes)
 		}
 		require.Equal(t, 1, strings.Count(logged.String(), "cannot measure"), logged.String())
 
 		c.Store = n.Core.Store
-		report, err := controller.ServeSpace(t.Context(), c, 16)
-		require.NoError(t, err)
-		require.Contains(t, report.Bytes, base.ShardID(16))
+		require.Contains(t, surveyor.Measure([]base.ShardID{16}).Bytes, base.ShardID(16))
 		require.Contains(t, logged.String(), "resolved: cannot measure")
 	})
 }

@@ -148,7 +148,9 @@ func TestScanSkipsDeletedRowsOverNodes(t *testing.T) {
 			}
 			return err
 		}))
-		visited := func() uint64 { return c.at(1).RowKeysScanned() + c.at(2).RowKeysScanned() + c.at(3).RowKeysScanned() }
+		visited := func() uint64 {
+			return c.at(1).Core.Store.Metrics().RowKeysScanned + c.at(2).Core.Store.Metrics().RowKeysScanned + c.at(3).Core.Store.Metrics().RowKeysScanned
+		}
 		for n := range jobs {
 			id, before := n%3+1, visited()
 			table, in := tables[id], leat.Prefix([]byte("job-"))

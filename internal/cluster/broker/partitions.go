@@ -98,7 +98,7 @@ func (br *Broker) AlterReassignments(ctx context.Context, list []kafka.Reassignm
 	moves, rejected := raftmeta.PlanReassignment(img, requests)
 	failed := make(map[base.ShardID]error)
 	results := make([]error, len(moves))
-	fanout.Each(len(moves), func(i int) { results[i] = br.reassign(ctx, moves[i], byShard[moves[i].Shard]) })
+	fanout.Each(len(moves), func(i int) { results[i] = br.Reassign(ctx, moves[i], byShard[moves[i].Shard]) })
 	for i, m := range moves {
 		failed[m.Shard] = results[i]
 	}
@@ -111,9 +111,9 @@ func (br *Broker) AlterReassignments(ctx context.Context, list []kafka.Reassignm
 	return errs, nil
 }
 
-// reassign starts the move planned for requests, which all belong to m's shard. It plans again if
+// Reassign starts the move planned for requests, which all belong to m's shard. It plans again if
 // the shard has changed, as it does at each step of an earlier move.
-func (br *Broker) reassign(ctx context.Context, m *raftmeta.MoveShard, requests []raftmeta.Reassignment) error {
+func (br *Broker) Reassign(ctx context.Context, m *raftmeta.MoveShard, requests []raftmeta.Reassignment) error {
 	for {
 		res, _, err := br.core.Propose(ctx, m)
 		if err != nil {

@@ -144,7 +144,7 @@ func (sv *Surveyor) askSpace(ctx context.Context, img *raftmeta.Image, req space
 			var report raftmeta.UsageReport
 			var err error
 			if b.ID == sv.core.Self {
-				report = sv.measure(req.Shards)
+				report = sv.Measure(req.Shards)
 			} else {
 				report, err = rpc.Call[raftmeta.UsageReport](ctx, sv.core.Transport, b.RaftAddr, rpc.KindSpace, req)
 			}
@@ -175,12 +175,12 @@ func (sv *Surveyor) serveSpace(_ context.Context, req spaceRequest) (raftmeta.Us
 	if req.Usage != nil {
 		sv.surveyed.Store(&survey{req.Usage, sv.core.Clock.Now()})
 	}
-	return sv.measure(req.Shards), nil
+	return sv.Measure(req.Shards), nil
 }
 
-// measure reports this node's free space and its replicas of shards. It omits the replicas whose size
+// Measure reports this node's free space and its replicas of shards. It omits the replicas whose size
 // is unknown, because they cannot be read or a Raft snapshot is replacing them.
-func (sv *Surveyor) measure(shards []base.ShardID) raftmeta.UsageReport {
+func (sv *Surveyor) Measure(shards []base.ShardID) raftmeta.UsageReport {
 	report := raftmeta.UsageReport{Free: sv.core.Raft.Room(), Bytes: make(map[base.ShardID]int64)}
 	if full, _ := sv.core.Store.DiskFull(); full != nil {
 		report.Free = 0 // with large memtables, the store's headroom exceeds the reserve of Room

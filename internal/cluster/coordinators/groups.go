@@ -24,13 +24,13 @@ type Groups struct {
 	core  *core.Core
 	tasks core.Tasks
 
-	logs   loadedLogs
+	Logs   loadedLogs
 	starts nodeStarts
 }
 
 // NewGroups returns the node's Groups, and registers the calls that it serves.
 func NewGroups(c *core.Core) *Groups {
-	g := &Groups{core: c, logs: loadedLogs{core: c}}
+	g := &Groups{core: c, Logs: loadedLogs{core: c}}
 	c.Handle(rpc.KindGroup, rpc.ToMembersOnceServing, rpc.JSONHandler(g.serveShareGroup))
 	return g
 }

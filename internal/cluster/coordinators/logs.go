@@ -23,7 +23,7 @@ import (
 type loadedLogs struct {
 	core *core.Core
 
-	mu sync.Mutex
+	sync.Mutex
 	by map[coordinatorPartition]routing.Leadership
 }
 
@@ -48,7 +48,7 @@ type ledLog struct {
 // GroupLog returns the log of a __consumer_offsets partition, which this node must lead, for the
 // local coordinator. The log includes all previously acknowledged writes.
 func (g *Groups) GroupLog(ctx context.Context, number int32) (coordinator.Log, error) {
-	l, err := g.logs.leadLog(ctx, coordinatorPartition{engine.OffsetsTopic, number}, coordinator.ErrNotCoordinator)
+	l, err := g.Logs.leadLog(ctx, coordinatorPartition{engine.OffsetsTopic, number}, coordinator.ErrNotCoordinator)
 	if err != nil {
 		return nil, err
 	}
@@ -91,12 +91,12 @@ func (ll *loadedLogs) leadLog(ctx context.Context, b coordinatorPartition, elsew
 		}
 	}
 	// Record the leadership before rechecking it, so that takeOutdated catches a change in between.
-	ll.mu.Lock()
+	ll.Lock()
 	if ll.by == nil {
 		ll.by = make(map[coordinatorPartition]routing.Leadership)
 	}
 	ll.by[b] = at
-	ll.mu.Unlock()
+	ll.Unlock()
 	l.since = ll.core.Leaders.LedSince(at)
 	stored := p.Here()
 	if p.Leader() != at || stored == nil {
@@ -110,8 +110,8 @@ func (ll *loadedLogs) leadLog(ctx context.Context, b coordinatorPartition, elsew
 // applied; see transactionLoader.loadAgain. Loading it again then needs no write. That matters because an empty
 // partition is unloaded after each request, and so is loaded twice for its first transactional id.
 func (ll *loadedLogs) settled(b coordinatorPartition, at routing.Leadership) bool {
-	ll.mu.Lock()
-	defer ll.mu.Unlock()
+	ll.Lock()
+	defer ll.Unlock()
 	return b.topic == engine.TransactionsTopic && ll.by[b] == at
 }
 
@@ -253,7 +253,7 @@ func (g *Groups) unloadGroupsLoop() {
 	for {
 		changed := g.core.Leaders.Next()
 		if coord := g.core.Host.ExistingCoordinator(); coord != nil {
-			for _, n := range g.logs.takeOutdated(engine.OffsetsTopic) {
+			for _, n := range g.Logs.takeOutdated(engine.OffsetsTopic) {
 				coord.Unload(n)
 			}
 		}
@@ -268,8 +268,8 @@ func (g *Groups) unloadGroupsLoop() {
 // takeOutdated returns and forgets the partitions of topic that were loaded under a leadership that
 // has ended.
 func (ll *loadedLogs) takeOutdated(topic string) (numbers []int32) {
-	ll.mu.Lock()
-	defer ll.mu.Unlock()
+	ll.Lock()
+	defer ll.Unlock()
 	for b, at := range ll.by {
 		if b.topic == topic && ll.core.Leaders.Get(at.Shard) != at {
 			numbers = append(numbers, b.number)

@@ -112,9 +112,9 @@ type transactionLoader struct {
 // loadAgain schedules a reload of a __transaction_state partition whose coordinator failed.
 // Otherwise no request might trigger one, and transactions being ended would stay open.
 func (l *transactionLoader) loadAgain(b coordinatorPartition) {
-	l.logs.mu.Lock()
+	l.logs.Lock()
 	delete(l.logs.by, b)
-	l.logs.mu.Unlock()
+	l.logs.Unlock()
 	base.Signal(l.failed)
 }
 
@@ -180,8 +180,8 @@ func (l *transactionLoader) runOnce() bool {
 // unloaded returns the partitions that this node leads but has not loaded in the
 // current term.
 func (l *transactionLoader) unloaded(t *core.Topic) (numbers []int32) {
-	l.logs.mu.Lock()
-	defer l.logs.mu.Unlock()
+	l.logs.Lock()
+	defer l.logs.Unlock()
 	for _, p := range t.Partitions() {
 		if at := p.Leader(); at.Node == l.core.Self && l.logs.by[coordinatorPartition{t.Name, p.Number}] != at {
 			numbers = append(numbers, p.Number)

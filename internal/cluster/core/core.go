@@ -62,7 +62,7 @@ type Core struct {
 	awaits *CallLimit // of propagateTo
 
 	table    topicTable
-	adopting base.WaitMutex
+	Adopting base.WaitMutex
 	// roles is the event of RolesChanged.
 	roles engine.Broadcast
 

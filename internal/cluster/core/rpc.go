@@ -23,8 +23,8 @@ func (c *Core) Handle(kind uint8, to rpc.Audience, h rpc.Handler) {
 	c.handlers[kind] = registeredHandler{to, h}
 }
 
-// serveCall dispatches the calls of other nodes.
-func (c *Core) serveCall(ctx context.Context, from replication.Peer, kind uint8, body []byte) ([]byte, error) {
+// ServeCall dispatches the calls of other nodes.
+func (c *Core) ServeCall(ctx context.Context, from replication.Peer, kind uint8, body []byte) ([]byte, error) {
 	own := c.Transport.ClusterID()
 	if own != "" && own == from.ClusterID {
 		c.hooks.Contacted(from.Node, from.Addr)

@@ -20,7 +20,7 @@ import (
 // Listen starts accepting connections from peers under a Raft name. t holds the transport's cluster id
 // and callbacks; Listen adds the configuration.
 func (c *Core) Listen(name string, t replication.TransportConfig) (err error) {
-	t.NodeID, t.Call, t.Logger = c.Self, c.serveCall, c.Logger
+	t.NodeID, t.Call, t.Logger = c.Self, c.ServeCall, c.Logger
 	c.Traffic = &Traffic{Network: replication.TCP{}, began: time.Now(), fitness: &c.Fitness}
 	if c.Config.Network != nil {
 		c.Traffic.Network = c.Config.Network

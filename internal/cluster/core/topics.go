@@ -193,7 +193,7 @@ func (c *Core) awaitReady(ctx context.Context, t *Topic) {
 	defer cancel()
 	for {
 		changed := c.RolesChanged()
-		if c.ready(t) {
+		if c.Ready(t) {
 			return
 		}
 		select {
@@ -206,7 +206,7 @@ func (c *Core) awaitReady(ctx context.Context, t *Topic) {
 	}
 }
 
-func (c *Core) ready(t *Topic) bool {
+func (c *Core) Ready(t *Topic) bool {
 	img := c.Machine.Image()
 	for _, p := range t.Partitions() {
 		s := img.Shard(p.Shard)
@@ -266,8 +266,8 @@ func (c *Core) Partition(tp base.TopicPartition) *Partition {
 
 // AdoptTopics updates the topic table and the Host to img, unless they are already newer.
 func (c *Core) AdoptTopics(img *raftmeta.Image) {
-	c.adopting.Lock()
-	defer c.adopting.Unlock()
+	c.Adopting.Lock()
+	defer c.Adopting.Unlock()
 	last := c.table.last
 	if last != nil && img.Index() <= last.Index() {
 		return

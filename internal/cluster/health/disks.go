@@ -32,7 +32,7 @@ type Disks struct {
 	changed func()
 
 	mu      sync.Mutex                                 // held to replace reports, and to use their Room
-	reports atomic.Pointer[map[base.NodeID]diskReport] // of the other nodes; nil for none
+	reports atomic.Pointer[map[base.NodeID]DiskReport] // of the other nodes; nil for none
 	// rounds counts this node's heartbeat intervals, by which reports expire. By the clock, all would expire in a pause of
 	// the process, and a full leader would then step aside for a node that is just as full.
 	rounds atomic.Int64
@@ -41,7 +41,7 @@ type Disks struct {
 // NewDisks returns the node's Disks, and registers the calls that it serves.
 func NewDisks(c *core.Core) *Disks {
 	d := &Disks{core: c}
-	c.Handle(rpc.KindDisk, rpc.ToMembers, rpc.JSONHandler(d.serveDisk))
+	c.Handle(rpc.KindDisk, rpc.ToMembers, rpc.JSONHandler(d.ServeDisk))
 	return d
 }
 
@@ -51,9 +51,9 @@ func (d *Disks) Start() { d.tasks.Go(d.reportDisk) }
 // Wait waits for the goroutines of d, which end once the core is canceled.
 func (d *Disks) Wait() { d.tasks.Wait() }
 
-// diskReport is sent to all peers at every heartbeat interval while a node's disk is low on space or too small for an
+// DiskReport is sent to all peers at every heartbeat interval while a node's disk is low on space or too small for an
 // incoming replica, and once more when it has plenty again.
-type diskReport struct {
+type DiskReport struct {
 	Node        base.NodeID `json:"node"`
 	Full        bool        `json:"full"`
 	Dir         string      `json:"dir,omitempty"`
@@ -69,17 +69,17 @@ type diskReport struct {
 	lastRound int64 // of Disks.rounds in which the report is valid
 }
 
-func (r *diskReport) isLow() bool { return r.Full || len(r.Rejected) > 0 || r.Room != nil }
+func (r *DiskReport) isLow() bool { return r.Full || len(r.Rejected) > 0 || r.Room != nil }
 
 // reportDisk sends disk reports to the peers while this node is low on space.
 func (d *Disks) reportDisk() {
 	timer := d.core.Clock.NewTimer(d.core.Config.HeartbeatInterval)
 	defer timer.Stop()
-	for last := (diskReport{}); ; {
+	for last := (DiskReport{}); ; {
 		full, changed := d.core.Store.DiskFull()
-		report := diskReport{Node: d.core.Self}
+		report := DiskReport{Node: d.core.Self}
 		if full != nil {
-			report = diskReport{Node: d.core.Self, Full: true, Dir: full.Dir, FreeBytes: full.FreeBytes, NeededBytes: full.NeededBytes, Stalled: d.core.Transport.Stalled()}
+			report = DiskReport{Node: d.core.Self, Full: true, Dir: full.Dir, FreeBytes: full.FreeBytes, NeededBytes: full.NeededBytes, Stalled: d.core.Transport.Stalled()}
 		}
 		report.Rejected, report.Room = d.rejected(), d.core.Store.Room()
 		if report.Full != last.Full {
@@ -102,7 +102,7 @@ func (d *Disks) reportDisk() {
 	}
 }
 
-func (d *Disks) sendDiskReport(report diskReport) {
+func (d *Disks) sendDiskReport(report DiskReport) {
 	ctx, cancel := context.WithTimeout(d.core.Ctx, d.core.Config.HeartbeatInterval)
 	defer cancel()
 	var all sync.WaitGroup
@@ -119,21 +119,21 @@ func (d *Disks) sendDiskReport(report diskReport) {
 	all.Wait()
 }
 
-// serveDisk records a report. It expires with the node's session, so a stopped node blocks nothing.
-func (d *Disks) serveDisk(_ context.Context, report diskReport) (struct{}, error) {
+// ServeDisk records a report. It expires with the node's session, so a stopped node blocks nothing.
+func (d *Disks) ServeDisk(_ context.Context, report DiskReport) (struct{}, error) {
 	now := d.rounds.Load()
 	if report.Full != d.diskReportOf(report.Node).Full {
 		defer d.changed()
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	next := make(map[base.NodeID]diskReport)
+	next := make(map[base.NodeID]DiskReport)
 	if old := d.reports.Load(); old != nil {
 		maps.Copy(next, *old)
 	}
 	report.lastRound = now + int64(d.core.Config.SessionTimeout/d.core.Config.HeartbeatInterval)
 	next[report.Node] = report
-	maps.DeleteFunc(next, func(_ base.NodeID, r diskReport) bool { return !r.isLow() || now > r.lastRound })
+	maps.DeleteFunc(next, func(_ base.NodeID, r DiskReport) bool { return !r.isLow() || now > r.lastRound })
 	if len(next) == 0 {
 		d.reports.Store(nil)
 	} else {
@@ -189,13 +189,13 @@ func (d *Disks) rejected() (shards []base.ShardID) {
 }
 
 // diskReportOf returns another node's current report, or the zero value.
-func (d *Disks) diskReportOf(node base.NodeID) diskReport {
+func (d *Disks) diskReportOf(node base.NodeID) DiskReport {
 	if reports := d.reports.Load(); reports != nil {
 		if r, ok := (*reports)[node]; ok && d.rounds.Load() <= r.lastRound {
 			return r
 		}
 	}
-	return diskReport{}
+	return DiskReport{}
 }
 
 // stalled reports whether a node has stopped replicating for lack of disk space. None of its replicas counts as in sync.

@@ -38,7 +38,7 @@ type Monitor struct {
 
 	offline  offlineTracker
 	fenced   fencedTracker
-	suspects *routing.Suspects
+	Suspects *routing.Suspects
 	lagging  atomic.Pointer[LaggingReplicas] // from the last heartbeat response; nil before the first
 	beatNow  chan struct{}                   // capacity 1
 	elected  chan struct{}                   // capacity 1; wakes announceLeaders
@@ -48,7 +48,7 @@ type Monitor struct {
 
 // NewMonitor returns a Monitor.
 func NewMonitor(c *core.Core, joiner *join.Joiner, disks *Disks) *Monitor {
-	mon := &Monitor{core: c, joiner: joiner, disks: disks, links: reach.New(c), suspects: routing.NewSuspects(),
+	mon := &Monitor{core: c, joiner: joiner, disks: disks, links: reach.New(c), Suspects: routing.NewSuspects(),
 		beatNow: make(chan struct{}, 1), elected: make(chan struct{}, 1)}
 	mon.vitals = newVitals(mon)
 	disks.changed = mon.judge

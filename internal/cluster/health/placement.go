@@ -32,9 +32,9 @@ func kafkaNodes(nodes []base.NodeID) []int32 {
 	return ids
 }
 
-// advertisedLeader returns the shard leader to report to clients: none if the shard is offline, and
+// AdvertisedLeader returns the shard leader to report to clients: none if the shard is offline, and
 // otherwise lastLeader. fresh reports that the shard has not elected its first leader, but can.
-func (mon *Monitor) advertisedLeader(img *raftmeta.Image, shard base.ShardID) (at routing.Leadership, fresh bool) {
+func (mon *Monitor) AdvertisedLeader(img *raftmeta.Image, shard base.ShardID) (at routing.Leadership, fresh bool) {
 	fresh = mon.core.Leaders.Newest(shard).Node == 0 // read first, because a leader may be elected in between
 	at = mon.ifOnline(img, mon.lastLeader(shard))
 	if at.Node != 0 {
@@ -65,7 +65,7 @@ func (mon *Monitor) AwaitAdvertisedLeader(ctx context.Context, shard base.ShardI
 	defer cancel()
 	for {
 		changed := mon.core.Leaders.Next()
-		at, fresh := mon.advertisedLeader(mon.core.Machine.Image(), shard)
+		at, fresh := mon.AdvertisedLeader(mon.core.Machine.Image(), shard)
 		if !fresh {
 			return at
 		}
@@ -81,7 +81,7 @@ func (mon *Monitor) AwaitAdvertisedLeader(ctx context.Context, shard base.ShardI
 
 // Placement returns a shard's leader and replicas as they are reported to clients.
 func (mon *Monitor) Placement(img *raftmeta.Image, shard base.ShardID) kafka.Placement {
-	at, fresh := mon.advertisedLeader(img, shard)
+	at, fresh := mon.AdvertisedLeader(img, shard)
 	p := kafka.Placement{Leader: core.KafkaNode(at.Node), Epoch: at.Epoch(), Shard: uint64(shard)}
 	s := img.Shard(shard)
 	if s == nil {

@@ -18,7 +18,7 @@ func (mon *Monitor) WatchPeers() { mon.tasks.Go(mon.probePeers) }
 
 // ConnectionLost reports that the connection to a peer has ended. It does not block.
 func (mon *Monitor) ConnectionLost(node base.NodeID) {
-	mon.suspects.Note(node)
+	mon.Suspects.Note(node)
 	mon.links.ConnectionLost(node)
 }
 
@@ -26,8 +26,8 @@ const (
 	// suspectTime is how long an unreachable node is expected to be replaced as leader. Raft elects
 	// a successor much sooner.
 	suspectTime = 3 * time.Second
-	// settleMax bounds how long a client's leader lookup waits for that election.
-	settleMax = 2 * time.Second
+	// SettleMax bounds how long a client's leader lookup waits for that election.
+	SettleMax = 2 * time.Second
 	// suspectProbeTime bounds the probe of a node.
 	suspectProbeTime = 500 * time.Millisecond
 )
@@ -38,7 +38,7 @@ func (mon *Monitor) probePeers() {
 	for {
 		var node base.NodeID
 		select {
-		case node = <-mon.suspects.Lost():
+		case node = <-mon.Suspects.Lost():
 		case <-mon.core.Ctx.Done():
 			return
 		}
@@ -51,7 +51,7 @@ func (mon *Monitor) probePeers() {
 		cancel()
 		if err != nil && mon.core.Ctx.Err() == nil {
 			mon.core.Logger.Debug("peer unreachable", "peer", node, "err", err)
-			mon.suspects.Add(node, mon.core.Clock.Now().Add(suspectTime))
+			mon.Suspects.Add(node, mon.core.Clock.Now().Add(suspectTime))
 			if s := mon.core.MetaShard(); s != nil {
 				mon.replaceLeader(s.Shard, node)
 			}
@@ -67,12 +67,12 @@ func (mon *Monitor) replaceLeader(raft *replication.Shard, suspect base.NodeID) 
 	leader, _, _ := raft.Leader()
 	img := mon.core.Machine.Image()
 	if s := img.Shard(raft.ID()); s != nil && mon.core.NodeOf(s.ID, leader) == suspect {
-		raft.Suspect(leader, suspect, mon.successors(img, s, suspect))
+		raft.Suspect(leader, suspect, mon.Successors(img, s, suspect))
 	}
 }
 
-// successors returns the replicas that campaign for a shard whose leader has died, in the order in which they do.
-func (mon *Monitor) successors(img *raftmeta.Image, s *raftmeta.Shard, leader base.NodeID) (ids []base.ReplicaID) {
+// Successors returns the replicas that campaign for a shard whose leader has died, in the order in which they do.
+func (mon *Monitor) Successors(img *raftmeta.Image, s *raftmeta.Shard, leader base.NodeID) (ids []base.ReplicaID) {
 	for _, r := range leadership.Successors(img, mon.core.Fitness.Table(), s.ID, leader) {
 		ids = append(ids, r.ID)
 	}
@@ -83,11 +83,11 @@ func (mon *Monitor) successors(img *raftmeta.Image, s *raftmeta.Shard, leader ba
 // led by a suspected node. That includes a node that has just been fenced: it may be closing, and about
 // to transfer its leaderships.
 func (mon *Monitor) SettleLeaders(ctx context.Context) {
-	mon.suspects.AddFenced(mon.core.Machine.Image(), mon.core.Clock.Now().Add(suspectTime))
-	if mon.suspects.At(mon.core.Clock.Now()) == nil {
+	mon.Suspects.AddFenced(mon.core.Machine.Image(), mon.core.Clock.Now().Add(suspectTime))
+	if mon.Suspects.At(mon.core.Clock.Now()) == nil {
 		return
 	}
-	timer := mon.core.Clock.NewTimer(settleMax)
+	timer := mon.core.Clock.NewTimer(SettleMax)
 	defer timer.Stop()
 	for {
 		changed := mon.core.Leaders.Next()
@@ -107,7 +107,7 @@ func (mon *Monitor) SettleLeaders(ctx context.Context) {
 }
 
 func (mon *Monitor) suspectLeads() bool {
-	suspected := mon.suspects.At(mon.core.Clock.Now())
+	suspected := mon.Suspects.At(mon.core.Clock.Now())
 	if suspected == nil {
 		return false
 	}

@@ -18,9 +18,9 @@ import (
 
 // This file has a member's side of a join: it decides whether to add the node, and adds it.
 
-// joinRequest asks a member to add the sender to the cluster, or to give it a new metadata replica
+// Request asks a member to add the sender to the cluster, or to give it a new metadata replica
 // after it has lost its directory.
-type joinRequest struct {
+type Request struct {
 	Broker raftmeta.RegisterBroker `json:"broker"`
 	// Old lists the nodes, including the sender, that must discard stale directories. It is empty
 	// if the sender's directory is new.
@@ -38,8 +38,8 @@ type joinReply struct {
 	identity.Lineage
 }
 
-// serveJoin registers a node and gives it a metadata replica.
-func (j *Joiner) serveJoin(ctx context.Context, req joinRequest) (joinReply, error) {
+// ServeJoin registers a node and gives it a metadata replica.
+func (j *Joiner) ServeJoin(ctx context.Context, req Request) (joinReply, error) {
 	if err := j.checkLoaded(); err != nil {
 		return joinReply{}, err
 	}
@@ -56,7 +56,7 @@ func (j *Joiner) serveJoin(ctx context.Context, req joinRequest) (joinReply, err
 				return nil, nil // a repeated request
 			}
 			if len(req.Old) > 0 {
-				return raftmeta.PlanRebuild(img, r, j.ages.noteStale(img, req.Old))
+				return raftmeta.PlanRebuild(img, r, j.Ages.noteStale(img, req.Old))
 			}
 			members := j.members(img)
 			var refusal error
@@ -148,14 +148,14 @@ func (j *Joiner) members(img *raftmeta.Image) map[base.NodeID]string {
 
 // comesFrom reports whether the sender runs at addr. Its Raft name is that address, unless another
 // node has the address as its name.
-func (r *joinRequest) comesFrom(addr string) bool {
+func (r *Request) comesFrom(addr string) bool {
 	return addr == r.Broker.RaftAddr || addr == r.Addr || addr == r.Seeds[uint64(r.Broker.Node)]
 }
 
 // checkTakeover returns an error unless the operator has asked for an empty directory to replace the
 // member at former, which is not the sender's address. Otherwise a copied config would take the id of
 // a member that is only restarting, and make that member's directory stale.
-func checkTakeover(img *raftmeta.Image, req joinRequest, former string) error {
+func checkTakeover(img *raftmeta.Image, req Request, former string) error {
 	node, joins := req.Broker.Node, req.Seeds == nil
 	if req.MovedFrom == former {
 		return nil

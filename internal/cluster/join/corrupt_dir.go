@@ -23,8 +23,8 @@ import (
 // that crashes earlier finds the corruption again, repeats its request, and gets the same replica. A salvage or a recovery
 // therefore never decides on a part of the metadata.
 
-// replaceRequest asks a member to replace the sender's metadata replica.
-type replaceRequest struct {
+// ReplaceRequest asks a member to replace the sender's metadata replica.
+type ReplaceRequest struct {
 	Broker  raftmeta.RegisterBroker `json:"broker"`
 	Replica base.ReplicaID          `json:"replica"` // the corrupt one
 }
@@ -83,7 +83,7 @@ func (j *Joiner) replaceCorrupt(ctx context.Context, there startupCheck, corrupt
 
 // requestReplacement returns the first response of a peer to a replaceRequest. Every error is worth a retry.
 func (j *Joiner) requestReplacement(ctx context.Context, there startupCheck, corrupt base.ReplicaID) (replaceReply, error) {
-	req := replaceRequest{Broker: j.registration(j.identity.ClusterID), Replica: corrupt}
+	req := ReplaceRequest{Broker: j.Registration(j.identity.ClusterID), Replica: corrupt}
 	failure := errors.New("no member of the cluster has responded")
 	for _, g := range there.responses {
 		if g.err != nil {
@@ -100,8 +100,8 @@ func (j *Joiner) requestReplacement(ctx context.Context, there startupCheck, cor
 
 var errOtherDirectory = errors.New("the node is not registered with this data directory")
 
-// serveReplace marks a node's metadata replica as lost, and returns its successor.
-func (j *Joiner) serveReplace(ctx context.Context, req replaceRequest) (replaceReply, error) {
+// ServeReplace marks a node's metadata replica as lost, and returns its successor.
+func (j *Joiner) ServeReplace(ctx context.Context, req ReplaceRequest) (replaceReply, error) {
 	if err := j.checkLoaded(); err != nil {
 		return replaceReply{}, err
 	}
@@ -129,7 +129,7 @@ func (j *Joiner) serveReplace(ctx context.Context, req replaceRequest) (replaceR
 }
 
 // plan returns a LoseMetadata, or first a command that it requires.
-func (r *replaceRequest) plan(img *raftmeta.Image) (raftmeta.Command, error) {
+func (r *ReplaceRequest) plan(img *raftmeta.Image) (raftmeta.Command, error) {
 	switch known := img.Broker(r.Broker.Node); {
 	case known == nil || known.Directory != r.Broker.Directory:
 		return nil, errOtherDirectory

@@ -137,7 +137,7 @@ func (j *Joiner) serveHello(ctx context.Context, req helloRequest) (helloReply, 
 		j.otherHolder.Store(uint64(req.Node))
 	}
 	if !req.Outdated {
-		j.ages.forgetStale(req.Node)
+		j.Ages.forgetStale(req.Node)
 	}
 	j.mu.Lock()
 	r := helloReply{Node: j.core.Self, MaxVersion: raftmeta.MetadataVersionMax, ClusterID: j.identity.ClusterID, Founders: j.identity.Founders, Proposal: j.proposal, Incarnation: j.incarnation[:], Lineage: j.identity.Lineage,
@@ -153,7 +153,7 @@ func (j *Joiner) serveHello(ctx context.Context, req helloRequest) (helloReply, 
 		}
 		r.Used = last > base.RaftIndex(len(r.Founders))
 	}
-	r.Last, r.Nodes = j.ages.knownAge(req.Node), j.nodesKnown()
+	r.Last, r.Nodes = j.Ages.Known(req.Node), j.NodesKnown()
 	if r.ClusterID == "" {
 		r.Seeds, r.Holds = j.seeds, j.hasStandaloneTopics()
 	}
@@ -196,8 +196,8 @@ type startupCheck struct {
 func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	own := j.ages.own()
-	there.needed = j.peersNeeded()
+	own := j.Ages.Own()
+	there.needed = j.PeersNeeded()
 	var removed bool
 	var failed error
 	responded := map[base.NodeID]bool{j.core.Self: true} // a node may respond at another's former address too
@@ -219,8 +219,8 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 				cancel()
 			case err == nil && !responded[r.Node]:
 				responded[r.Node] = true
-				j.ages.observeOwn(r.Last)
-				there.outdated = there.outdated || r.Last.outdates(own) || j.locations.lastAge().outdates(own)
+				j.Ages.observeOwn(r.Last)
+				there.outdated = there.outdated || r.Last.Outdates(own) || j.locations.lastAge().Outdates(own)
 				if r.Outdated {
 					there.old = append(there.old, r.Node)
 				}
@@ -245,7 +245,7 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 			there.absent = append(there.absent, p.Node)
 		}
 		if !slices.ContainsFunc(j.OtherSeeds(), func(m identity.Member) bool { return m.Node == p.Node }) {
-			j.ages.noteContact(p.Node, p.RaftAddr)
+			j.Ages.noteContact(p.Node, p.RaftAddr)
 		}
 	}
 	if err := j.checkLeftBehind(); err != nil { // regardless of what other peers responded

@@ -33,7 +33,7 @@ type Joiner struct {
 
 	incarnation raftmeta.Incarnation
 	seeds       map[uint64]string // Config.Seeds, with renewed node ids
-	ages        ageTable
+	Ages        ageTable
 	locations   locator
 
 	proposal     string        // cluster id that this node proposes at bootstrap
@@ -59,7 +59,7 @@ type Joiner struct {
 // New returns a Joiner, and registers the calls that it serves.
 func New(c *core.Core) *Joiner {
 	j := &Joiner{core: c, seeds: c.Config.Seeds, proposal: c.Config.ClusterID, removal: make(chan struct{}, 1)}
-	j.ages.core, j.ages.joiner = c, j
+	j.Ages.core, j.Ages.joiner = c, j
 	j.locations.core, j.locations.joiner = c, j
 	_, _ = rand.Read(j.incarnation[:]) // documented never to fail
 	if j.proposal == "" {
@@ -68,10 +68,10 @@ func New(c *core.Core) *Joiner {
 		j.proposal = id.String()
 	}
 	c.Handle(rpc.KindHello, rpc.ToAnyone, rpc.JSONHandler(j.serveHello))
-	c.Handle(rpc.KindJoin, rpc.ToAnyone, rpc.JSONHandler(j.serveJoin))
-	c.Handle(rpc.KindRebuild, rpc.ToMembers, rpc.JSONHandler(j.serveJoin))
-	c.Handle(rpc.KindReplace, rpc.ToMembers, rpc.JSONHandler(j.serveReplace))
-	c.Handle(rpc.KindAge, rpc.ToMembers, rpc.JSONHandler(j.ages.serveAge))
+	c.Handle(rpc.KindJoin, rpc.ToAnyone, rpc.JSONHandler(j.ServeJoin))
+	c.Handle(rpc.KindRebuild, rpc.ToMembers, rpc.JSONHandler(j.ServeJoin))
+	c.Handle(rpc.KindReplace, rpc.ToMembers, rpc.JSONHandler(j.ServeReplace))
+	c.Handle(rpc.KindAge, rpc.ToMembers, rpc.JSONHandler(j.Ages.serveAge))
 	c.Handle(rpc.KindLocate, rpc.ToMembers, rpc.JSONHandler(j.locations.serveLocate))
 	return j
 }
@@ -95,7 +95,7 @@ func (j *Joiner) Load() (err error) {
 		return err
 	}
 	j.renewSeeds()
-	if err := j.ages.load(); err != nil {
+	if err := j.Ages.load(); err != nil {
 		return err
 	}
 	if err := j.locations.load(); err != nil {
@@ -138,8 +138,8 @@ func (j *Joiner) Join(ctx context.Context) (err error) {
 	if err := j.core.Transport.SetClusterID(j.identity.WireID(j.identity.ClusterID)); err != nil {
 		return err
 	}
-	j.ages.observeOwn(j.locations.lastAge())
-	if err := j.ages.advance(ctx, true); err != nil {
+	j.Ages.observeOwn(j.locations.lastAge())
+	if err := j.Ages.Advance(ctx, true); err != nil {
 		return err
 	}
 	return j.locations.claim(ctx)
@@ -154,7 +154,7 @@ func (j *Joiner) StartMetadata() error {
 	if err := j.core.StartMeta(replica, founders, j.core.Machine); err != nil {
 		return err
 	}
-	j.ages.stopContacts()
+	j.Ages.stopContacts()
 	return j.checkLeftBehind() // may have been detected since the first check
 }
 
@@ -221,7 +221,7 @@ func (j *Joiner) bootstrapStep(ctx context.Context, planner *bootstrapPlanner) (
 	moved := make(identity.Locations)
 	for _, g := range peers {
 		if g.err == nil && g.reply.ClusterID == plan.clusterID {
-			j.ages.observeOwn(g.reply.Last)
+			j.Ages.observeOwn(g.reply.Last)
 			for _, at := range g.reply.Locations {
 				moved.Learn(at)
 			}
@@ -235,7 +235,7 @@ func (j *Joiner) bootstrapStep(ctx context.Context, planner *bootstrapPlanner) (
 		return true, "", j.foundWith(j.founding)
 	case bootstrapJoin:
 		planner.join = true // the cluster may drop the founder's replica even if the response is lost
-		req := joinRequest{MovedFrom: j.core.Config.MovedFrom}
+		req := Request{MovedFrom: j.core.Config.MovedFrom}
 		if !j.core.Config.Join && !j.identity.Rejoins {
 			req.Seeds = j.seeds
 		}
@@ -258,13 +258,13 @@ func (j *Joiner) bootstrapStep(ctx context.Context, planner *bootstrapPlanner) (
 func (j *Joiner) recordFounder(plan bootstrapPlan) error {
 	i := slices.IndexFunc(plan.founders, func(m identity.Member) bool { return m.Node == j.core.Self })
 	j.core.Logger.Info("cluster formed", "cluster", plan.clusterID)
-	return j.updateIdentity(func(n *identity.Identity) {
+	return j.UpdateIdentity(func(n *identity.Identity) {
 		n.ClusterID, n.Founders, n.Incarnations, n.Replica = plan.clusterID, plan.founders, plan.incarnations, base.ReplicaID(i+1)
 	})
 }
 
-// updateIdentity changes and persists the node's identity.
-func (j *Joiner) updateIdentity(change func(n *identity.Identity)) error {
+// UpdateIdentity changes and persists the node's identity.
+func (j *Joiner) UpdateIdentity(change func(n *identity.Identity)) error {
 	return j.updateIdentityWith(change, func(*store.Tx) error { return nil })
 }
 
@@ -317,8 +317,8 @@ func (e *joinRefusedError) Unwrap() error { return e.err }
 
 // tryToJoin asks the nodes of a cluster to add this one. It fills in req.Broker and req.Addr. If no
 // node has added it but a retry may succeed, failure has the reason. If both results are nil, the node has joined.
-func (j *Joiner) tryToJoin(ctx context.Context, others []identity.Member, of identity.Lineage, req joinRequest) (failure, err error) {
-	req.Broker, req.Addr = j.registration(""), j.core.Config.RaftAddr
+func (j *Joiner) tryToJoin(ctx context.Context, others []identity.Member, of identity.Lineage, req Request) (failure, err error) {
+	req.Broker, req.Addr = j.Registration(""), j.core.Config.RaftAddr
 	failure = errors.New("no member of the cluster is known")
 	kind := rpc.KindJoin
 	if len(req.Old) > 0 {
@@ -342,7 +342,7 @@ func (j *Joiner) tryToJoin(ctx context.Context, others []identity.Member, of ide
 			continue
 		}
 		j.core.Logger.Info("cluster joined", "cluster", r.ClusterID)
-		return nil, j.updateIdentity(func(n *identity.Identity) {
+		return nil, j.UpdateIdentity(func(n *identity.Identity) {
 			n.ClusterID, n.Replica, n.Founders, n.Lineage, n.Rejoins = r.ClusterID, r.Replica, nil, r.Lineage, false
 			n.JoinedThrough = others
 			if n.Generation > 0 {

@@ -208,7 +208,7 @@ func (l *locator) checkVacated(ctx context.Context) error {
 // claim records that this node runs at its configured address, once the awaited peers have accepted
 // that. The directory's age must have been advanced for this start.
 func (l *locator) claim(ctx context.Context) error {
-	own := identity.Location{Node: l.core.Self, Name: l.core.Name(), Addr: l.core.Config.RaftAddr, Age: l.joiner.ages.own().Age}
+	own := identity.Location{Node: l.core.Self, Name: l.core.Name(), Addr: l.core.Config.RaftAddr, Age: l.joiner.Ages.Own().Age}
 	l.own.Store(&own)
 	if err := l.merge(nil, &own); err != nil {
 		return err
@@ -231,7 +231,7 @@ func (l *locator) awaitAccepted(ctx context.Context, own identity.Location) erro
 	pause := base.NewBackoff(l.core.Clock, 50*time.Millisecond, time.Second)
 	for len(l.awaited) > 0 {
 		accepted := l.sendTo(ctx, func(node base.NodeID) bool { return slices.Contains(l.awaited, node) })
-		if l.all()[l.core.Self] != own || l.joiner.ages.highest() > own.Age {
+		if l.all()[l.core.Self] != own || l.joiner.Ages.highest() > own.Age {
 			return &engine.DirectoryError{Dir: l.core.Dir, Rule: fmt.Sprintf("node %d cannot move to %s because it has since run with another copy of this directory; "+
 				"start the node with its most recent directory", l.core.Self, own.Addr)}
 		}
@@ -268,7 +268,7 @@ func (l *locator) serveLocate(_ context.Context, req locateRequest) (locateReply
 	if err := l.merge(req.Known, &req.Own); err != nil {
 		return locateReply{}, err
 	}
-	return locateReply{l.core.Self, l.all(), l.joiner.ages.knownAge(req.Own.Node)}, l.save()
+	return locateReply{l.core.Self, l.all(), l.joiner.Ages.Known(req.Own.Node)}, l.save()
 }
 
 // announce sends the table to every peer until the node closes: when it changes, and again after a
@@ -340,7 +340,7 @@ func (l *locator) send(ctx context.Context, to identity.Member, req locateReques
 	if err != nil {
 		return err
 	}
-	l.joiner.ages.observeOwn(r.Last)
+	l.joiner.Ages.observeOwn(r.Last)
 	if err := l.merge(r.Known, nil); err != nil || r.Node == to.Node {
 		return err
 	}

@@ -108,7 +108,7 @@ func (j *Joiner) OtherSeeds() []identity.Member {
 		all[m.Node] = m.RaftAddr
 	}
 	j.mu.Unlock()
-	maps.Copy(all, j.ages.contactAddrs())
+	maps.Copy(all, j.Ages.contactAddrs())
 	delete(all, j.core.Self)
 	out := make([]identity.Member, 0, len(all))
 	for _, n := range slices.Sorted(maps.Keys(all)) {
@@ -127,8 +127,8 @@ func (j *Joiner) nodeAt(addr string) base.NodeID {
 	return 0
 }
 
-// nodesKnown returns the last known size of the cluster, or 0 if unknown.
-func (j *Joiner) nodesKnown() int {
+// NodesKnown returns the last known size of the cluster, or 0 if unknown.
+func (j *Joiner) NodesKnown() int {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if len(j.known) == 0 {
@@ -137,9 +137,9 @@ func (j *Joiner) nodesKnown() int {
 	return len(j.known) + 1
 }
 
-// peersNeeded returns how many peers must confirm this node's directory at startup. That is no more
+// PeersNeeded returns how many peers must confirm this node's directory at startup. That is no more
 // than a metadata quorum needs, so the check never blocks a cluster that could run.
-func (j *Joiner) peersNeeded() int {
+func (j *Joiner) PeersNeeded() int {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	voters := 1 // at most
@@ -162,7 +162,7 @@ func (j *Joiner) RaftName(node base.NodeID) string {
 }
 
 // NoteContact records a member that has contacted this node, and may have replaced the known peers.
-func (j *Joiner) NoteContact(node base.NodeID, addr string) { j.ages.noteContact(node, addr) }
+func (j *Joiner) NoteContact(node base.NodeID, addr string) { j.Ages.noteContact(node, addr) }
 
 // Locations returns the addresses of the nodes that have moved. The result must not be modified.
 func (j *Joiner) Locations() identity.Locations { return j.locations.all() }

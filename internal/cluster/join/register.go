@@ -66,8 +66,8 @@ func (j *Joiner) AwaitActive(ctx context.Context) error {
 	return j.awaitLeaders(ctx)
 }
 
-// registration returns this node's RegisterBroker command.
-func (j *Joiner) registration(clusterID string) raftmeta.RegisterBroker {
+// Registration returns this node's RegisterBroker command.
+func (j *Joiner) Registration(clusterID string) raftmeta.RegisterBroker {
 	r := raftmeta.RegisterBroker{
 		Node:        j.core.Self,
 		ClusterID:   clusterID,
@@ -91,7 +91,7 @@ func (j *Joiner) Register(ctx context.Context, startController func()) error {
 	pause := base.NewBackoff(j.core.Clock, 100*time.Millisecond, time.Second)
 	for {
 		var err error
-		r := j.registration(j.identity.ClusterID)
+		r := j.Registration(j.identity.ClusterID)
 		res, _, err = j.core.ChangeMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) { return &r, nil })
 		if err == nil {
 			break
@@ -119,7 +119,7 @@ func (j *Joiner) Register(ctx context.Context, startController func()) error {
 		}
 	}
 	j.core.SetEpoch(res.Epoch)
-	j.tasks.Go(j.ages.advanceLoop)
+	j.tasks.Go(j.Ages.AdvanceLoop)
 	return nil
 }
 

@@ -29,15 +29,15 @@ import (
 const (
 	// agesSetting stores the ages of this directory and the peers' directories, as JSON.
 	agesSetting = "cluster-ages"
-	// ageInterval is the time between age increments.
-	ageInterval = time.Minute
+	// AgeInterval is the time between age increments.
+	AgeInterval = time.Minute
 	// ageFanout is how many peers a periodic increment is announced to, round-robin if there are more.
 	ageFanout = raftmeta.MetadataVotersMax - 1
 	// ageTimeout bounds the wait for those peers.
 	ageTimeout = 2 * time.Second
-	// newDirectoryAgeGap is the minimum by which a node's new directory exceeds the age of its
+	// NewDirectoryAgeGap is the minimum by which a node's new directory exceeds the age of its
 	// previous one, whose last increments may not have reached every peer.
-	newDirectoryAgeGap = 1 << 20
+	NewDirectoryAgeGap = 1 << 20
 )
 
 // age identifies a node's directory and its age.
@@ -46,9 +46,9 @@ type age struct {
 	Age       uint64 `json:"age,omitempty"`
 }
 
-// outdates reports whether own is stale, given that a peer knows age a for the node. A directory
+// Outdates reports whether own is stale, given that a peer knows age a for the node. A directory
 // without an age is new, or was used by a version that predates ages.
-func (a age) outdates(own age) bool {
+func (a age) Outdates(own age) bool {
 	return a.Age > own.Age && (own.Age > 0 || bytes.Equal(a.Directory, own.Directory))
 }
 
@@ -93,7 +93,7 @@ func (t *ageTable) load() error {
 	if err := json.Unmarshal(v, &t.by); err != nil {
 		return fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, agesSetting, err)
 	}
-	t.observeOwn(t.knownAge(t.core.Self)) // may be the age of the directory that this one replaced
+	t.observeOwn(t.Known(t.core.Self)) // may be the age of the directory that this one replaced
 	return nil
 }
 
@@ -111,13 +111,13 @@ func (t *ageTable) save(node base.NodeID, a age) error {
 		err = t.core.Store.Update(func(tx *store.Tx) error { return tx.Set(agesSetting, v) })
 	}
 	if err == nil {
-		t.learn(node, a)
+		t.Learn(node, a)
 	}
 	return err
 }
 
-// learn merges a into the table and returns the resulting age of node's directory.
-func (t *ageTable) learn(node base.NodeID, a age) age {
+// Learn merges a into the table and returns the resulting age of node's directory.
+func (t *ageTable) Learn(node base.NodeID, a age) age {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.by[node].Age < a.Age {
@@ -126,8 +126,8 @@ func (t *ageTable) learn(node base.NodeID, a age) age {
 	return t.by[node]
 }
 
-// own returns the age of this directory, 0 before the first increment.
-func (t *ageTable) own() age {
+// Own returns the age of this directory, 0 before the first increment.
+func (t *ageTable) Own() age {
 	t.joiner.mu.Lock()
 	own := age{Directory: t.joiner.identity.Directory}
 	t.joiner.mu.Unlock()
@@ -139,8 +139,8 @@ func (t *ageTable) own() age {
 	return own
 }
 
-// knownAge returns the known age of node's latest directory.
-func (t *ageTable) knownAge(node base.NodeID) age {
+// Known returns the known age of node's latest directory.
+func (t *ageTable) Known(node base.NodeID) age {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.by[node]
@@ -155,8 +155,8 @@ func (t *ageTable) observeOwn(a age) {
 
 // serveAge records the age of a peer's directory and returns the highest age known for that peer.
 func (t *ageTable) serveAge(_ context.Context, req ageRequest) (age, error) {
-	if req.Node == t.core.Self || t.knownAge(req.Node).Age >= req.Age {
-		return t.knownAge(req.Node), nil
+	if req.Node == t.core.Self || t.Known(req.Node).Age >= req.Age {
+		return t.Known(req.Node), nil
 	}
 	if req.Opened {
 		// If the node's name now has another IP address, nothing else would end the connections to
@@ -166,25 +166,25 @@ func (t *ageTable) serveAge(_ context.Context, req ageRequest) (age, error) {
 			return age{}, err
 		}
 	}
-	return t.learn(req.Node, req.age), nil
+	return t.Learn(req.Node, req.age), nil
 }
 
-// advance increments the directory's age and announces it once it is durable. A peer that misses
+// Advance increments the directory's age and announces it once it is durable. A peer that misses
 // the announcement receives a later one. The age passes that of a previous directory, but never that of
 // a successor, which would become stale.
-func (t *ageTable) advance(ctx context.Context, opened bool) error {
-	for used := t.own().Age > 0; ; {
-		own := t.own()
+func (t *ageTable) Advance(ctx context.Context, opened bool) error {
+	for used := t.Own().Age > 0; ; {
+		own := t.Own()
 		heard := t.highest()
 		switch {
-		case opened && used && heard > own.Age+newDirectoryAgeGap/2: // from a peer that responded too late for checkNotStale
+		case opened && used && heard > own.Age+NewDirectoryAgeGap/2: // from a peer that responded too late for checkNotStale
 			return &engine.DirectoryError{Dir: t.core.Dir, Rule: fmt.Sprintf("data directory is stale: node %d has since run with another one; "+
 				"start the node with its most recent directory", t.core.Self)}
 		case !opened && heard > own.Age && !t.joiner.confirmDirectory(ctx):
 			return nil
 		}
 		if next := heard + 1; own.Age == 0 && heard > 0 {
-			own.Age = next + newDirectoryAgeGap
+			own.Age = next + NewDirectoryAgeGap
 		} else {
 			own.Age = max(own.Age+1, next)
 		}
@@ -257,9 +257,9 @@ func (t *ageTable) forgetStale(node base.NodeID) {
 	delete(t.staleDirs, node)
 }
 
-// advanceLoop calls advance periodically until the node closes.
-func (t *ageTable) advanceLoop() {
-	timer := t.core.Clock.NewTimer(ageInterval)
+// AdvanceLoop calls advance periodically until the node closes.
+func (t *ageTable) AdvanceLoop() {
+	timer := t.core.Clock.NewTimer(AgeInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -269,10 +269,10 @@ func (t *ageTable) advanceLoop() {
 		case <-t.core.Ctx.Done():
 			return
 		}
-		if err := t.advance(t.core.Ctx, false); err != nil && t.core.Ctx.Err() == nil {
+		if err := t.Advance(t.core.Ctx, false); err != nil && t.core.Ctx.Err() == nil {
 			t.core.Logger.Debug("storing directory age failed", "err", err) // the disk has failed
 		}
-		timer.Reset(ageInterval)
+		timer.Reset(AgeInterval)
 	}
 }
 
@@ -325,7 +325,7 @@ func (j *Joiner) checkNotStale(ctx context.Context) error {
 	pause := base.NewBackoff(j.core.Clock, 50*time.Millisecond, time.Second)
 	log := waitLog{clock: j.core.Clock}
 	for {
-		met := j.ages.changed.Next()
+		met := j.Ages.changed.Next()
 		there, err := j.queryPeers(ctx)
 		j.warnOfForeignSeeds(there.responses)
 		if err == nil {
@@ -385,7 +385,7 @@ func (j *Joiner) rebuild(ctx context.Context, there startupCheck, condition stri
 	pause := base.NewBackoff(j.core.Clock, 50*time.Millisecond, time.Second)
 	log := waitLog{clock: j.core.Clock}
 	for {
-		failure, err := j.tryToJoin(ctx, j.OtherSeeds(), of, joinRequest{Old: append(there.old, j.core.Self)})
+		failure, err := j.tryToJoin(ctx, j.OtherSeeds(), of, Request{Old: append(there.old, j.core.Self)})
 		if failure == nil {
 			return err
 		}

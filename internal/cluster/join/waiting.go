@@ -96,7 +96,7 @@ func (j *Joiner) describe(nodes []base.NodeID, responses []helloResult) string {
 func (j *Joiner) failures(responses []helloResult) string {
 	var failed []base.NodeID
 	for _, g := range responses {
-		if g.problem() != "" && (j.nodesKnown() == 0 || j.isKnownPeer(g.Node)) {
+		if g.problem() != "" && (j.NodesKnown() == 0 || j.isKnownPeer(g.Node)) {
 			failed = append(failed, g.Node)
 		}
 	}

@@ -172,7 +172,7 @@ func (cm *Committer) tryCommit(ctx context.Context, batches []*engine.Append, se
 			return err
 		}
 	}
-	only, unlocked := cm.conditionsOf(batches, seen)
+	only, unlocked := cm.ConditionsOf(batches, seen)
 	nothingToStoreOrLock := len(batches)+len(only)+len(acks) == 0 && offsets == nil
 	if nothingToStoreOrLock {
 		return cm.tables.validateAll(ctx, unlocked, recordbatch.NoProducerID)
@@ -279,10 +279,10 @@ func (cm *Committer) commitInTransaction(ctx context.Context, batches []*engine.
 	return nil
 }
 
-// conditionsOf attaches to each batch the update's read set in that partition. It returns the read
+// ConditionsOf attaches to each batch the update's read set in that partition. It returns the read
 // sets to lock in the partitions that were only read, and the reads that take no locks. Unless the
 // leaders can validate its key ranges, a partition that was scanned is locked as a whole.
-func (cm *Committer) conditionsOf(batches []*engine.Append, seen engine.Seen) (only map[*core.Partition]*store.UpdateConditions, unlocked validations) {
+func (cm *Committer) ConditionsOf(batches []*engine.Append, seen engine.Seen) (only map[*core.Partition]*store.UpdateConditions, unlocked validations) {
 	only, unlocked = make(map[*core.Partition]*store.UpdateConditions), make(validations)
 	of := func(in engine.Partition) *store.UpdateConditions {
 		p := core.PartitionOf(in)

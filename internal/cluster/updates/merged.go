@@ -19,7 +19,7 @@ func (cm *Committer) MergeDomain(p engine.Partition) (domain uint64, ok bool) {
 
 // CommitMerged implements engine.MergeCommitter.
 func (cm *Committer) CommitMerged(ctx context.Context, batches []*engine.Append, seen engine.Seen, transactions int) (engine.Remainder, error) {
-	only, _ := cm.conditionsOf(batches, seen)
+	only, _ := cm.ConditionsOf(batches, seen)
 	release, err := cm.extendTurn(batches)
 	if err != nil {
 		return nil, err

@@ -31,8 +31,8 @@ func (cm *Committer) enableConditions(ctx context.Context, batches []*engine.App
 // validations holds an update's reads that take no locks, by partition.
 type validations map[*core.Partition]store.Validation
 
-// validationBytesMax bounds the keys of the ranges in one CallValidate.
-const validationBytesMax = 1 << 20
+// ValidationBytesMax bounds the keys of the ranges in one CallValidate.
+const ValidationBytesMax = 1 << 20
 
 // fitsValidation reports whether ranges are narrower than their partition, and small enough to send.
 func fitsValidation(ranges []store.KeyRange) bool {
@@ -40,7 +40,7 @@ func fitsValidation(ranges []store.KeyRange) bool {
 	for _, k := range ranges {
 		bytes += len(k.From) + len(k.To)
 	}
-	return len(ranges) > 0 && bytes <= validationBytesMax
+	return len(ranges) > 0 && bytes <= ValidationBytesMax
 }
 
 // checkLocally returns store.ErrRowChanged if a local replica already shows that validateAll will fail, which

@@ -1,4 +1,4 @@
-package standalone_test
+package topic
 
 import (
 	"encoding/binary"
@@ -11,10 +11,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/test/testenv"
 )
-
-func TestMain(m *testing.M) { testenv.Main(m) }
 
 func open(t *testing.T, dir string) *leat.Log {
 	t.Helper()
