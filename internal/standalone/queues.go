@@ -80,7 +80,7 @@ func (e *Engine) hold(ctx context.Context, acks []engine.Acks) (holds []store.Sh
 		if err != nil {
 			return holds, err
 		}
-		holds = append(holds, store.ShareHold{Share: a.In.Opened().Share(a.Group), ID: id})
+		holds = append(holds, a.In.Opened().Share(a.Group).Hold(id))
 	}
 	return holds, nil
 }

@@ -167,7 +167,7 @@ func restoreQueues(m engine.Machine, r *backup.Record, outcomes map[int64]txn.Ou
 		if err != nil {
 			return engine.WithTopic(h.Topic, fmt.Errorf("partition %d: %w", h.Partition, err))
 		}
-		holds = append(holds, store.ShareHold{Share: p.Share(string(h.Group)), ID: h.ID})
+		holds = append(holds, p.Share(string(h.Group)).Hold(h.ID))
 	}
 	if len(holds) == 0 {
 		return nil

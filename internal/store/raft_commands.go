@@ -217,7 +217,7 @@ func (c *AppendCommand) inspect() (is batchKind, err error) {
 	}
 	if c.Transactional {
 		x := Append{Batch: c.Batch, Header: c.Header}
-		is.kind, is.marker, err = x.transactional()
+		is.kind, is.marker, err = transactionOf(&x)
 		if err != nil { // always the batch's fault, never a store failure
 			return is, fmt.Errorf("%w: %w", recordbatch.ErrInvalidRecord, err)
 		}

@@ -210,7 +210,7 @@ func TestAbortedRecordsStayHiddenDuringPartitionRemoval(t *testing.T) {
 		r := transactingShard(t, s)
 		stream := export(t, s, 16)
 		p := r.partition(7)
-		f := Fetch{Committed: true, end: p.LastStable()}
+		f := Fetch{Committed: true, End: p.LastStable()}
 		found, err := p.readTail(&f, 1, 1<<20)
 		require.NoError(t, err)
 		require.True(t, found)

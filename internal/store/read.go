@@ -38,20 +38,21 @@ type Fetch struct {
 	// Read allocates from the heap. It lets a caller reuse memory once it is done with the batches.
 	Alloc func(n int) []byte
 
-	end base.Offset // exclusive upper bound of the read
-	gen generation  // when the batches were taken from the tail cache
+	// The store owns End and Generation during a read.
+	End        base.Offset // exclusive upper bound of the read
+	Generation Generation  // when the batches were taken from the tail cache
 
 	// sorted is sortedFrom by producer and marker, for IsAborted. It is stale unless sortedFrom is Aborted.
 	sorted, sortedFrom []AbortedTransaction
 }
 
-// forget discards the results of a read.
-func (f *Fetch) forget() {
+// Reset discards the results of a read.
+func (f *Fetch) Reset() {
 	f.Batches, f.Bytes, f.Aborted, f.sortedFrom = f.Batches[:0], 0, f.Aborted[:0], nil
 }
 
-// alloc returns n bytes with arbitrary contents.
-func (f *Fetch) alloc(n int) []byte {
+// Allocate returns n bytes with arbitrary contents.
+func (f *Fetch) Allocate(n int) []byte {
 	if f.Alloc != nil {
 		return f.Alloc(n)
 	}
@@ -68,7 +69,7 @@ func (f *Fetch) keep(v []byte, arena *[]byte) []byte {
 		return b[:copy(b, v):len(v)]
 	case cap(*arena)-len(*arena) < len(v):
 		// Grow gradually, so that many partitions with one small batch each use little memory.
-		*arena = f.alloc(min(arenaBytes, max(len(v), 4*cap(*arena))))[:0]
+		*arena = f.Allocate(min(arenaBytes, max(len(v), 4*cap(*arena))))[:0]
 	}
 	n := len(*arena)
 	*arena = append(*arena, v...)
@@ -86,7 +87,7 @@ func (f *Fetch) keep(v []byte, arena *[]byte) []byte {
 // Recent batches come from the tail cache and are shared with other readers. Older batches are read
 // from disk into new memory, or memory from f.Alloc.
 func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
-	f.forget()
+	f.Reset()
 	if err := p.store.beginRead(); err != nil {
 		return err
 	}
@@ -94,14 +95,14 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 	defer p.recoverPanic(&err)
 	f.HighWatermark, f.LogStart = p.HighWatermark(), p.LogStart()
 	f.LastStable = p.stableBelow(f.HighWatermark)
-	f.end = f.HighWatermark
+	f.End = f.HighWatermark
 	if f.Committed {
-		f.end = f.LastStable
+		f.End = f.LastStable
 	}
 	if from < f.LogStart || from > f.HighWatermark {
 		return p.outOfRange(from)
 	}
-	if from >= f.end {
+	if from >= f.End {
 		if p.isDropped() {
 			return ErrPartitionDropped
 		}
@@ -117,7 +118,7 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 		// committed ones, so it gets the error that it would get after the trim.
 		if err == nil && found && from < p.LogStart() {
 			f.LogStart = p.LogStart()
-			f.forget()
+			f.Reset()
 			return p.outOfRange(from)
 		}
 	}
@@ -137,7 +138,7 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 	// data is removed, so this check is sufficient.
 	f.LogStart = p.LogStart()
 	if from < f.LogStart {
-		f.forget()
+		f.Reset()
 		return p.outOfRange(from)
 	}
 	return nil
@@ -182,10 +183,10 @@ func (p *Partition) takeTail(f *Fetch, from base.Offset, maxBytes int) (proposed
 	if p.dropped {
 		return nil, ErrPartitionDropped
 	}
-	f.gen = p.generationLocked()
+	f.Generation = p.generationLocked()
 	for _, b := range p.tail.find(from) {
 		// A batch enters the cache before the high watermark passes it.
-		if b.base >= f.end || (f.Bytes > 0 && f.Bytes+len(b.bytes) > maxBytes) {
+		if b.base >= f.End || (f.Bytes > 0 && f.Bytes+len(b.bytes) > maxBytes) {
 			break
 		}
 		b.memory.Share() // p.mu keeps the cache's reference alive
@@ -210,7 +211,7 @@ func (p *Partition) readDisk(f *Fetch, from base.Offset, maxBytes int) (err erro
 	if p.sh != nil {
 		return p.readReplicated(f, from, maxBytes)
 	}
-	it, err := p.store.newDataIter(p.store.db, p.bounds(keys.KindData, 0, f.end))
+	it, err := p.store.newDataIter(p.store.db, p.bounds(keys.KindData, 0, f.End))
 	if err != nil {
 		return err
 	}
@@ -243,7 +244,7 @@ func (p *Partition) readBatches(f *Fetch, it *dataIter, from base.Offset, maxByt
 				break
 			}
 		}
-		v, mine, err := it.batchTo(f.alloc)
+		v, mine, err := it.batchTo(f.Allocate)
 		h, err := p.verified(it, v, err)
 		if err != nil {
 			return err

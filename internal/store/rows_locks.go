@@ -242,25 +242,25 @@ func (s *Store) checkPendingWrites(first *Append, group []*Append) error {
 		return nil
 	}
 	for _, r := range first.Ranges {
-		if err := r.Partition.checkPendingRanges(&r.RangeCondition, recordbatch.NoProducerID); err != nil {
+		if err := PartitionOf(r.Partition).checkPendingRanges(&r.RangeCondition, recordbatch.NoProducerID); err != nil {
 			return err
 		}
 	}
 	for _, r := range first.Reads {
-		if err := r.Partition.checkUnlocked(r.Key); err != nil {
+		if err := PartitionOf(r.Partition).checkUnlocked(r.Key); err != nil {
 			return err
 		}
 	}
 	for _, a := range group {
-		if a.Partition.rows.Load() == nil || len(a.Partition.app.producers.OpenTransactions()) == 0 {
+		if PartitionOf(a.Partition).rows.Load() == nil || len(PartitionOf(a.Partition).app.producers.OpenTransactions()) == 0 {
 			continue
 		}
-		it, err := a.rowRecords()
+		it, err := rowRecords(a)
 		if err != nil {
 			return err
 		}
 		for it.Next() {
-			if err := a.Partition.checkUnlocked(it.Record().Key); err != nil {
+			if err := PartitionOf(a.Partition).checkUnlocked(it.Record().Key); err != nil {
 				return err
 			}
 		}

@@ -60,7 +60,7 @@ func TestRowsPageCountsKeys(t *testing.T) {
 	}
 	v := s.RowView()
 	defer v.Close()
-	page, next, err := v.page(p, nil, KeyRange{}.stored(p.id), rowsPage)
+	page, next, err := v.page(p, nil, storedRange(KeyRange{}, p.id), rowsPage)
 	require.NoError(t, err)
 	require.Equal(t, 1, len(page))
 	require.False(t, next.empty())

@@ -22,7 +22,7 @@ type RangeCondition struct {
 
 // RangeRead is a RangeCondition that a commit on a standalone store depends on.
 type RangeRead struct {
-	Partition *Partition
+	Partition Handle
 	RangeCondition
 }
 

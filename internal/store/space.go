@@ -38,7 +38,7 @@ func replicatedCost(p *Partition, batch []byte) int {
 	if p != nil && p.rows.Load() == nil {
 		return entryKeyBytes + cost(batch, nil)
 	}
-	return entryKeyBytes + cost(batch, (&Append{Batch: batch}).readRows(nil))
+	return entryKeyBytes + cost(batch, decodeRows(&Append{Batch: batch}, nil))
 }
 
 // ReplicatedStepCost returns the cost of a queue's step of the given size, which is stored in the Raft log and as keys.
@@ -50,7 +50,7 @@ func (s *Store) ProposalCost(batches []*Append, othersLow bool) (bytes int) {
 	measure := othersLow || s.volume.Low()
 	for _, a := range batches {
 		if measure {
-			bytes += replicatedCost(a.Partition, a.Batch)
+			bytes += replicatedCost(PartitionOf(a.Partition), a.Batch)
 		} else {
 			bytes += len(a.Batch)
 		}
@@ -70,7 +70,7 @@ func (s *Store) AdmitTombstones(bytes int) error {
 
 // OnlyDelete reports whether batches have only tombstones, for partitions in which they free space.
 func OnlyDelete(batches []*Append) bool {
-	return !slices.ContainsFunc(batches, func(a *Append) bool { return !onlyDeletes(a.Partition, a.Batch) })
+	return !slices.ContainsFunc(batches, func(a *Append) bool { return !onlyDeletes(PartitionOf(a.Partition), a.Batch) })
 }
 
 func onlyDeletes(p *Partition, batch []byte) bool {
@@ -220,14 +220,14 @@ func (s *Store) admitSpace(group []*Append) bool {
 	bytes := 0
 	for _, a := range group {
 		if a.Records {
-			bytes += cost(a.Batch, a.rows)
+			bytes += cost(a.Batch, rowsOf(a))
 		}
 	}
 	if bytes == 0 {
 		return true
 	}
 	err := s.AdmitRecords(bytes)
-	if err != nil && !slices.ContainsFunc(group, func(a *Append) bool { return a.Records && !onlyDeletes(a.Partition, a.Batch) }) {
+	if err != nil && !slices.ContainsFunc(group, func(a *Append) bool { return a.Records && !onlyDeletes(PartitionOf(a.Partition), a.Batch) }) {
 		err = s.AdmitTombstones(bytes)
 	}
 	if err != nil {

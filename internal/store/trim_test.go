@@ -238,7 +238,7 @@ func BenchmarkTrimOfManyPartitions(b *testing.B) {
 		require.NoError(b, s.Append(all, AppendHooks{}))
 		b.StartTimer()
 		for _, a := range all {
-			require.NoError(b, a.Partition.TrimTo(1))
+			require.NoError(b, PartitionOf(a.Partition).TrimTo(1))
 		}
 		b.StopTimer()
 		require.NoError(b, s.Close())

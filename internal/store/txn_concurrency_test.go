@@ -106,7 +106,7 @@ func TestTailReadDetectsRemovedMarkers(t *testing.T) {
 		appendTo(t, p, inTransaction(t, p, 1, 0, 0, keyValue{"a", "aborted", 0}))
 		appendTo(t, p, marker(t, p, 1, 0, aborts))
 		appendTo(t, p, keyed(t, nobody, 10, keyValue{"b", "plain", 0}))
-		f := Fetch{Committed: true, HighWatermark: 3, end: 3}
+		f := Fetch{Committed: true, HighWatermark: 3, End: 3}
 		found, err := p.readTail(&f, 0, 1<<20)
 		require.NoError(t, err)
 		require.True(t, found)

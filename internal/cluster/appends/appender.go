@@ -119,7 +119,7 @@ func (ap *Appender) send(ctx context.Context, s *sentAppend) (err error) {
 		if stored := to.Here(); stored != nil {
 			s.a.Partition = stored
 		}
-		if err = ap.admit(ap.core.Self, s.a.Partition, s.a.Update, s.a.Batch); err == nil {
+		if err = ap.admit(ap.core.Self, store.PartitionOf(s.a.Partition), s.a.Update, s.a.Batch); err == nil {
 			s.pending, err = ap.ProposeBatch(ctx, s.at.Shard, to.ID(), s.at.Epoch(), &s.a.Append)
 		}
 	default:
@@ -162,25 +162,26 @@ func (ap *Appender) propose(ctx context.Context, shard base.ShardID, epoch base.
 	}
 	var stamped []*store.Append
 	for _, a := range batches {
-		if a.Header.TimestampType() == recordbatch.LogAppendTime && a.Partition != nil {
+		if a.Header.TimestampType() == recordbatch.LogAppendTime && store.PartitionOf(a.Partition) != nil {
 			stamped = append(stamped, a)
 		}
 	}
 	slices.SortFunc(stamped, func(a, b *store.Append) int { return cmp.Compare(a.Partition.ID(), b.Partition.ID()) }) // the lock order
 	for _, a := range stamped {
-		a.Partition.Times.Lock()
-		defer a.Partition.Times.Unlock()
-		if err := ap.loadLastTime(ctx, shard, epoch, a.Partition); err != nil {
+		p := store.PartitionOf(a.Partition)
+		p.Times.Lock()
+		defer p.Times.Unlock()
+		if err := ap.loadLastTime(ctx, shard, epoch, p); err != nil {
 			return nil, err
 		}
-		a.KeepTime(a.Partition.Times.Last)
+		a.KeepTime(p.Times.Last)
 	}
 	pending, err := send()
 	if err != nil {
 		return nil, err
 	}
 	for _, a := range stamped {
-		a.Partition.Times.Last = a.Header.MaxTimestamp
+		store.PartitionOf(a.Partition).Times.Last = a.Header.MaxTimestamp
 	}
 	return pending, nil
 }
@@ -214,8 +215,8 @@ func (ap *Appender) loadLastTime(ctx context.Context, shard base.ShardID, epoch 
 func Await(ctx context.Context, p *replication.PendingAppend, a *store.Append) error {
 	r, err := p.Wait(ctx)
 	a.BaseOffset, a.Duplicate = r.Offset, r.Duplicate
-	if err == nil && a.Duplicate && a.Partition != nil {
-		a.Recall(a.Partition)
+	if err == nil && a.Duplicate && store.PartitionOf(a.Partition) != nil {
+		store.PartitionOf(a.Partition).Recall(a)
 	}
 	return err
 }

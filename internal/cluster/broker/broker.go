@@ -183,7 +183,7 @@ func (br *Broker) AppendHere(ctx context.Context, batches []*kafka.Append, timeo
 		hooks.Enqueued()
 	}
 	for _, s := range all {
-		s.a.Err = br.core.KafkaError(s.a.Partition.Shard(), appends.Await(ctx, s.pending, &s.a.Append))
+		s.a.Err = br.core.KafkaError(store.PartitionOf(s.a.Partition).Shard(), appends.Await(ctx, s.pending, &s.a.Append))
 	}
 	return nil
 }

@@ -176,7 +176,7 @@ func TestHoldsAreSettledLazily(t *testing.T) {
 		commit := func(offset base.Offset) {
 			id, err := l.Hold(x.Context(), worker, queue.NoOwner(), []queue.Ack{{First: offset, Last: offset, Type: queue.Accept}})
 			require.NoError(x, err)
-			require.NoError(x, x.store.CommitHolds(&store.Append{Holds: []store.ShareHold{{Share: l.Records.Share("g"), ID: id}}}))
+			require.NoError(x, x.store.CommitHolds(&store.Append{Holds: []store.ShareHold{l.Records.Share("g").Hold(id)}}))
 			x.m.Settle(1, "g")
 		}
 		settled := func() int { synctest.Wait(); return int(x.m.Totals().Accepted) }

@@ -394,7 +394,7 @@ func TestWorkOutcomeWaitsForHold(t *testing.T) {
 		require.Empty(x, <-seen)
 		time.Sleep(3 * time.Second)
 		p := fixture.StoredPartition(x, x.l, "t", 0)
-		require.NoError(x, fixture.Store(x.l).AbortHolds([]store.ShareHold{{Share: p.Share("q"), ID: <-holds}}))
+		require.NoError(x, fixture.Store(x.l).AbortHolds([]store.ShareHold{p.Share("q").Hold(<-holds)}))
 		require.Equal(x, "failed", <-seen)
 		require.Zero(x, fixture.Server(x.l).Metrics().Queues.Lost)
 		cancel()
