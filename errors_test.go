@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/topic/consume"
 	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/tx/process"
@@ -33,7 +33,7 @@ func TestMirroredErrorsReachTheProgramAsPublicTypes(t *testing.T) {
 		{&update.ContentionError{Err: io.EOF}, &ContentionError{Err: io.EOF}},
 		{&update.ConflictError{Actual: 1}, &ConflictError{Actual: 1}},
 		{&process.ProcessError{Err: io.EOF}, &ProcessError{Err: io.EOF}},
-		{&store.DiskFullError{Node: 1}, &DiskFullError{Node: 1}},
+		{&storetype.DiskFullError{Node: 1}, &DiskFullError{Node: 1}},
 	} {
 		t.Run(fmt.Sprintf("%T", c.want), func(t *testing.T) {
 			require.Equal(t, c.want, public(c.internal))

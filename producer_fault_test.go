@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/seam"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/appendtest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/internal/topic/produce"
@@ -37,7 +37,7 @@ func (a *partialAppender) RetainsBatches() bool { return a.next.RetainsBatches()
 
 func (a *partialAppender) refuse(err error) { a.err.Store(&err) }
 
-func (a *partialAppender) Append(appends []*engine.Append, hooks store.AppendHooks) error {
+func (a *partialAppender) Append(appends []*engine.Append, hooks storetype.AppendHooks) error {
 	err := a.err.Load()
 	var now []*engine.Append
 	for _, x := range appends {
@@ -51,7 +51,7 @@ func (a *partialAppender) Append(appends []*engine.Append, hooks store.AppendHoo
 			x.Wait = func() {
 				<-a.hold
 				x.Err = nil
-				if err := a.next.Append([]*engine.Append{x}, store.AppendHooks{}); err != nil {
+				if err := a.next.Append([]*engine.Append{x}, storetype.AppendHooks{}); err != nil {
 					x.Err = err
 				}
 			}
@@ -212,7 +212,7 @@ type limitedAppender struct {
 
 func (a *limitedAppender) RetainsBatches() bool { return a.next.RetainsBatches() }
 
-func (a *limitedAppender) Append(appends []*engine.Append, hooks store.AppendHooks) error {
+func (a *limitedAppender) Append(appends []*engine.Append, hooks storetype.AppendHooks) error {
 	<-a.begin
 	var taken []*engine.Append
 	for _, x := range appends {
@@ -312,13 +312,13 @@ func (a *chaosAppender) roll(n int) int {
 }
 
 func (a *chaosAppender) store(x *engine.Append) error {
-	if err := a.next.Append([]*engine.Append{x}, store.AppendHooks{}); err != nil {
+	if err := a.next.Append([]*engine.Append{x}, storetype.AppendHooks{}); err != nil {
 		return err
 	}
 	return x.Err
 }
 
-func (a *chaosAppender) Append(appends []*engine.Append, hooks store.AppendHooks) error {
+func (a *chaosAppender) Append(appends []*engine.Append, hooks storetype.AppendHooks) error {
 	for _, x := range appends {
 		if a.roll(100) >= a.faults {
 			x.Err = a.store(x)

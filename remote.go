@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/base/memory"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -17,7 +18,7 @@ var (
 	// ErrRemote is matched by the errors of a bucket: it is unavailable, denies a request, belongs to another
 	// Log, or has a missing or corrupt object. The error names the object and wraps the cause. A consumer that
 	// gets it keeps its position, and can poll again.
-	ErrRemote = store.ErrRemote
+	ErrRemote = storetype.ErrRemote
 	// ErrFenced means that another Log has written to the bucket. Open returns it instead of taking the bucket
 	// over; see RemoteConfig.TakeOver. A Log that has lost its bucket rejects all writes with an error that
 	// matches both ErrFenced and [ErrStorageFailed].

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/table"
 )
 
@@ -120,8 +120,8 @@ func Prefix(prefix []byte) KeyRange {
 }
 
 // internal returns a copy of the range for the lower layers, which retain its bounds.
-func (k KeyRange) internal() store.KeyRange {
-	return store.KeyRange{From: bytes.Clone(k.From), To: bytes.Clone(k.To), Reverse: k.Reverse}
+func (k KeyRange) internal() storetype.KeyRange {
+	return storetype.KeyRange{From: bytes.Clone(k.From), To: bytes.Clone(k.To), Reverse: k.Reverse}
 }
 
 // ExpiresAt returns a header that makes a record's row expire at t, rounded down to a millisecond,

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/tx/update"
@@ -128,7 +129,7 @@ type conflictingCommitter struct {
 
 func (c *conflictingCommitter) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) error {
 	if c.conflicts.Load() {
-		return store.ErrRowChanged
+		return storetype.ErrRowChanged
 	}
 	return c.Committer.Commit(ctx, batches, seen, offsets)
 }

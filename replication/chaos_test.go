@@ -14,6 +14,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/store"
@@ -43,7 +44,7 @@ func (x *chaosClient) run(stop <-chan struct{}) error {
 			return fmt.Errorf("partition %d: batch %d is at offset %d", x.partition, x.acked, got.Offset)
 		case err == nil:
 			x.acked++
-		case !Retriable(err) && !errors.Is(err, store.ErrFailed) && !errors.Is(err, ErrClosed):
+		case !Retriable(err) && !errors.Is(err, storetype.ErrFailed) && !errors.Is(err, ErrClosed):
 			return fmt.Errorf("partition %d: batch %d: %w", x.partition, x.acked, err)
 		default:
 			time.Sleep(time.Millisecond) // no leader: do not spin
@@ -218,7 +219,7 @@ func (m *member) requireAtLeast(id base.PartitionID, n int) {
 	if hw < n || hw > n+1 {
 		t.Fatalf("node %d, partition %d: %d batches, of which %d were acknowledged", m.id, id, hw, n)
 	}
-	var f store.Fetch
+	var f storetype.Fetch
 	for at := base.Offset(0); at < base.Offset(hw); {
 		if err := p.Read(&f, at, 1<<20); err != nil {
 			t.Fatalf("node %d: read %d: %v", m.id, at, err)

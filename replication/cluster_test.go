@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/store"
@@ -104,7 +105,7 @@ func (m *member) close() {
 	if err := m.transport.Close(); err != nil {
 		t.Error(err)
 	}
-	if err := m.store.Close(); err != nil && !errors.Is(err, store.ErrFailed) {
+	if err := m.store.Close(); err != nil && !errors.Is(err, storetype.ErrFailed) {
 		t.Error(err)
 	}
 	m.node, m.meta = nil, nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -25,12 +26,12 @@ import (
 //	 update that read | now i64, milliseconds | offset of the producer's last marker i64 |
 //	 rows:            | flags u8, as for kind 7, and 2: the conditions include the last record |
 //	                  | producer id i64 | producer epoch i16 |
-//	                  | length of the conditions u32 | the conditions, as store.UpdateConditions |
+//	                  | length of the conditions u32 | the conditions, as storetype.UpdateConditions |
 //	                  | the record batch, if any; producer id and epoch are used only without one |
 //	share step:      | kind 10 u8 | version u8 | partition u64 | leader epoch i32 |
 //	                  | one part from store.EncodeStep ... |
 //	one-phase commit: | kind 11 u8 | version u8 | leader epoch i32 | now i64, milliseconds |
-//	                  | a store.ShardCommit, which ends with its batches ... |
+//	                  | a storetype.ShardCommit, which ends with its batches ... |
 //
 // The batches of appends and commits are stored with their partitions, not in the Raft log. splitAppend
 // and splitCommit locate them by this layout, also in logs written by earlier releases, so it can never change.
@@ -89,7 +90,7 @@ type command struct {
 	step []byte // set for kindShare; aliases the decoded buffer
 
 	// A kindCommit is encoded from commit, and decoded to encodedCommit, which aliases the buffer.
-	commit        *store.ShardCommit
+	commit        *storetype.ShardCommit
 	encodedCommit []byte
 }
 

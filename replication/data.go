@@ -13,6 +13,7 @@ import (
 	"github.com/lni/dragonboat/v4/statemachine"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -79,7 +80,7 @@ func (n *Node) checkUnapplied(c ShardConfig, applied base.RaftIndex) error {
 		return err
 	}
 	err = s.LogEntries(c.Shard, c.Replica, max(first, applied+1), last+1, math.MaxUint64, func(store.LogEntry) (bool, error) { return true, nil })
-	if errors.Is(err, store.ErrCorrupt) && s.Failure() == nil {
+	if errors.Is(err, storetype.ErrCorrupt) && s.Failure() == nil {
 		return fmt.Errorf("%w: %w", store.ErrReplicaLost, err)
 	}
 	return err
@@ -99,7 +100,7 @@ type AppendCommand struct {
 	// Batch is a complete, validated record batch, stored verbatim. Append does not retain the
 	// slice.
 	Batch []byte
-	// Ended and NewEpoch are as in store.Append. They are ignored unless Batch is transactional or
+	// Ended and NewEpoch are as in storetype.Append. They are ignored unless Batch is transactional or
 	// a marker.
 	Ended    base.Offset
 	NewEpoch bool
@@ -109,7 +110,7 @@ type AppendCommand struct {
 	//
 	// Update can instead carry a whole one-phase commit, whose result is its receipt in the store.
 	// AppendResult.Duplicate then reports that this copy of the commit had no effect.
-	Update        *store.UpdateConditions
+	Update        *storetype.UpdateConditions
 	Producer      int64
 	ProducerEpoch int16
 }
@@ -194,10 +195,10 @@ const maxSpareCommandBytes = 2 << 20
 // position. If ctx ends first, Wait returns an error that matches ErrTimeout and may be called
 // again.
 //
-// The partition rejects a batch with store.ErrUnknownPartition, a *store.SequenceError, a
-// *store.TransactionError or recordbatch.ErrInvalidRecord. Stale conditions return
-// store.ErrRowChanged, a table may return recordbatch.ErrTooLarge, and a partition that is not a table returns
-// store.ErrNoRows for read conditions. Replication errors are those of this package; after
+// The partition rejects a batch with store.ErrUnknownPartition, a *storetype.SequenceError, a
+// *storetype.TransactionError or recordbatch.ErrInvalidRecord. Stale conditions return
+// storetype.ErrRowChanged, a table may return recordbatch.ErrTooLarge, and a partition that is not a table returns
+// storetype.ErrNoRows for read conditions. Replication errors are those of this package; after
 // ErrTimeout or ErrShardStopped the outcome is unknown.
 func (p *PendingAppend) Wait(ctx context.Context) (AppendResult, error) {
 	if err := p.pending.wait(ctx); err != nil {
@@ -258,7 +259,7 @@ func (s *DataShard) DropPartition(ctx context.Context, id base.PartitionID) erro
 
 // Trim advances a partition's log start offset to the given offset and returns the resulting log
 // start offset, which may be higher. An offset beyond the end of the partition returns a
-// *store.OffsetOutOfRangeError.
+// *storetype.OffsetOutOfRangeError.
 func (s *DataShard) Trim(ctx context.Context, id base.PartitionID, to base.Offset) (logStart base.Offset, err error) {
 	return s.run(ctx, &command{kind: kindTrim, partition: id, offset: to})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/lni/dragonboat/v4/statemachine"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -195,9 +196,9 @@ func (m *dataMachine) append(a *store.Apply, c *command, index base.RaftIndex) (
 		err = fmt.Errorf("%w: %w", recordbatch.ErrInvalidRecord, err)
 		return a.Append(store.AppendCommand{Partition: c.partition, Position: index, Refuse: err})
 	}
-	var update *store.UpdateConditions
+	var update *storetype.UpdateConditions
 	if c.kind == kindUpdate {
-		update, err = store.DecodeUpdateConditions(c.conditions)
+		update, err = storetype.DecodeUpdateConditions(c.conditions)
 		if err != nil {
 			return a.Append(store.AppendCommand{Partition: c.partition, Position: index, Refuse: err})
 		}
@@ -224,7 +225,7 @@ func (m *dataMachine) lockRows(a *store.Apply, c *command, index base.RaftIndex)
 	if c.epoch < m.fence {
 		return 0, false, errFenced
 	}
-	update, err := store.DecodeUpdateConditions(c.conditions)
+	update, err := storetype.DecodeUpdateConditions(c.conditions)
 	if err != nil {
 		return 0, false, err
 	}
@@ -310,7 +311,7 @@ func (m *dataMachine) install(r io.Reader) error {
 		return err
 	}
 	if t.shard != m.shard {
-		return fmt.Errorf("%w: snapshot belongs to shard %d", store.ErrCorrupt, t.shard)
+		return fmt.Errorf("%w: snapshot belongs to shard %d", storetype.ErrCorrupt, t.shard)
 	}
 	if err := m.store.InstallShard(t.shard, t.applied); err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store"
@@ -120,7 +121,7 @@ func (m *member) requireBatches(id base.PartitionID, n int) {
 	if hw := p.HighWatermark(); hw != base.Offset(n) {
 		t.Fatalf("node %d: high watermark %d, want %d", m.id, hw, n)
 	}
-	var f store.Fetch
+	var f storetype.Fetch
 	for at := p.LogStart(); at < base.Offset(n); {
 		if err := p.Read(&f, at, 1<<20); err != nil {
 			t.Fatalf("node %d: read %d: %v", m.id, at, err)
@@ -227,8 +228,8 @@ func TestDataResults(t *testing.T) {
 				t.Fatalf("got %+v, %v, want %+v", got, err, tt.want)
 			}
 		}
-		var sequence *store.SequenceError
-		if _, err := appendTo(100, batchOf(t, 5, 9, "x")); !errors.As(err, &sequence) || !errors.Is(err, store.ErrOutOfOrderSequence) ||
+		var sequence *storetype.SequenceError
+		if _, err := appendTo(100, batchOf(t, 5, 9, "x")); !errors.As(err, &sequence) || !errors.Is(err, storetype.ErrOutOfOrderSequence) ||
 			sequence.ProducerID != 5 || sequence.Sequence != 9 || sequence.ExpectedNext != 3 || sequence.Partition != 100 {
 			t.Fatalf("a gap: %v", err)
 		}
@@ -250,7 +251,7 @@ func TestDataResults(t *testing.T) {
 		if start, err := s.Trim(ctx, 100, 2); err != nil || start != 2 {
 			t.Fatalf("trim: %d, %v", start, err)
 		}
-		var outside *store.OffsetOutOfRangeError
+		var outside *storetype.OffsetOutOfRangeError
 		if _, err := s.Trim(ctx, 100, 4); !errors.As(err, &outside) || outside.Offset != 4 || outside.HighWatermark != 3 || outside.LogStart != 2 {
 			t.Fatalf("trim above the end: %v", err)
 		}

@@ -3,7 +3,7 @@ package replication
 import (
 	"sync"
 
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // fault records the failure of a Node. A failure is permanent and hidden from dragonboat:
@@ -47,10 +47,10 @@ func (f *fault) wait() { <-f.released }
 // release unblocks wait.
 func (f *fault) release() { f.release1.Do(func() { close(f.released) }) }
 
-// failedError matches store.ErrFailed regardless of its cause.
+// failedError matches storetype.ErrFailed regardless of its cause.
 type failedError struct{ cause error }
 
 func (e *failedError) Error() string { return "replication stopped: " + e.cause.Error() }
 
-// Unwrap returns store.ErrFailed and the cause.
-func (e *failedError) Unwrap() []error { return []error{store.ErrFailed, e.cause} }
+// Unwrap returns storetype.ErrFailed and the cause.
+func (e *failedError) Unwrap() []error { return []error{storetype.ErrFailed, e.cause} }

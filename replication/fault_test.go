@@ -17,6 +17,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -97,17 +98,17 @@ func TestDiskFailureFailsOnlyItsNode(t *testing.T) {
 						_, err = p.Wait(t.Context())
 					}
 					if err != nil {
-						if !errors.Is(err, store.ErrFailed) {
+						if !errors.Is(err, storetype.ErrFailed) {
 							t.Fatalf("an append to a failed node: %v", err)
 						}
 						break
 					}
 					n++
 				}
-				if err := <-told; !errors.Is(err, store.ErrFailed) {
+				if err := <-told; !errors.Is(err, storetype.ErrFailed) {
 					t.Fatalf("OnFail was told %v", err)
 				}
-				if err := broken.node.Err(); !errors.Is(err, store.ErrFailed) {
+				if err := broken.node.Err(); !errors.Is(err, storetype.ErrFailed) {
 					t.Fatalf("Err is %v", err)
 				}
 				for what, err := range map[string]error{
@@ -116,7 +117,7 @@ func TestDiskFailureFailsOnlyItsNode(t *testing.T) {
 					"CompactLog": shard.CompactLog(t.Context()),
 					"StopShard":  broken.node.StopShard(dataShard),
 				} {
-					if !errors.Is(err, store.ErrFailed) {
+					if !errors.Is(err, storetype.ErrFailed) {
 						t.Errorf("%s on a failed node: %v", what, err)
 					}
 				}
@@ -263,7 +264,7 @@ func TestWipedReplicaFailsNode(t *testing.T) {
 		if err != nil && !errors.Is(err, ErrLogLost) {
 			t.Fatal(err)
 		}
-		if err := <-told; !errors.Is(err, ErrLogLost) || !errors.Is(err, store.ErrFailed) {
+		if err := <-told; !errors.Is(err, ErrLogLost) || !errors.Is(err, storetype.ErrFailed) {
 			t.Fatalf("failed with %v", err)
 		}
 		c.produce(100, 20, 20, 10)
@@ -406,9 +407,9 @@ func TestFailedReadsFailOnlyTheirNode(t *testing.T) {
 				defer cancel()
 				_ = leading.Barrier(ctx) // gives the node work, and may fail with it
 				<-ctx.Done()
-				broken.store.Stop(store.ErrCorrupt)
+				broken.store.Stop(storetype.ErrCorrupt)
 				synctest.Wait()
-				if err := broken.node.Err(); !errors.Is(err, store.ErrFailed) {
+				if err := broken.node.Err(); !errors.Is(err, storetype.ErrFailed) {
 					t.Fatalf("Err is %v", err)
 				}
 				broken.close()
@@ -440,7 +441,7 @@ func TestFailedNodeReportsASnapshotAndKeepsItsFiles(t *testing.T) {
 	if got, err := l.GetSnapshot(16, 1); err != nil || got.Index < math.MaxInt64 || !got.Dummy || f.err() == nil {
 		t.Fatalf("got %+v, %v; the node's error is %v", got, err, f.err())
 	}
-	if _, err := l.ReadRaftState(16, 1, math.MaxInt64); !errors.Is(err, store.ErrFailed) {
+	if _, err := l.ReadRaftState(16, 1, math.MaxInt64); !errors.Is(err, storetype.ErrFailed) {
 		t.Fatalf("a replica would start from that snapshot: %v", err)
 	}
 	if err := files.RemoveAll("/dir/snapshot-1"); err != nil {
@@ -468,9 +469,9 @@ func TestFailedReadDuringStartDoesNotBlock(t *testing.T) {
 			if entries, _, err := m.node.logs.IterateEntries(nil, 0, uint64(dataShard), 1, uint64(last), uint64(last)+1, 0); err != nil || entries[0].Term == 0 {
 				t.Errorf("got %v, %v", entries, err)
 			}
-			return store.ErrClosed
+			return storetype.ErrClosed
 		})
-		if !errors.Is(err, store.ErrClosed) {
+		if !errors.Is(err, storetype.ErrClosed) {
 			t.Fatalf("started with %v", err)
 		}
 	})

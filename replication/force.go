@@ -8,6 +8,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -56,7 +57,7 @@ func readReplicaLog(s *store.Store, r store.LogReplica) (p replicaLog, err error
 		return p, err
 	} else if ok {
 		if err := p.snapshot.Unmarshal(v); err != nil {
-			return p, fmt.Errorf("%w: Raft snapshot record: %w", store.ErrCorrupt, err)
+			return p, fmt.Errorf("%w: Raft snapshot record: %w", storetype.ErrCorrupt, err)
 		}
 		p.Term, p.Index = p.snapshot.Term, base.RaftIndex(p.snapshot.Index)
 		m := p.snapshot.Membership
@@ -80,7 +81,7 @@ func readReplicaLog(s *store.Store, r store.LogReplica) (p replicaLog, err error
 		}
 		var change pb.ConfigChange
 		if err := change.Unmarshal(e.Cmd); err != nil {
-			return fmt.Errorf("%w: entry %d: %w", store.ErrCorrupt, le.Index, err)
+			return fmt.Errorf("%w: entry %d: %w", storetype.ErrCorrupt, le.Index, err)
 		}
 		saw(change.ReplicaID)
 		p.changes = append(p.changes, e)

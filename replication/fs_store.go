@@ -87,7 +87,7 @@ func (s storeFS) openReadWrite(name string) (*storeFile, error) {
 	return &storeFile{f: f, stat: func() (os.FileInfo, error) { return f.Stat() }}, nil
 }
 
-// Open opens a file for reading. A read that the medium fails is repeated, and a second failure is store.ErrCorrupt.
+// Open opens a file for reading. A read that the medium fails is repeated, and a second failure is storetype.ErrCorrupt.
 func (s storeFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	reads := &integrity.ReadsFS{FS: s.FS}
 	f, err := reads.Open(name)

@@ -13,7 +13,7 @@ import (
 	"github.com/lni/dragonboat/v4/statemachine"
 	"github.com/lni/vfs"
 
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // dragonboat panics, mostly on its own goroutines, if a file is corrupt or missing. The methods in this file
@@ -72,7 +72,7 @@ func (r *raftFS) Stat(name string) (os.FileInfo, error) {
 	switch base := r.PathBase(name); {
 	case base == flagFile, base == idFile, base == pendingFile:
 		b, err := readFile(r.FS, r.name(name))
-		if corrupt := errors.Is(err, store.ErrCorrupt) || err == nil && !validFlagFile(b); corrupt {
+		if corrupt := errors.Is(err, storetype.ErrCorrupt) || err == nil && !validFlagFile(b); corrupt {
 			if err := r.FS.Remove(r.name(name)); err != nil {
 				return nil, err
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -79,10 +80,10 @@ func TestCorruptSnapshotFailsStartingNode(t *testing.T) {
 		name, file := m.snapshotFile()
 		for at := range file {
 			_, err := decodeSnapshotFile(file[:at])
-			require.ErrorIs(t, err, store.ErrCorrupt)
+			require.ErrorIs(t, err, storetype.ErrCorrupt)
 			// dragonboat ignores the padding, and the header's checksum covers its fields, not their encoding.
 			if _, err = decodeSnapshotFile(flipBit(file, at)); err != nil || at >= metaHeaderBytes {
-				require.ErrorIs(t, err, store.ErrCorrupt, "byte %d", at)
+				require.ErrorIs(t, err, storetype.ErrCorrupt, "byte %d", at)
 			}
 		}
 		for _, damaged := range [][]byte{nil, {}, file[:len(file)-1], flipBit(file, 2), flipBit(file, 8+int(file[0])), flipBit(file, len(file)-24)} {
@@ -91,7 +92,7 @@ func TestCorruptSnapshotFailsStartingNode(t *testing.T) {
 			m.open()
 			_, _ = m.node.StartMeta(ShardConfig{Shard: metaShard, Replica: 1}, &register{}) // may fail already
 			time.Sleep(time.Second)
-			require.ErrorIs(t, m.node.Err(), store.ErrCorrupt)
+			require.ErrorIs(t, m.node.Err(), storetype.ErrCorrupt)
 			require.ErrorContains(t, m.node.Err(), name)
 		}
 		m.close()
@@ -110,7 +111,7 @@ func TestCorruptSnapshotFailsOnlyItsSender(t *testing.T) {
 		leader.replaceFile(name, file[:100])
 		late.startMeta(c.members())
 		waitFor(t, "the other node's snapshot", func() bool { sum, _ := late.register.state(); return sum == 20 })
-		require.ErrorIs(t, leader.node.Err(), store.ErrCorrupt)
+		require.ErrorIs(t, leader.node.Err(), storetype.ErrCorrupt)
 	})
 }
 
@@ -172,7 +173,7 @@ func TestDeletedRaftFilesFailNode(t *testing.T) {
 				_, _ = m.meta.Propose(t.Context(), make([]byte, 8))
 			}
 			time.Sleep(2 * fileCheckInterval)
-			require.ErrorIs(t, m.node.Err(), store.ErrFailed)
+			require.ErrorIs(t, m.node.Err(), storetype.ErrFailed)
 			_, err := m.fs.fs.Stat(name)
 			require.Error(t, err)
 		})
@@ -188,8 +189,8 @@ func FuzzSnapshotFile(f *testing.F) {
 		file = append(binary.LittleEndian.AppendUint64(file, uint64(len(block)+crc32.Size)), snapshotMagic...)
 		if data, err := decodeSnapshotFile(file); err == nil {
 			require.Equal(t, block[metaSessionsBytes:], data)
-		} else if !errors.Is(err, store.ErrNewerFormat) {
-			require.ErrorIs(t, err, store.ErrCorrupt)
+		} else if !errors.Is(err, storetype.ErrNewerFormat) {
+			require.ErrorIs(t, err, storetype.ErrCorrupt)
 		}
 	})
 }

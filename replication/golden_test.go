@@ -11,6 +11,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -25,7 +26,7 @@ func TestFormatsDoNotChange(t *testing.T) {
 	if err != nil || split.Partition != 0x0102030405060708 || string(entry.Cmd[n:]) != "batch" {
 		t.Fatalf("the log keeps %q of the command", entry.Cmd[:n])
 	}
-	expecting := (&AppendCommand{Partition: 3, Batch: []byte{0xff}, Update: &store.UpdateConditions{Last: &store.LastRecord{Offset: 6, Newest: 8}}}).command()
+	expecting := (&AppendCommand{Partition: 3, Batch: []byte{0xff}, Update: &storetype.UpdateConditions{Last: &storetype.LastRecord{Offset: 6, Newest: 8}}}).command()
 	for _, tt := range []struct {
 		what string
 		got  []byte
@@ -49,9 +50,9 @@ func TestFormatsDoNotChange(t *testing.T) {
 			Holds: []queue.Hold{{ID: 6, Owner: queue.Owner{ProducerID: 7, Epoch: 8}}},
 			Ops:   []queue.Op{{Key: []byte{0}, Value: []byte{0xee}}, {Key: []byte{1}}}})[0]}).appendTo(nil),
 			"0a01" + "0000000000000003" + "00000004" + "0167" + "000000" + "0501" + "01060708" + "010001ee" + "010100"},
-		{"one-phase commit", (&command{kind: kindCommit, epoch: 4, nowMillis: 5, commit: &store.ShardCommit{Slot: store.Slot{Node: 1, Number: 2},
-			Sequence: store.Sequence{3, 4, 5}, Holds: []store.CommitHold{{Partition: 6, Group: "g", ID: 7}},
-			Parts: []store.CommitPart{{Partition: 8, Batch: []byte{0xff}}, {Partition: 9, Conditions: new(store.UpdateConditions)}}}}).appendTo(nil),
+		{"one-phase commit", (&command{kind: kindCommit, epoch: 4, nowMillis: 5, commit: &storetype.ShardCommit{Slot: storetype.Slot{Node: 1, Number: 2},
+			Sequence: storetype.Sequence{3, 4, 5}, Holds: []storetype.CommitHold{{Partition: 6, Group: "g", ID: 7}},
+			Parts: []storetype.CommitPart{{Partition: 8, Batch: []byte{0xff}}, {Partition: 9, Conditions: new(storetype.UpdateConditions)}}}}).appendTo(nil),
 			"0b01" + "00000004" + "0000000000000005" + "0102" + "030405" + "00" + "01" + "06016707" + "02" + "080100" + "090003010000" + "ff"},
 		{"fence", (&command{kind: kindFence, epoch: 7}).appendTo(nil), "0601" + "00000007"},
 		{"log entry", appendLogHead(nil, &entry, n), "01" + "ac02" + "02" + "05" + "06" + "07" + "08" +

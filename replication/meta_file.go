@@ -14,6 +14,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/vfs"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -38,7 +39,7 @@ const (
 func restoreMeta(fs store.FS, dir string, s *pb.Snapshot, m MetaMachine) error {
 	rest, ok := strings.CutPrefix(s.Filepath, relativePath)
 	if !ok {
-		return fmt.Errorf("%w: unexpected Raft snapshot path %q", store.ErrCorrupt, s.Filepath)
+		return fmt.Errorf("%w: unexpected Raft snapshot path %q", storetype.ErrCorrupt, s.Filepath)
 	}
 	name := fs.PathJoin(dir, hostDir, rest)
 	_, data, err := readSnapshotFile(storeFS{fs}, name)
@@ -52,11 +53,11 @@ func restoreMeta(fs store.FS, dir string, s *pb.Snapshot, m MetaMachine) error {
 }
 
 // readSnapshotFile returns a verified snapshot file, and the machine's data in it. The file is small: it has the
-// metadata or a snapshotRef. A missing file is store.ErrCorrupt too.
+// metadata or a snapshotRef. A missing file is storetype.ErrCorrupt too.
 func readSnapshotFile(fs vfs.FS, name string) (file, data []byte, err error) {
 	file, err = readFile(fs, name)
 	if errors.Is(err, os.ErrNotExist) {
-		err = fmt.Errorf("%w: file is missing", store.ErrCorrupt)
+		err = fmt.Errorf("%w: file is missing", storetype.ErrCorrupt)
 	} else if err == nil {
 		data, err = decodeSnapshotFile(file)
 	}
@@ -77,24 +78,24 @@ func readFile(fs vfs.FS, name string) ([]byte, error) {
 
 func decodeSnapshotFile(file []byte) (data []byte, err error) {
 	if len(file) < metaHeaderBytes+metaTailBytes {
-		return nil, fmt.Errorf("%w: file is truncated to %d bytes", store.ErrCorrupt, len(file))
+		return nil, fmt.Errorf("%w: file is truncated to %d bytes", storetype.ErrCorrupt, len(file))
 	}
 	if err := checkSnapshotHeader(file[:metaHeaderBytes]); err != nil {
 		return nil, err
 	}
 	blocks, tail := file[metaHeaderBytes:len(file)-metaTailBytes], file[len(file)-metaTailBytes:]
 	if binary.LittleEndian.Uint64(tail) != uint64(len(blocks)) || string(tail[8:]) != snapshotMagic {
-		return nil, fmt.Errorf("%w: file is truncated or has an invalid trailer", store.ErrCorrupt)
+		return nil, fmt.Errorf("%w: file is truncated or has an invalid trailer", storetype.ErrCorrupt)
 	}
 	for block := range slices.Chunk(blocks, metaBlockBytes+crc32.Size) {
 		n := len(block) - crc32.Size
 		if n <= 0 || !hasCRC(block[:n], block[n:]) {
-			return nil, fmt.Errorf("%w: block checksum mismatch", store.ErrCorrupt)
+			return nil, fmt.Errorf("%w: block checksum mismatch", storetype.ErrCorrupt)
 		}
 		data = append(data, block[:n]...)
 	}
 	if len(data) < metaSessionsBytes || binary.LittleEndian.Uint64(data[8:]) != 0 {
-		return nil, fmt.Errorf("%w: session list is invalid", store.ErrCorrupt)
+		return nil, fmt.Errorf("%w: session list is invalid", storetype.ErrCorrupt)
 	}
 	return data[metaSessionsBytes:], nil
 }
@@ -102,7 +103,7 @@ func decodeSnapshotFile(file []byte) (data []byte, err error) {
 func checkSnapshotHeader(head []byte) error {
 	n := binary.LittleEndian.Uint64(head)
 	if n > metaHeaderBytes-8-crc32.Size {
-		return fmt.Errorf("%w: header has invalid length %d", store.ErrCorrupt, n)
+		return fmt.Errorf("%w: header has invalid length %d", storetype.ErrCorrupt, n)
 	}
 	message, sum := head[8:8+n], head[8+n:][:crc32.Size]
 	var h pb.SnapshotHeader
@@ -113,11 +114,11 @@ func checkSnapshotHeader(head []byte) error {
 	}
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w: header: %w", store.ErrCorrupt, err)
+		return fmt.Errorf("%w: header: %w", storetype.ErrCorrupt, err)
 	case n == 0 || !hasCRC(message, sum):
-		return fmt.Errorf("%w: header checksum mismatch", store.ErrCorrupt)
+		return fmt.Errorf("%w: header checksum mismatch", storetype.ErrCorrupt)
 	case h.Version != 2 || h.ChecksumType != pb.CRC32IEEE || h.CompressionType != pb.NoCompression:
-		return fmt.Errorf("%w: snapshot has version %d, checksum %v, compression %v", store.ErrNewerFormat, h.Version, h.ChecksumType, h.CompressionType)
+		return fmt.Errorf("%w: snapshot has version %d, checksum %v, compression %v", storetype.ErrNewerFormat, h.Version, h.ChecksumType, h.CompressionType)
 	}
 	return nil
 }

@@ -150,7 +150,7 @@ func (n *Node) checkMessage(m *pb.Message) error {
 // Addr returns the Raft address.
 func (n *Node) Addr() string { return n.cfg.Transport.Addr() }
 
-// Err returns the cause of the node's failure, or nil. The error matches store.ErrFailed.
+// Err returns the cause of the node's failure, or nil. The error matches storetype.ErrFailed.
 func (n *Node) Err() error { return n.fault.err() }
 
 // Fail stops the node permanently, as a disk failure would. Later calls return an error that wraps

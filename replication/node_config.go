@@ -83,7 +83,7 @@ type Config struct {
 	OnPartitions func(shard base.ShardID)
 	// OnFail is called once if the node fails because its disk is unwritable or holds unreadable
 	// data. Replication then stops, and every call returns the error, which matches
-	// store.ErrFailed. OnFail must not call Close.
+	// storetype.ErrFailed. OnFail must not call Close.
 	OnFail func(error)
 	// Logger receives diagnostics. Nil discards them.
 	Logger *slog.Logger

@@ -10,7 +10,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // ShardConfig configures a replica of a shard.
@@ -137,7 +137,7 @@ func (n *Node) nonVoting(c *ShardConfig) (bool, error) {
 	}
 	var s pb.Snapshot
 	if err := s.Unmarshal(v); err != nil {
-		return false, fmt.Errorf("%w: Raft snapshot record: %w", store.ErrCorrupt, err)
+		return false, fmt.Errorf("%w: Raft snapshot record: %w", storetype.ErrCorrupt, err)
 	}
 	_, votes := s.Membership.Addresses[uint64(c.Replica)]
 	return !votes, nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -16,7 +17,7 @@ import (
 func Reset(s *store.Store, r store.LogReplica, addr string, joined bool, learners []base.ReplicaID) error {
 	// Clients may have seen a term in which no batch was written. Force raises the term far enough if this one is lost.
 	seen, err := readReplicaLog(s, r)
-	if err == nil || errors.Is(err, store.ErrCorrupt) {
+	if err == nil || errors.Is(err, storetype.ErrCorrupt) {
 		err = s.ResetReplica(r, func(index base.RaftIndex, term uint64) (store.AdoptedRecords, error) {
 			return soleMemberRecords(r, addr, joined, index, term, max(term, seen.state.Term), learners)
 		})

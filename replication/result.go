@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/binfmt"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -37,16 +38,16 @@ const (
 // errFenced is the result of an append or a step with a fenced leader epoch.
 var errFenced = errors.New("leader epoch fenced by a newer leader")
 
-// Codes for the Rule of a store.SequenceError.
+// Codes for the Rule of a storetype.SequenceError.
 const (
 	ruleOutOfOrder   = 1
 	ruleInvalidEpoch = 2
 )
 
-// transactionRules lists the possible Rules of a store.TransactionError.
-var transactionRules = [...]error{store.ErrInvalidTransactionState, store.ErrTransactionEnded, store.ErrCoordinatorFenced}
+// transactionRules lists the possible Rules of a storetype.TransactionError.
+var transactionRules = [...]error{storetype.ErrInvalidTransactionState, storetype.ErrTransactionEnded, storetype.ErrCoordinatorFenced}
 
-func encodeTransactionError(e *store.TransactionError) []byte {
+func encodeTransactionError(e *storetype.TransactionError) []byte {
 	b := []byte{resultTransaction, byte(slices.Index(transactionRules[:], e.Rule))}
 	b = binary.BigEndian.AppendUint64(b, uint64(e.Partition))
 	b = binary.BigEndian.AppendUint64(b, uint64(e.ProducerID))
@@ -59,7 +60,7 @@ func encodeTransactionError(e *store.TransactionError) []byte {
 
 func decodeTransactionError(d *binfmt.Decoder) error {
 	rule := int(d.Uint8())
-	e := &store.TransactionError{
+	e := &storetype.TransactionError{
 		Partition:        base.PartitionID(d.Uint64()),
 		ProducerID:       int64(d.Uint64()),
 		Epoch:            int16(d.Uint16()),
@@ -88,13 +89,13 @@ func encodeResult(at base.Offset, duplicate bool, err error) (r statemachine.Res
 		}
 		return r, true
 	}
-	var sequence *store.SequenceError
-	var transaction *store.TransactionError
-	var outside *store.OffsetOutOfRangeError
+	var sequence *storetype.SequenceError
+	var transaction *storetype.TransactionError
+	var outside *storetype.OffsetOutOfRangeError
 	switch {
 	case errors.As(err, &sequence):
 		rule := byte(ruleOutOfOrder)
-		if errors.Is(sequence.Rule, store.ErrInvalidProducerEpoch) {
+		if errors.Is(sequence.Rule, storetype.ErrInvalidProducerEpoch) {
 			rule = ruleInvalidEpoch
 		}
 		b := []byte{resultSequence, rule}
@@ -118,11 +119,11 @@ func encodeResult(at base.Offset, duplicate bool, err error) (r statemachine.Res
 		r.Data = []byte{resultUnknownPartition}
 	case errors.Is(err, store.ErrPartitionExists):
 		r.Data = []byte{resultPartitionExists}
-	case errors.Is(err, store.ErrRowChanged):
+	case errors.Is(err, storetype.ErrRowChanged):
 		r.Data = []byte{resultRowChanged}
 	case errors.Is(err, queue.ErrStale):
 		r.Data = []byte{resultStale}
-	case errors.Is(err, store.ErrNoRows):
+	case errors.Is(err, storetype.ErrNoRows):
 		r.Data = []byte{resultNoRows}
 	case errors.Is(err, recordbatch.ErrTooLarge):
 		r.Data = append([]byte{resultTooLarge}, err.Error()...)
@@ -145,11 +146,11 @@ func decodeResult(r statemachine.Result) (at base.Offset, duplicate bool, err er
 	case resultDuplicate:
 		return at, true, nil
 	case resultSequence:
-		rule := store.ErrOutOfOrderSequence
+		rule := storetype.ErrOutOfOrderSequence
 		if d.Uint8() == ruleInvalidEpoch {
-			rule = store.ErrInvalidProducerEpoch
+			rule = storetype.ErrInvalidProducerEpoch
 		}
-		e := &store.SequenceError{
+		e := &storetype.SequenceError{
 			Partition:     base.PartitionID(d.Uint64()),
 			ProducerID:    int64(d.Uint64()),
 			Epoch:         int16(d.Uint16()),
@@ -165,7 +166,7 @@ func decodeResult(r statemachine.Result) (at base.Offset, duplicate bool, err er
 	case resultTransaction:
 		return 0, false, decodeTransactionError(&d)
 	case resultOutOfRange:
-		e := &store.OffsetOutOfRangeError{
+		e := &storetype.OffsetOutOfRangeError{
 			Partition:     base.PartitionID(d.Uint64()),
 			Offset:        base.Offset(d.Uint64()),
 			LogStart:      base.Offset(d.Uint64()),
@@ -182,11 +183,11 @@ func decodeResult(r statemachine.Result) (at base.Offset, duplicate bool, err er
 	case resultPartitionExists:
 		return 0, false, store.ErrPartitionExists
 	case resultRowChanged:
-		return 0, false, store.ErrRowChanged
+		return 0, false, storetype.ErrRowChanged
 	case resultStale:
 		return 0, false, queue.ErrStale
 	case resultNoRows:
-		return 0, false, store.ErrNoRows
+		return 0, false, storetype.ErrNoRows
 	case resultTooLarge:
 		return 0, false, fmt.Errorf("%w%s", recordbatch.ErrTooLarge, strings.TrimPrefix(string(d.Rest()), recordbatch.ErrTooLarge.Error()))
 	case resultInvalidRecord:

@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultnet"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // withLeader runs a test on a cluster with the default timeouts. propose appends a batch of producer 7.
@@ -72,9 +72,9 @@ func TestRetryDoesNotInheritARejection(t *testing.T) {
 		retry := propose(2, 1)
 		_, err := retry.Wait(t.Context())
 		require.ErrorIs(t, err, ErrTimeout)
-		require.NotErrorIs(t, err, store.ErrOutOfOrderSequence)
+		require.NotErrorIs(t, err, storetype.ErrOutOfOrderSequence)
 		_, err = early.Wait(t.Context())
-		require.ErrorIs(t, err, store.ErrOutOfOrderSequence)
+		require.ErrorIs(t, err, storetype.ErrOutOfOrderSequence)
 		got, err := propose(2, 1).Wait(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, AppendResult{Offset: 2}, got)

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -156,7 +157,7 @@ func TestFailedFileOperationOfSnapshotFailsAtMostItsNode(t *testing.T) {
 					writes = shard.outgrowLog(c, writes)
 					toggle.Off()
 					if err := m.node.Err(); err != nil {
-						require.ErrorIs(t, err, store.ErrFailed)
+						require.ErrorIs(t, err, storetype.ErrFailed)
 						m.close()
 						m.open()
 						shard.start(m)

@@ -11,12 +11,13 @@ import (
 	"github.com/lni/dragonboat/v4/statemachine"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
 
 // update appends an update's batch through the leader. An empty key means a read-only update.
-func (c *cluster) update(producer int64, key string, u *store.UpdateConditions) (AppendResult, error) {
+func (c *cluster) update(producer int64, key string, u *storetype.UpdateConditions) (AppendResult, error) {
 	c.t.Helper()
 	var got AppendResult
 	err := c.lead(func(ctx context.Context, s *DataShard) error {
@@ -70,8 +71,8 @@ func TestTables(t *testing.T) {
 		if err := c.lead(create); err != nil {
 			t.Fatal(err)
 		}
-		read := func(key string, at base.Offset) *store.UpdateConditions {
-			return &store.UpdateConditions{Rows: []store.RowCondition{{Key: []byte(key), Offset: at}}}
+		read := func(key string, at base.Offset) *storetype.UpdateConditions {
+			return &storetype.UpdateConditions{Rows: []storetype.RowCondition{{Key: []byte(key), Offset: at}}}
 		}
 		must := func(want base.Offset, err error, got AppendResult) {
 			t.Helper()
@@ -79,9 +80,9 @@ func TestTables(t *testing.T) {
 				t.Fatalf("got %+v, %v, want offset %d", got, err, want)
 			}
 		}
-		refused := func(what string, producer int64, key string, u *store.UpdateConditions) {
+		refused := func(what string, producer int64, key string, u *storetype.UpdateConditions) {
 			t.Helper()
-			if _, err := c.update(producer, key, u); !errors.Is(err, store.ErrRowChanged) {
+			if _, err := c.update(producer, key, u); !errors.Is(err, storetype.ErrRowChanged) {
 				t.Fatalf("%s: %v", what, err)
 			}
 		}
@@ -119,8 +120,8 @@ func TestTables(t *testing.T) {
 		}
 
 		refused("a row that another update writes is read", 3, "", read("a", -1))
-		refused("a row that another update has read is written", 3, "b", new(store.UpdateConditions))
-		refused("all is read while another update writes", 3, "", &store.UpdateConditions{Ranges: true, Newest: 20})
+		refused("a row that another update has read is written", 3, "b", new(storetype.UpdateConditions))
+		refused("all is read while another update writes", 3, "", &storetype.UpdateConditions{Ranges: true, Newest: 20})
 		refused("a row that has changed is read", 3, "d", read("c", 7))
 		for _, producer := range []int64{1, 2} {
 			if _, err := c.transact(100, producer, recordbatch.BuildMarker(recordbatch.Marker{Commit: true}, producer, 0, 5), false); err != nil {

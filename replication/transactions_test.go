@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/batchtest"
@@ -80,7 +81,7 @@ func TestTransactions(t *testing.T) {
 		away.startData(ShardConfig{Replica: base.ReplicaID(away.id)})
 
 		late := recordbatch.BuildMarker(recordbatch.Marker{}, 2, 20, 5)
-		var transaction *store.TransactionError
+		var transaction *storetype.TransactionError
 		err := c.lead(func(ctx context.Context, s *DataShard) error {
 			p, err := s.Append(AppendCommand{Partition: 100, Epoch: 1, Batch: late, Ended: 7})
 			if err == nil {
@@ -88,11 +89,11 @@ func TestTransactions(t *testing.T) {
 			}
 			return err
 		})
-		if !errors.As(err, &transaction) || !errors.Is(err, store.ErrTransactionEnded) || *transaction != (store.TransactionError{Partition: 100, ProducerID: 2,
-			Epoch: 20, First: -1, Ended: 40, Expected: 7, Rule: store.ErrTransactionEnded}) {
+		if !errors.As(err, &transaction) || !errors.Is(err, storetype.ErrTransactionEnded) || *transaction != (storetype.TransactionError{Partition: 100, ProducerID: 2,
+			Epoch: 20, First: -1, Ended: 40, Expected: 7, Rule: storetype.ErrTransactionEnded}) {
 			t.Fatalf("a marker that comes late: %v", err)
 		}
-		if _, err := c.transact(100, 1, batchOf(t, 1, 1, "plain"), false); !errors.Is(err, store.ErrInvalidTransactionState) {
+		if _, err := c.transact(100, 1, batchOf(t, 1, 1, "plain"), false); !errors.Is(err, storetype.ErrInvalidTransactionState) {
 			t.Fatalf("a batch beside the open transaction: %v", err)
 		}
 
@@ -106,7 +107,7 @@ func TestTransactions(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				f := store.Fetch{Committed: true}
+				f := storetype.Fetch{Committed: true}
 				if err := p.Read(&f, 0, 1<<20); err != nil {
 					t.Fatal(err)
 				}

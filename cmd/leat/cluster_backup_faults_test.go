@@ -22,6 +22,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -60,7 +61,7 @@ func backupContents(t *testing.T, fsys store.FS) (lines []string) {
 		for i, id := range topic.PartitionIDs {
 			p, err := s.Partition(id)
 			require.NoError(t, err)
-			var f store.Fetch
+			var f storetype.Fetch
 			require.NoError(t, p.Read(&f, p.LogStart(), 1<<20))
 			add(topic.Name, i, p.LogStart(), p.HighWatermark(), fmt.Sprintf("%x", f.Batches))
 		}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -48,7 +49,7 @@ func ReadDefaults(fsys store.FS, dir string) (*engine.Defaults, error) {
 	}
 	d := new(engine.Defaults)
 	if err := json.Unmarshal(data, d); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", store.ErrCorrupt, path, err)
+		return nil, fmt.Errorf("%w: %s: %w", storetype.ErrCorrupt, path, err)
 	}
 	return d, nil
 }

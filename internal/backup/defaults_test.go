@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
@@ -234,6 +235,6 @@ func TestReadDefaultsCorrupt(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
 	_, err = backup.ReadDefaults(fsys, "")
-	require.ErrorIs(t, err, store.ErrCorrupt)
+	require.ErrorIs(t, err, storetype.ErrCorrupt)
 	require.ErrorContains(t, err, backup.DefaultsFile)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/diskfs"
@@ -174,7 +175,7 @@ func (d *directory) open(load func(*store.Store) error) (*store.Store, error) {
 		}
 	}
 	s, err := d.openStore(load)
-	if errors.Is(err, store.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, storetype.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) {
 		d.corrupt = err
 		d.logger.Warn("existing backup data is corrupt; starting a full backup", "dir", d.unfinished(), "err", err)
 		if err = d.remove(d.unfinished()); err == nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -85,7 +86,7 @@ func (r *run) fetch(ctx context.Context, j *job) {
 		for ; n < len(first.batches); n++ {
 			h, err := recordbatch.ParseHeader(first.batches[n])
 			if err != nil {
-				j.err = fmt.Errorf("%w: %w", store.ErrCorrupt, err)
+				j.err = fmt.Errorf("%w: %w", storetype.ErrCorrupt, err)
 				return
 			}
 			if h.BaseOffset >= end { // appended after the end offset was listed
@@ -142,7 +143,7 @@ func (r *run) await(ctx context.Context, j *job, from base.Offset, maxBytes int)
 func (r *run) resume(ctx context.Context, j *job) (from base.Offset, first fetched, err error) {
 	b, damaged := j.bounds(), false
 	j.have, err = r.s.Copied(j.id)
-	if errors.Is(err, store.ErrCorrupt) {
+	if errors.Is(err, storetype.ErrCorrupt) {
 		j.have, damaged = new(store.CopiedPartition), true
 	} else if err != nil {
 		return 0, fetched{}, err

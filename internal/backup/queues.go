@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -73,7 +74,7 @@ func (q *Queues) Pin(ctx context.Context, topics []*Topic, leader func(t *Topic,
 	for node, p := range q.nodes {
 		all.Go(func() (err error) {
 			p.ExportResponse, err = q.export(ctx, node, p.req)
-			if slices.ContainsFunc(p.Shares, func(x store.PinnedShare) bool { return !p.valid(x) }) {
+			if slices.ContainsFunc(p.Shares, func(x storetype.PinnedShare) bool { return !p.valid(x) }) {
 				err = errors.Join(err, errors.New("malformed response"))
 			}
 			if err != nil {
@@ -86,7 +87,7 @@ func (q *Queues) Pin(ctx context.Context, topics []*Topic, leader func(t *Topic,
 	return all.Wait()
 }
 
-func (p *pinned) valid(x store.PinnedShare) bool {
+func (p *pinned) valid(x storetype.PinnedShare) bool {
 	return p.Enabled && x.Partition >= 0 && x.Partition < len(p.partitions) && x.Floor >= 0 && len(x.Group) > 0 && len(x.Group) < 1<<16
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -90,10 +91,10 @@ func Load(s *store.Store) (*Record, error) {
 	}
 	r := new(Record)
 	if err := json.Unmarshal(v, r); err != nil {
-		return nil, fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, Setting, err)
+		return nil, fmt.Errorf("%w: setting %q: %w", storetype.ErrCorrupt, Setting, err)
 	}
 	if r.Version > recordVersion {
-		return nil, fmt.Errorf("%w: setting %q has version %d, this version reads up to %d", store.ErrNewerFormat, Setting, r.Version, recordVersion)
+		return nil, fmt.Errorf("%w: setting %q has version %d, this version reads up to %d", storetype.ErrNewerFormat, Setting, r.Version, recordVersion)
 	}
 	return r, nil
 }

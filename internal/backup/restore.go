@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/directory/readonly"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/diskfs"
@@ -102,7 +103,7 @@ func verify(ctx context.Context, dir string, keys cryptfs.Keys) (err error) {
 	return err
 }
 
-// RejectPartialCopy returns an error that matches store.ErrCorrupt if dir has the first files of a backup or checkpoint, but
+// RejectPartialCopy returns an error that matches storetype.ErrCorrupt if dir has the first files of a backup or checkpoint, but
 // no database. Opening the store would create an empty one.
 func RejectPartialCopy(fsys store.FS, dir string) error {
 	for _, mark := range []string{Mark, DefaultsFile} {
@@ -115,7 +116,7 @@ func RejectPartialCopy(fsys store.FS, dir string) error {
 		}
 		if slices.Contains(names, mark) { // Stat may ignore case
 			return fmt.Errorf("%w: %s is a partial copy of a backup: it has %s, but %s* is missing; copy the backup again",
-				store.ErrCorrupt, dir, mark, diskfs.ManifestMarkerPrefix)
+				storetype.ErrCorrupt, dir, mark, diskfs.ManifestMarkerPrefix)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -26,15 +27,15 @@ func TestRestoreRejectsOverlapAndDamage(t *testing.T) {
 
 	values := filepath.Join(from, "values", "00000001.values")
 	corrupt(t, store.Disk(), values)
-	require.ErrorIs(t, backup.Restore(t.Context(), from, to, nil), store.ErrCorrupt)
+	require.ErrorIs(t, backup.Restore(t.Context(), from, to, nil), storetype.ErrCorrupt)
 	require.NoError(t, os.Remove(values))
-	require.ErrorIs(t, backup.Restore(t.Context(), from, to, nil), store.ErrCorrupt)
+	require.ErrorIs(t, backup.Restore(t.Context(), from, to, nil), storetype.ErrCorrupt)
 
 	begun := t.TempDir() // a transfer that has ended after one file
 	require.NoError(t, os.WriteFile(filepath.Join(begun, backup.Mark), nil, 0o600))
 	require.ErrorContains(t, backup.Restore(t.Context(), begun, to, nil), "contains no Log")
 	require.NoError(t, os.Mkdir(filepath.Join(begun, "values"), 0o700))
-	require.ErrorIs(t, backup.Restore(t.Context(), begun, to, nil), store.ErrCorrupt)
+	require.ErrorIs(t, backup.Restore(t.Context(), begun, to, nil), storetype.ErrCorrupt)
 	require.NoDirExists(t, to)
 	require.NoDirExists(t, to+".restoring")
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -75,7 +76,7 @@ func (at *ScrubPosition) advance(ctx context.Context, s *store.Store, left int64
 	if err != nil {
 		return 0, err
 	}
-	var f store.Fetch
+	var f storetype.Fetch
 	for at.Offset = max(at.Offset, local, p.LogStart()); left > 0 && at.Offset < p.HighWatermark(); left -= int64(f.Bytes) {
 		if err := ctx.Err(); err != nil {
 			return 0, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/segments"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -109,7 +110,7 @@ func (r *run) reclaim(ctx context.Context) error {
 			p, err := r.s.Partition(id)
 			if err == nil {
 				r.s.Forget(p)
-			} else if !errors.Is(err, store.ErrCorrupt) { // resume copies such a partition again
+			} else if !errors.Is(err, storetype.ErrCorrupt) { // resume copies such a partition again
 				return err
 			}
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -35,7 +35,7 @@ func TestAppendDoesNotWaitForStalledLeader(t *testing.T) {
 			require.Eventually(t, func() bool {
 				for n := range int32(6) {
 					if p := c.partition(2, "t", n); p != nil && p.Leadership().Node == node {
-						found = &engine.Append{Append: store.Append{Batch: batch}, To: p}
+						found = &engine.Append{Append: storetype.Append{Batch: batch}, To: p}
 						return true
 					}
 				}
@@ -46,7 +46,7 @@ func TestAppendDoesNotWaitForStalledLeader(t *testing.T) {
 		hanging, other := ledBy(1), ledBy(2)
 		c.HangDisk(1)
 		defer c.RepairDisk(1)
-		require.NoError(t, c.at(2).Append([]*engine.Append{hanging, other}, store.AppendHooks{}))
+		require.NoError(t, c.at(2).Append([]*engine.Append{hanging, other}, storetype.AppendHooks{}))
 		require.NoError(t, other.Err)
 		require.Equal(t, base.Offset(0), other.BaseOffset)
 		require.Error(t, hanging.Err)

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // Internals of Node, exported for package cluster_test_test.
@@ -54,7 +54,7 @@ func (p *nodePartition) ReleaseLog(ctx context.Context) error {
 
 // LastBatch returns the header of the last batch in this node's replica.
 func (p *nodePartition) LastBatch() (recordbatch.Header, error) {
-	var f store.Fetch
+	var f storetype.Fetch
 	if err := p.Here().Read(&f, p.HighWatermark()-1, 1); err != nil {
 		return recordbatch.Header{}, err
 	}

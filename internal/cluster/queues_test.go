@@ -16,9 +16,9 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
@@ -307,7 +307,7 @@ func TestQueueHoldEndsWithItsTransaction(t *testing.T) {
 		ended, err := c.partition(1, "t", 0).LastBatch()
 		require.NoError(t, err)
 		_, err = leader.Hold(ctx, member, queue.Owner{ProducerID: ended.ProducerID, Epoch: ended.ProducerEpoch - 1}, acks)
-		require.ErrorIs(t, err, store.ErrInvalidProducerEpoch)
+		require.ErrorIs(t, err, storetype.ErrInvalidProducerEpoch)
 		res, err = leader.Exchange(ctx, share.Request{Request: queue.Request{Member: member}, Acks: acks})
 		require.NoError(t, err)
 		require.Nil(t, res.AckErrs)

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/clustertest"
 	"github.com/leatlog/leat/internal/cluster/updates"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 func TestRangesAreLockedOnlyIfTooLargeToValidate(t *testing.T) {
@@ -17,14 +17,14 @@ func TestRangesAreLockedOnlyIfTooLargeToValidate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.OpenNode(t)
 		p := clustertest.CreateTopic(t, n, engine.NewTopic{Name: "t", Number: 1}).Partition(0)
-		read := store.RangeCondition{Newest: 3, Keys: []store.KeyRange{{From: []byte("a")}}}
+		read := storetype.RangeCondition{Newest: 3, Keys: []storetype.KeyRange{{From: []byte("a")}}}
 		locked, unlocked := n.Parts.Committer.ConditionsOf(nil, engine.Seen{Ranges: []engine.RangeSeen{{In: p.Handle(), RangeCondition: read}}})
 		require.Empty(t, locked)
 		require.Equal(t, &read, unlocked[p].Ranges)
 
-		large := store.RangeCondition{Newest: 3, Keys: []store.KeyRange{{From: make([]byte, updates.ValidationBytesMax+1)}}}
+		large := storetype.RangeCondition{Newest: 3, Keys: []storetype.KeyRange{{From: make([]byte, updates.ValidationBytesMax+1)}}}
 		locked, unlocked = n.Parts.Committer.ConditionsOf(nil, engine.Seen{Ranges: []engine.RangeSeen{{In: p.Handle(), RangeCondition: large}}})
-		require.Equal(t, &store.UpdateConditions{Ranges: true, Newest: 3}, locked[p])
+		require.Equal(t, &storetype.UpdateConditions{Ranges: true, Newest: 3}, locked[p])
 		require.Empty(t, unlocked)
 	})
 }

@@ -11,8 +11,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
@@ -35,8 +35,8 @@ func TestMisplacedRowsOverNodes(t *testing.T) {
 			for stored := false; !stored; time.Sleep(10 * time.Millisecond) { // the leader may change
 				require.NoError(t, ctx.Err())
 				leader := c.Leader("t", wrong)
-				a := &engine.Append{Append: store.Append{Batch: batch, Header: h}, To: c.partition(leader, "t", wrong)}
-				require.NoError(t, c.at(leader).Append([]*engine.Append{a}, store.AppendHooks{}))
+				a := &engine.Append{Append: storetype.Append{Batch: batch, Header: h}, To: c.partition(leader, "t", wrong)}
+				require.NoError(t, c.at(leader).Append([]*engine.Append{a}, storetype.AppendHooks{}))
 				a.Finish()
 				stored = a.Err == nil
 			}

@@ -3,12 +3,12 @@ package engine
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // Append is a sealed batch to be appended to a partition.
 type Append struct {
-	store.Append
+	storetype.Append
 	To      Partition
 	Timeout time.Duration
 	AcksAll bool
@@ -29,7 +29,7 @@ func (a *Append) Finish() bool {
 
 // Appender stores batches of several partitions.
 type Appender interface {
-	Append(appends []*Append, hooks store.AppendHooks) error
+	Append(appends []*Append, hooks storetype.AppendHooks) error
 	// RetainsBatches reports whether the batches' bytes are still referenced after Append returns.
 	// Such a reference must hold or share Append.Memory: the caller reuses the bytes otherwise.
 	RetainsBatches() bool

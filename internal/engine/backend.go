@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // Backend is what the clients of a Log need: its producers, consumers, transactions and workers. Every Engine is one. So
@@ -45,7 +45,7 @@ var (
 	ErrUnavailable error = unavailableError{}
 
 	// ErrSnapshotLost is the result of Rows.Durable if the reads have continued in a later snapshot.
-	ErrSnapshotLost = fmt.Errorf("%w: the session ended during the reads; read again%.0w", ErrUnavailable, store.ErrRowChanged)
+	ErrSnapshotLost = fmt.Errorf("%w: the session ended during the reads; read again%.0w", ErrUnavailable, storetype.ErrRowChanged)
 )
 
 type unavailableError struct{}

@@ -5,8 +5,8 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // ErrorCode pairs an error with its Kafka error code.
@@ -34,9 +34,9 @@ var TransactionCodes = []ErrorCode{
 // MarkerError attaches to a marker's error the Kafka error code that other nodes recognize.
 func MarkerError(err error) error {
 	switch {
-	case errors.Is(err, store.ErrInvalidProducerEpoch):
+	case errors.Is(err, storetype.ErrInvalidProducerEpoch):
 		return &kafka.Error{Code: kafka.InvalidProducerEpoch, Text: err.Error()}
-	case errors.Is(err, store.ErrCoordinatorFenced):
+	case errors.Is(err, storetype.ErrCoordinatorFenced):
 		return &kafka.Error{Code: kafka.TransactionCoordinatorFenced, Text: err.Error()}
 	}
 	return err

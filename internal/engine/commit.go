@@ -7,7 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/tx/turn"
 )
 
@@ -25,7 +25,7 @@ type Committer interface {
 	StaleRows(ctx context.Context) (Rows, error)
 	// ReadTx starts a read-only transaction.
 	ReadTx(ctx context.Context, w Waiter) ReadTx
-	// AwaitRetry backs off before a retry after store.ErrRowChanged. tries is the number of
+	// AwaitRetry backs off before a retry after storetype.ErrRowChanged. tries is the number of
 	// attempts so far.
 	AwaitRetry(ctx context.Context, tries int) error
 	// TakeTurn blocks until no other node has a turn that conflicts with r, and then keeps the
@@ -43,7 +43,7 @@ type Committer interface {
 	// The records in seen.Acks are accepted if and only if the commit happens, even without batches. If
 	// one is no longer acquired, the error is that of share.Leader.Hold.
 	//
-	// If a row in seen has changed, the error is store.ErrRowChanged. After ErrOutcomeUnknown the
+	// If a row in seen has changed, the error is storetype.ErrRowChanged. After ErrOutcomeUnknown the
 	// commit may or may not have happened. After any other error nothing is stored, and the batches
 	// can be reused.
 	Commit(ctx context.Context, batches []*Append, seen Seen, offsets *coordinator.CommitRequest) error
@@ -74,12 +74,12 @@ type Remainder func(ctx context.Context) error
 // Rows is a view of the tables. It is one consistent snapshot on a standalone Log, and consistent
 // per partition in a cluster. The methods match store.RowView. It is not safe for concurrent use.
 type Rows interface {
-	Row(p Partition, key []byte) (r store.Row, ok bool, err error)
-	Rows(p Partition, keys store.KeyRange) iter.Seq2[store.Row, error]
+	Row(p Partition, key []byte) (r storetype.Row, ok bool, err error)
+	Rows(p Partition, keys storetype.KeyRange) iter.Seq2[storetype.Row, error]
 	Newest(p Partition) (base.Offset, error)
 	// LastRecord returns a partition's last committed record. Only a result that equals expected may
 	// be stale; any other includes the writes acknowledged before the view was created.
-	LastRecord(p Partition, expected base.Offset) (store.LastRecord, error)
+	LastRecord(p Partition, expected base.Offset) (storetype.LastRecord, error)
 	AsOf() uint64
 	Durable() error
 	Close() error
@@ -99,7 +99,7 @@ type Seen struct {
 	Lasts  []LastSeen
 	AsOf   uint64 // of the oldest Rows view that was read
 	Acks   []Acks
-	// CallerRetries makes Commit return store.ErrRowChanged for a locked row even if nothing was read,
+	// CallerRetries makes Commit return storetype.ErrRowChanged for a locked row even if nothing was read,
 	// instead of waiting for the row.
 	CallerRetries bool
 	// Began, if not zero, is when the commit began. Its retry timeout then includes the time spent in a merged commit.
@@ -109,7 +109,7 @@ type Seen struct {
 // HasReads reports whether the commit depends on anything that was read.
 func (s *Seen) HasReads() bool { return len(s.Rows)+len(s.Ranges)+len(s.Lasts) > 0 }
 
-// RowSeen, RangeSeen and LastSeen correspond to store.RowRead, store.RangeRead and store.LastRead. A
+// RowSeen, RangeSeen and LastSeen correspond to storetype.RowRead, storetype.RangeRead and storetype.LastRead. A
 // partition has at most one RangeSeen and one LastSeen.
 type (
 	RowSeen struct {
@@ -119,10 +119,10 @@ type (
 	}
 	RangeSeen struct {
 		In Partition
-		store.RangeCondition
+		storetype.RangeCondition
 	}
 	LastSeen struct {
 		In Partition
-		store.LastRecord
+		storetype.LastRecord
 	}
 )

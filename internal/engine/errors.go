@@ -7,7 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/offload"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // Errors shared by the engines and the root package.
@@ -145,7 +145,7 @@ func MapError(err error) error {
 	switch about, ok := err.(*TopicError); {
 	case err == nil:
 		return nil
-	case errors.Is(err, store.ErrClosed):
+	case errors.Is(err, storetype.ErrClosed):
 		return ErrClosed
 	case ok:
 		return WithTopic(about.Topic, MapError(about.Err))

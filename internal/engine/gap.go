@@ -2,12 +2,12 @@ package engine
 
 import (
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // HasGap reports whether a read of committed records from an offset skips compacted offsets.
-func HasGap(f *store.Fetch, from base.Offset) bool {
+func HasGap(f *storetype.Fetch, from base.Offset) bool {
 	if len(f.Batches) == 0 {
 		return min(f.HighWatermark, f.LastStable) > from
 	}

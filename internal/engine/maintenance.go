@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/topic/erasure/step"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
@@ -18,7 +18,7 @@ type Maintenance interface {
 	Leads(p Partition) bool
 	// Expire is Partition.Trim for retention, in a partition that this node leads. It leaves the records
 	// that queues have copied.
-	Expire(ctx context.Context, p Partition, to base.Offset) (store.TrimStats, error)
+	Expire(ctx context.Context, p Partition, to base.Offset) (storetype.TrimStats, error)
 	// ReleaseSpace frees disk space that deleted data still occupies.
 	ReleaseSpace(ctx context.Context, bytesMin int64)
 

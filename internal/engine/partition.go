@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -25,14 +26,14 @@ type Partition interface {
 	// earlier version, each offset counts as a record.
 	CountRecords(ctx context.Context, from, to base.Offset, committed bool) (int64, error)
 	OffsetForTime(ctx context.Context, ms int64) (base.Offset, time.Time, error)
-	Trim(ctx context.Context, to base.Offset) (store.TrimStats, error)
+	Trim(ctx context.Context, to base.Offset) (storetype.TrimStats, error)
 	// Reader returns a Reader for a Consumer. committed selects read_committed.
 	Reader(wake chan<- struct{}, maxBytes int, committed bool) (Reader, error)
 	Info(ctx context.Context) (Info, error)
 	// Row returns the latest row for a key, if the partition belongs to a table.
-	Row(ctx context.Context, key []byte) (r store.Row, ok bool, err error)
+	Row(ctx context.Context, key []byte) (r storetype.Row, ok bool, err error)
 	// StaleRow is Row with the guarantees of leat.Table.AllowStale.
-	StaleRow(ctx context.Context, key []byte) (r store.Row, ok bool, err error)
+	StaleRow(ctx context.Context, key []byte) (r storetype.Row, ok bool, err error)
 	// Opened returns the local replica if it is already open, else nil.
 	Opened() *store.Partition
 }
@@ -40,7 +41,7 @@ type Partition interface {
 // Reader reads one partition for a Consumer. No method waits for another node.
 type Reader interface {
 	AtEnd(at base.Offset) bool
-	Read(f *store.Fetch, from base.Offset, maxBytes int) error
+	Read(f *storetype.Fetch, from base.Offset, maxBytes int) error
 	HighWatermark() base.Offset
 	LogStart() base.Offset
 	// Unstable returns the first offset of the oldest open transaction. A read_committed Read

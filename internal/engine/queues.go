@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -21,7 +21,7 @@ type Queues interface {
 	EnableQueues(ctx context.Context) error
 	// ShareGroups returns the groups that have state in a partition, according to its leader. It
 	// returns none before EnableQueues has succeeded.
-	ShareGroups(ctx context.Context, p Partition) ([]store.ShareGroup, error)
+	ShareGroups(ctx context.Context, p Partition) ([]storetype.ShareGroup, error)
 	// Workers returns the sum of Host.Workers over the nodes that are not fenced. With an error, some nodes are missing.
 	Workers(ctx context.Context, group string) (int, error)
 	// DropJob calls Host.DropJob on those nodes.

@@ -6,7 +6,7 @@ type ReadTx interface {
 	// Begin starts an attempt. The caller must close the rows, after Validate.
 	Begin() (Rows, error)
 	// Validate returns nil if what the attempt has read was the committed state at one point in time
-	// since the ReadTx started. Otherwise it returns store.ErrRowChanged, or the reason why it cannot tell.
+	// since the ReadTx started. Otherwise it returns storetype.ErrRowChanged, or the reason why it cannot tell.
 	Validate() error
 	// End is called after the last attempt.
 	End()

@@ -16,7 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // guardedNode is a node whose listener has an access.Policy. Its backend accepts and records every
@@ -84,7 +84,7 @@ func (m guardedMembers) SetDraining(context.Context, int32, bool) error {
 	return nil
 }
 
-func (n *guardedNode) Append(ctx context.Context, appends []*Append, timeout time.Duration, hooks store.AppendHooks) error {
+func (n *guardedNode) Append(ctx context.Context, appends []*Append, timeout time.Duration, hooks storetype.AppendHooks) error {
 	n.do("append")
 	return n.fakeNode.Append(ctx, appends, timeout, hooks)
 }

@@ -8,9 +8,9 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 	"github.com/leatlog/leat/internal/wire/tableapi"
@@ -120,7 +120,7 @@ type Backend interface {
 	//
 	// timeout is the client's timeout.ms and bounds the wait for other nodes. When it expires the
 	// error is context.DeadlineExceeded, but the batches may still be stored.
-	Append(ctx context.Context, appends []*Append, timeout time.Duration, hooks store.AppendHooks) error
+	Append(ctx context.Context, appends []*Append, timeout time.Duration, hooks storetype.AppendHooks) error
 	// ReadBarrier blocks until each of the replicas, which this node leads, reflects all writes
 	// acknowledged before the call, so that subsequent reads are linearizable.
 	//
@@ -232,7 +232,7 @@ type Replica interface {
 	// Read reads batches into f, starting with the batch that contains offset from, up to the high
 	// watermark and about maxBytes. It reads at least one batch if any exists. It returns the
 	// errors of the store's Partition.Read.
-	Read(f *store.Fetch, from base.Offset, maxBytes int) error
+	Read(f *storetype.Fetch, from base.Offset, maxBytes int) error
 	// HighWatermark returns the offset after the last readable record, which on a follower is the
 	// last applied record. LogStart returns the log start offset.
 	HighWatermark() base.Offset
@@ -245,7 +245,7 @@ type Replica interface {
 	AwaitMaxTimestamp(ctx context.Context) (int64, error)
 	// CountRecords and Row are those of the store's Partition.
 	CountRecords(from, to base.Offset, committed bool) (n, open int64, err error)
-	Row(key []byte) (r store.Row, ok bool, err error)
+	Row(key []byte) (r storetype.Row, ok bool, err error)
 	// RecordForTime returns the first record whose timestamp is ms or later, and whether such a
 	// record exists. It decompresses with d and does not retain d.
 	RecordForTime(d *recordbatch.Decompressor, ms int64) (at base.Offset, timestamp int64, found bool, err error)

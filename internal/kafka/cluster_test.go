@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/accesstest"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/batchtest"
@@ -69,7 +70,7 @@ type fakeReplica struct {
 	watchers  []chan<- struct{}
 }
 
-func (r *fakeReplica) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
+func (r *fakeReplica) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error {
 	r.reads.Add(1)
 	return r.Partition.Read(f, from, maxBytes)
 }
@@ -217,14 +218,14 @@ func (fc *fakeCluster) replicate(t testing.TB, topic *fakeTopic, partition, node
 	p := topic.parts[partition]
 	from, to := p.replicas[p.Replicas[0]], p.replicas[node]
 	fc.mu.Unlock()
-	var f store.Fetch
+	var f storetype.Fetch
 	require.NoError(t, from.Read(&f, to.HighWatermark(), 1<<30))
 	for _, b := range f.Batches {
 		b = slices.Clone(b)
 		h, err := recordbatch.ParseHeader(b)
 		require.NoError(t, err)
-		a := &store.Append{Partition: to.Partition, Batch: b, Header: h}
-		require.NoError(t, fc.nodes[node-1].store.Append([]*store.Append{a}, store.AppendHooks{}))
+		a := &storetype.Append{Partition: to.Partition, Batch: b, Header: h}
+		require.NoError(t, fc.nodes[node-1].store.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 		require.NoError(t, a.Err)
 	}
 }
@@ -424,7 +425,7 @@ func (n *fakeNode) isDeposed() bool {
 	return n.cluster.deposed[n.id]
 }
 
-func (n *fakeNode) Append(_ context.Context, appends []*Append, _ time.Duration, hooks store.AppendHooks) error {
+func (n *fakeNode) Append(_ context.Context, appends []*Append, _ time.Duration, hooks storetype.AppendHooks) error {
 	if n.isDeposed() {
 		hooks.Enqueued()
 		for _, a := range appends {
@@ -432,7 +433,7 @@ func (n *fakeNode) Append(_ context.Context, appends []*Append, _ time.Duration,
 		}
 		return nil
 	}
-	var list []*store.Append
+	var list []*storetype.Append
 	for _, a := range appends {
 		a.Partition = a.Replica.(*fakeReplica).Partition
 		list = append(list, &a.Append)

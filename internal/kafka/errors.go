@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // Code is a Kafka protocol error code. Only the codes that leat uses have constants.
@@ -208,11 +208,11 @@ func (c *conn) batchCode(err error) Code {
 		return InvalidTimestamp
 	case errors.Is(err, recordbatch.ErrTooLarge), errors.Is(err, recordbatch.ErrDecompressedTooLarge):
 		return MessageTooLarge
-	case errors.Is(err, store.ErrOutOfOrderSequence):
+	case errors.Is(err, storetype.ErrOutOfOrderSequence):
 		return OutOfOrderSequenceNumber
-	case errors.Is(err, store.ErrInvalidProducerEpoch):
+	case errors.Is(err, storetype.ErrInvalidProducerEpoch):
 		return InvalidProducerEpoch
-	case errors.Is(err, store.ErrInvalidTransactionState), errors.Is(err, store.ErrTransactionEnded):
+	case errors.Is(err, storetype.ErrInvalidTransactionState), errors.Is(err, storetype.ErrTransactionEnded):
 		return InvalidTxnState
 	}
 	return c.code(err)
@@ -224,15 +224,15 @@ func (c *conn) code(err error) Code {
 		return code
 	}
 	switch {
-	case errors.Is(err, store.ErrPartitionDropped):
+	case errors.Is(err, storetype.ErrPartitionDropped):
 		return UnknownTopicOrPartition
-	case errors.Is(err, store.ErrShardImporting): // transient, on a follower
+	case errors.Is(err, storetype.ErrShardImporting): // transient, on a follower
 		return ReplicaNotAvailable
-	case errors.Is(err, store.ErrDiskFull), errors.Is(err, store.ErrFailed), errors.Is(err, store.ErrCorrupt), errors.Is(err, store.ErrClosed),
-		errors.Is(err, store.ErrRemote):
+	case errors.Is(err, storetype.ErrDiskFull), errors.Is(err, storetype.ErrFailed), errors.Is(err, storetype.ErrCorrupt), errors.Is(err, storetype.ErrClosed),
+		errors.Is(err, storetype.ErrRemote):
 		return StorageError
 	}
-	if _, ok := errors.AsType[*store.OffsetOutOfRangeError](err); ok {
+	if _, ok := errors.AsType[*storetype.OffsetOutOfRangeError](err); ok {
 		return OffsetOutOfRange
 	}
 	return c.server.backend.Code(err)

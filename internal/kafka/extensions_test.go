@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue/share"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 	"github.com/leatlog/leat/internal/wire/tableapi"
@@ -43,7 +43,7 @@ func (nodeTopic) IsTiered() bool { return false }
 
 func (r *fakeReplica) LocalStart() (base.Offset, error)                 { return r.LogStart(), nil }
 func (r *fakeReplica) AwaitMaxTimestamp(context.Context) (int64, error) { return r.MaxTimestamp(), nil }
-func (*fakeReplica) Row([]byte) (store.Row, bool, error)                { return store.Row{}, false, nil }
+func (*fakeReplica) Row([]byte) (storetype.Row, bool, error)            { return storetype.Row{}, false, nil }
 
 func (*fakeReplica) CountRecords(base.Offset, base.Offset, bool) (n, open int64, err error) {
 	return 0, 0, errors.ErrUnsupported

@@ -10,7 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -54,7 +54,7 @@ type fetched struct {
 	code      Code
 	moved     Location // current leader, for NotLeaderOrFollower and similar codes
 	preferred int32    // preferred read replica, or NoNode
-	fetch     store.Fetch
+	fetch     storetype.Fetch
 	failed    error // read error
 	// remoteFailed reports that code is about tiered storage, which does not end the wait.
 	remoteFailed bool

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // readAll reads the available batches, up to limit bytes except for the first batch. urgent reports
@@ -35,7 +35,7 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 			before = len(f.leases[0].buffers)
 			one.read(&f.leases[0], capacity)
 		}
-		if errors.Is(one.failed, store.ErrDownloading) { // the replica wakes its watchers later
+		if errors.Is(one.failed, storetype.ErrDownloading) { // the replica wakes its watchers later
 			one.failed = nil
 			if f.conn.isNode() { // a node takes an empty result below the end for a gap that compaction has left
 				one.fetch.HighWatermark, one.fetch.LastStable = one.from, one.from
@@ -53,7 +53,7 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 		}
 		if one.failed != nil && len(one.fetch.Batches) == 0 {
 			// A failure of the bucket lasts, and clients repeat the Fetch at once. A node pauses by itself.
-			one.code, one.remoteFailed = f.conn.code(one.failed), errors.Is(one.failed, store.ErrRemote) && !f.conn.isNode()
+			one.code, one.remoteFailed = f.conn.code(one.failed), errors.Is(one.failed, storetype.ErrRemote) && !f.conn.isNode()
 			urgent = urgent || !one.remoteFailed
 		}
 		if total > 0 && one.fetch.Bytes > capacity { // only the first batch may exceed the limit
@@ -70,12 +70,12 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 // holeReader is a Topic that can read from other nodes. ReadHole completes a Replica.Read that has failed at a corrupt
 // batch, and reports whether another replica had the batch.
 type holeReader interface {
-	ReadHole(ctx context.Context, partition int32, f *store.Fetch, from base.Offset, maxBytes int) bool
+	ReadHole(ctx context.Context, partition int32, f *storetype.Fetch, from base.Offset, maxBytes int) bool
 }
 
 // isAtHole reports whether the last read began at a batch that the local replica cannot read.
 func (one *fetched) isAtHole() bool {
-	return one.failed != nil && len(one.fetch.Batches) == 0 && errors.Is(one.failed, store.ErrCorrupt) && !errors.Is(one.failed, store.ErrFailed)
+	return one.failed != nil && len(one.fetch.Batches) == 0 && errors.Is(one.failed, storetype.ErrCorrupt) && !errors.Is(one.failed, storetype.ErrFailed)
 }
 
 // readHole replaces a failed read with the batches of another replica, if there is one that has them.

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/dial/handover"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -156,21 +156,21 @@ func (h handedConn) Charge(k access.QuotaKey, amount float64) {
 	}
 }
 
-func (h handedConn) Prepare(ctx context.Context, topic [16]byte, partition int32, rows handover.RowChecker, records []byte) (store.Append, error) {
+func (h handedConn) Prepare(ctx context.Context, topic [16]byte, partition int32, rows handover.RowChecker, records []byte) (storetype.Append, error) {
 	t := h.c.server.backend.TopicByID(topic)
 	if t == nil {
-		return store.Append{}, store.ErrPartitionDropped
+		return storetype.Append{}, storetype.ErrPartitionDropped
 	}
 	header, err := soleBatch(records)
 	if err != nil {
-		return store.Append{}, err
+		return storetype.Append{}, err
 	}
 	rules := t.Rules()
 	rules.Limits.Placement.Partition, rules.Limits.Rows = partition, rows
 	return h.c.server.toStored(ctx, records, header, &rules)
 }
 
-func (h handedConn) DecompressedBytes(ctx context.Context, a *store.Append) (int, error) {
+func (h handedConn) DecompressedBytes(ctx context.Context, a *storetype.Append) (int, error) {
 	d, err := h.c.server.acquireDecompressor(ctx)
 	if err != nil {
 		return 0, err

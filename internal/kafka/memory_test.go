@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base/bufpool"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
@@ -48,8 +48,8 @@ func (n *fakeNode) storeBatch(t testing.TB, topic *fakeTopic, partition int32, s
 	batch := testBatch(t, 1, size)
 	h, err := recordbatch.ParseHeader(batch)
 	require.NoError(t, err)
-	a := &store.Append{Partition: topic.parts[partition].replicas[n.id].Partition, Batch: batch, Header: h}
-	require.NoError(t, n.store.Append([]*store.Append{a}, store.AppendHooks{}))
+	a := &storetype.Append{Partition: topic.parts[partition].replicas[n.id].Partition, Batch: batch, Header: h}
+	require.NoError(t, n.store.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 	require.NoError(t, a.Err)
 	return int64(len(batch))
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -181,7 +181,7 @@ func setOffset(r Replica, at base.Offset, now base.LeaderEpoch, o *kmsg.ListOffs
 // offsetForTime looks up the first offset at or after ms. It waits for a decompressor to search the
 // batch, and for the download of a tiered one.
 func (c *conn) offsetForTime(ctx context.Context, r Replica, ms int64, o *kmsg.ListOffsetsResponseTopicPartition) error {
-	return store.AwaitDownloads(ctx, r, func() error {
+	return storetype.AwaitDownloads(ctx, r, func() error {
 		d, err := c.server.acquireDecompressor(ctx)
 		if err != nil {
 			return err

@@ -12,8 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 const (
@@ -100,7 +100,7 @@ func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 		return err
 	}
 	enqueued := make(chan struct{})
-	hooks := store.AppendHooks{Enqueued: func() { close(enqueued) }}
+	hooks := storetype.AppendHooks{Enqueued: func() { close(enqueued) }}
 	memory.Hold()
 	timeout := max(time.Duration(req.TimeoutMillis)*time.Millisecond, 0)
 	handed = true
@@ -119,7 +119,7 @@ func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 
 // appendsOf returns a request's appends and its frame's memory. The batches stay in the frame if
 // they fill most of it.
-func (c *conn) appendsOf(req *kmsg.ProduceRequest, all []produced, f frame) ([]*Append, *store.Memory) {
+func (c *conn) appendsOf(req *kmsg.ProduceRequest, all []produced, f frame) ([]*Append, *storetype.Memory) {
 	appends, bytes := make([]*Append, 0, len(all)), 0
 	for _, one := range all {
 		if one.append != nil {
@@ -150,11 +150,11 @@ func growStack() {
 
 // memory returns a reference-counted handle that returns the frame's buffer to the pool, or
 // nil if the buffer is not pooled.
-func (f *frame) memory() *store.Memory {
+func (f *frame) memory() *storetype.Memory {
 	if f.pooled == nil {
 		return nil
 	}
-	return store.NewMemory(f.pooled.Free)
+	return storetype.NewMemory(f.pooled.Free)
 }
 
 // addEndpoints adds the endpoints of the leaders named in the response (KIP-951).
@@ -343,7 +343,7 @@ func soleBatch(records []byte) (none recordbatch.Header, _ error) {
 }
 
 // toStored validates a batch with the header h, and gives it the topic's compression and timestamp type.
-func (s *Server) toStored(ctx context.Context, batch []byte, h recordbatch.Header, rules *Rules) (none store.Append, err error) {
+func (s *Server) toStored(ctx context.Context, batch []byte, h recordbatch.Header, rules *Rules) (none storetype.Append, err error) {
 	recode := rules.Recompress && rules.Codec != h.Codec()
 	if h.Codec() != recordbatch.None || recode {
 		d, err := s.acquireDecompressor(ctx)
@@ -372,7 +372,7 @@ func (s *Server) toStored(ctx context.Context, batch []byte, h recordbatch.Heade
 		recordbatch.Reseal(batch)
 	}
 	h, err = recordbatch.ParseHeader(batch)
-	return store.Append{Batch: batch, Header: h, AheadMax: rules.AheadMax}, err
+	return storetype.Append{Batch: batch, Header: h, AheadMax: rules.AheadMax}, err
 }
 
 // recompress re-encodes a batch with the codec of the topic's compression.type.

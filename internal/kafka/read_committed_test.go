@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
@@ -18,9 +18,9 @@ func (fc *fakeCluster) append(t testing.TB, topic *fakeTopic, batch []byte) {
 	h, err := recordbatch.ParseHeader(batch)
 	require.NoError(t, err)
 	p := topic.parts[0].replicas[1].Partition
-	a := &store.Append{Partition: p, Batch: batch, Header: h}
+	a := &storetype.Append{Partition: p, Batch: batch, Header: h}
 	_, a.Ended = p.Transaction(h.ProducerID)
-	require.NoError(t, fc.nodes[0].store.Append([]*store.Append{a}, store.AppendHooks{}))
+	require.NoError(t, fc.nodes[0].store.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 	require.NoError(t, a.Err)
 }
 

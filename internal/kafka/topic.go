@@ -1,8 +1,8 @@
 package kafka
 
 import (
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // NewTopic describes a topic to create.
@@ -95,5 +95,5 @@ type Append struct {
 	// store.
 	//
 	// Err may be a *NotLeaderError if leadership has changed in the meantime.
-	store.Append
+	storetype.Append
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -297,9 +297,9 @@ func noteMarkers(list []*produced) (changed bool) {
 // already includes the partition. Each update has its own epoch, which fences late batches.
 func (c *conn) admitUpdate(ctx context.Context, req *kmsg.ProduceRequest, conditions []byte, all []produced) {
 	err := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationClusterAction))
-	var update *store.UpdateConditions
+	var update *storetype.UpdateConditions
 	if err == nil && len(conditions) > 0 {
-		update, err = store.DecodeUpdateConditions(conditions)
+		update, err = storetype.DecodeUpdateConditions(conditions)
 	}
 	for i := range all {
 		a := all[i].append

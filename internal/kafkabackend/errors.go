@@ -7,10 +7,10 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/queue/jobadmin"
 	"github.com/leatlog/leat/internal/queue/schedule"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
@@ -35,8 +35,8 @@ var codes = []struct {
 	{jobadmin.ErrActionLimit, kafka.InvalidRecordState},
 	{schedule.ErrUnknownSchedule, kafka.ResourceNotFound},
 	{engine.ErrReadOnly, kafka.PolicyViolation},
-	{store.ErrFailed, kafka.StorageError},
-	{store.ErrCorrupt, kafka.StorageError},
+	{storetype.ErrFailed, kafka.StorageError},
+	{storetype.ErrCorrupt, kafka.StorageError},
 	{engine.ErrClosed, kafka.StorageError},
 }
 

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
@@ -46,7 +46,7 @@ func (b *backend) readPage(ctx context.Context, req *tableapi.Request, page *tab
 		}
 		return err
 	case tableapi.Scan:
-		for r, err := range t.Scan(ctx, store.KeyRange{From: req.From, To: req.To, Reverse: req.Reverse}, table.Current) {
+		for r, err := range t.Scan(ctx, storetype.KeyRange{From: req.From, To: req.To, Reverse: req.Reverse}, table.Current) {
 			if err != nil {
 				return err
 			}

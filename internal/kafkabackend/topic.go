@@ -6,9 +6,9 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
@@ -43,11 +43,11 @@ func (t topic) Locate(partition int32) (kafka.Location, error) {
 
 // holeReader is an engine.Partition that has replicas on other nodes.
 type holeReader interface {
-	ReadHole(ctx context.Context, f *store.Fetch, from base.Offset, maxBytes int) bool
+	ReadHole(ctx context.Context, f *storetype.Fetch, from base.Offset, maxBytes int) bool
 }
 
 // ReadHole reads from another node what the local replica cannot, and reports whether that has succeeded.
-func (t topic) ReadHole(ctx context.Context, partition int32, f *store.Fetch, from base.Offset, maxBytes int) bool {
+func (t topic) ReadHole(ctx context.Context, partition int32, f *storetype.Fetch, from base.Offset, maxBytes int) bool {
 	p, err := t.entry.Partition(partition)
 	if err != nil {
 		return false

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/tx/turn"
 )
@@ -44,18 +45,18 @@ type rows struct {
 
 func (r rows) Durable() error { return r.RowView.Durable(r.ctx) }
 
-func (r rows) Row(p engine.Partition, key []byte) (store.Row, bool, error) {
+func (r rows) Row(p engine.Partition, key []byte) (storetype.Row, bool, error) {
 	in, err := p.Local()
 	if err != nil {
-		return store.Row{}, false, err
+		return storetype.Row{}, false, err
 	}
 	return r.RowView.Row(in, key)
 }
 
-func (r rows) Rows(p engine.Partition, keys store.KeyRange) iter.Seq2[store.Row, error] {
+func (r rows) Rows(p engine.Partition, keys storetype.KeyRange) iter.Seq2[storetype.Row, error] {
 	in, err := p.Local()
 	if err != nil {
-		return func(yield func(store.Row, error) bool) { yield(store.Row{}, err) }
+		return func(yield func(storetype.Row, error) bool) { yield(storetype.Row{}, err) }
 	}
 	return r.RowView.Rows(in, keys)
 }
@@ -68,25 +69,25 @@ func (r rows) Newest(p engine.Partition) (base.Offset, error) {
 	return r.RowView.Newest(in)
 }
 
-func (r rows) LastRecord(p engine.Partition, _ base.Offset) (store.LastRecord, error) {
+func (r rows) LastRecord(p engine.Partition, _ base.Offset) (storetype.LastRecord, error) {
 	in, err := p.Local()
 	if err != nil {
-		return store.LastRecord{}, err
+		return storetype.LastRecord{}, err
 	}
 	return r.RowView.LastRecord(in)
 }
 
 // dependOn makes the transaction's read set a precondition of a and of the batches stored
 // atomically with it.
-func dependOn(a *store.Append, seen engine.Seen, holds []store.ShareHold) {
+func dependOn(a *storetype.Append, seen engine.Seen, holds []storetype.ShareHold) {
 	for _, r := range seen.Rows {
-		a.Reads = append(a.Reads, store.RowRead{Partition: r.In.Opened(), Key: r.Key, Offset: r.Offset})
+		a.Reads = append(a.Reads, storetype.RowRead{Partition: r.In.Opened(), Key: r.Key, Offset: r.Offset})
 	}
 	for _, r := range seen.Ranges {
-		a.Ranges = append(a.Ranges, store.RangeRead{Partition: r.In.Opened(), RangeCondition: r.RangeCondition})
+		a.Ranges = append(a.Ranges, storetype.RangeRead{Partition: r.In.Opened(), RangeCondition: r.RangeCondition})
 	}
 	for _, r := range seen.Lasts {
-		a.Lasts = append(a.Lasts, store.LastRead{Partition: r.In.Opened(), LastRecord: r.LastRecord})
+		a.Lasts = append(a.Lasts, storetype.LastRead{Partition: r.In.Opened(), LastRecord: r.LastRecord})
 	}
 	a.AsOf, a.Holds = seen.AsOf, holds
 }
@@ -94,16 +95,16 @@ func dependOn(a *store.Append, seen engine.Seen, holds []store.ShareHold) {
 // commitPayload holds the batches and read set that Commit stores atomically with a group's
 // offsets.
 type commitPayload struct {
-	batches []*store.Append
+	batches []*storetype.Append
 	seen    engine.Seen
-	holds   []store.ShareHold
+	holds   []storetype.ShareHold
 }
 
 func (e *Engine) commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) error {
 	if err := e.updates.gate.Wait(ctx); err != nil {
 		return err
 	}
-	list := make([]*store.Append, len(batches))
+	list := make([]*storetype.Append, len(batches))
 	for i, a := range batches {
 		var err error
 		a.Partition, err = a.To.Local()
@@ -140,13 +141,13 @@ func (e *Engine) commit(ctx context.Context, batches []*engine.Append, seen engi
 // The context can only end a commit before it writes.
 func outcome(batches []*engine.Append, seen engine.Seen, err error) error {
 	switch {
-	case errors.Is(err, store.ErrPartitionDropped): // the commit has finished, so the batches are no longer in use
+	case errors.Is(err, storetype.ErrPartitionDropped): // the commit has finished, so the batches are no longer in use
 		for _, p := range partitionsOf(batches, seen) {
 			if p.Opened().Leaving() {
 				return p.(*partition).topic.gone()
 			}
 		}
-	case errors.Is(err, store.ErrFailed), errors.Is(err, coordinator.ErrNotAvailable):
+	case errors.Is(err, storetype.ErrFailed), errors.Is(err, coordinator.ErrNotAvailable):
 		return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, err)
 	}
 	return err
@@ -189,7 +190,7 @@ func (e *Engine) awaitUnlock(ctx context.Context, locked *store.RowLockedError) 
 }
 
 // rejectionCause returns the error that caused an atomic set of batches to be rejected, or nil.
-func rejectionCause(list []*store.Append) error {
+func rejectionCause(list []*storetype.Append) error {
 	for _, a := range list {
 		if a.Err != nil && !errors.Is(a.Err, store.ErrRefusedWith) {
 			return a.Err

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -60,10 +61,10 @@ func openConfigs(s *store.Store) (*configs, error) {
 
 func decodeConfigs(name string, value []byte) (r configRecord, err error) {
 	if err := json.Unmarshal(value, &r); err != nil {
-		return r, fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, name, err)
+		return r, fmt.Errorf("%w: setting %q: %w", storetype.ErrCorrupt, name, err)
 	}
 	if r.Version > configVersion {
-		return r, fmt.Errorf("%w: setting %q has version %d, this version reads up to %d", store.ErrNewerFormat, name, r.Version, configVersion)
+		return r, fmt.Errorf("%w: setting %q has version %d, this version reads up to %d", storetype.ErrNewerFormat, name, r.Version, configVersion)
 	}
 	return r, nil
 }

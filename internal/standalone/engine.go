@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/erasure/step"
@@ -89,8 +90,8 @@ func (e *Engine) Checkpoint(_ context.Context, dir string, _ func(done, total in
 func (e *Engine) RetainsBatches() bool { return true }
 
 // Append implements engine.Appender.
-func (e *Engine) Append(appends []*engine.Append, hooks store.AppendHooks) error {
-	list := make([]*store.Append, 0, len(appends))
+func (e *Engine) Append(appends []*engine.Append, hooks storetype.AppendHooks) error {
+	list := make([]*storetype.Append, 0, len(appends))
 	for _, a := range appends {
 		a.Partition, a.Err = a.To.Local()
 		if a.Err == nil {
@@ -126,8 +127,8 @@ func (o *groupLog) Append(ctx context.Context, records []coordinator.KV) error {
 	if err := o.e.Store.AdmitInternal(len(batch)); err != nil {
 		return err
 	}
-	a := store.Append{Batch: batch, Header: h, Partition: o.Stored}
-	if err := o.e.Store.Append([]*store.Append{&a}, store.AppendHooks{}); err != nil {
+	a := storetype.Append{Batch: batch, Header: h, Partition: o.Stored}
+	if err := o.e.Store.Append([]*storetype.Append{&a}, storetype.AppendHooks{}); err != nil {
 		return err
 	}
 	return a.Err
@@ -136,11 +137,11 @@ func (o *groupLog) Append(ctx context.Context, records []coordinator.KV) error {
 // AppendPending implements coordinator.Log with a single commit. A batch's Payload is the
 // *commitPayload that Commit passed to the coordinator.
 func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.PendingBatch) error {
-	var list []*store.Append
-	offsets := make([]*store.Append, len(batches))
+	var list []*storetype.Append
+	offsets := make([]*storetype.Append, len(batches))
 	updates := false
 	for i, b := range batches {
-		a := &store.Append{Partition: o.Stored, Ended: b.Producer.Ended}
+		a := &storetype.Append{Partition: o.Stored, Ended: b.Producer.Ended}
 		offsets[i] = a
 		first, producer := len(list), &b.Producer
 		with, _ := b.Payload.(*commitPayload)
@@ -169,7 +170,7 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 	if updates {
 		err = o.e.storeUpdates(list)
 	} else {
-		err = o.e.Store.Append(list, store.AppendHooks{})
+		err = o.e.Store.Append(list, storetype.AppendHooks{})
 	}
 	if err != nil {
 		return err
@@ -186,9 +187,9 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 		switch {
 		case b.Payload != nil: // a conflict on a row that the update read; the offsets partition is intact
 			b.Err = a.Err
-		case errors.Is(a.Err, store.ErrInvalidProducerEpoch):
+		case errors.Is(a.Err, storetype.ErrInvalidProducerEpoch):
 			b.Err = errors.Join(coordinator.ErrProducerEpoch, a.Err)
-		case errors.Is(a.Err, store.ErrTransactionEnded):
+		case errors.Is(a.Err, storetype.ErrTransactionEnded):
 			b.Err = errors.Join(coordinator.ErrTransactionEnded, a.Err)
 		case a.Err != nil:
 			return a.Err
@@ -287,8 +288,8 @@ func (e *Engine) Resting(one engine.Partition) (kafka.Resting, bool) {
 	return kafka.Resting{Epoch: e.epoch, LogStart: k.LogStart, HighWatermark: k.HighWatermark, StartEpoch: k.StartEpoch, Bytes: k.Bytes}, true
 }
 
-func (e *Engine) AppendHere(_ context.Context, appends []*kafka.Append, _ time.Duration, hooks store.AppendHooks) error {
-	list := make([]*store.Append, len(appends))
+func (e *Engine) AppendHere(_ context.Context, appends []*kafka.Append, _ time.Duration, hooks storetype.AppendHooks) error {
+	list := make([]*storetype.Append, len(appends))
 	for i, a := range appends {
 		a.Partition, a.Records = a.Replica.(engine.Replica).Partition, true
 		list[i] = &a.Append

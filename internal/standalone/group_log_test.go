@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -55,8 +56,8 @@ func TestGroupLogTransactions(t *testing.T) {
 		marker := recordbatch.BuildMarker(recordbatch.Marker{Commit: committed}, id, 0, time.Now().UnixMilli())
 		h, err := recordbatch.ParseHeader(marker)
 		require.NoError(t, err)
-		a := store.Append{Partition: p, Batch: marker, Header: h, Ended: producer(id).Ended}
-		require.NoError(t, s.Append([]*store.Append{&a}, store.AppendHooks{}))
+		a := storetype.Append{Partition: p, Batch: marker, Header: h, Ended: producer(id).Ended}
+		require.NoError(t, s.Append([]*storetype.Append{&a}, storetype.AppendHooks{}))
 		require.NoError(t, a.Err)
 		c.EndTransaction(0, id, committed, a.BaseOffset)
 	}
@@ -120,6 +121,6 @@ func TestGroupLogTransactions(t *testing.T) {
 	marker := recordbatch.BuildMarker(recordbatch.Marker{}, 0, 1, time.Now().UnixMilli())
 	h, err := recordbatch.ParseHeader(marker)
 	require.NoError(t, err)
-	require.NoError(t, s.Append([]*store.Append{{Partition: p, Batch: marker, Header: h, Ended: older.Ended}}, store.AppendHooks{}))
+	require.NoError(t, s.Append([]*storetype.Append{{Partition: p, Batch: marker, Header: h, Ended: older.Ended}}, storetype.AppendHooks{}))
 	require.ErrorIs(t, commit(0, 1, older), coordinator.ErrProducerEpoch)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -180,16 +181,16 @@ func (p *partition) peekOrOpened() (*store.Peek, *store.Partition) {
 var emptyPeek = store.Peek{MaxTimestamp: -1, OldestTimestamp: -1, StartEpoch: -1}
 
 // Row implements engine.Partition.
-func (p *partition) Row(ctx context.Context, key []byte) (store.Row, bool, error) {
+func (p *partition) Row(ctx context.Context, key []byte) (storetype.Row, bool, error) {
 	r, err := p.local(ctx)
 	if err != nil {
-		return store.Row{}, false, err
+		return storetype.Row{}, false, err
 	}
 	return r.RowContext(ctx, key)
 }
 
 // StaleRow implements engine.Partition. The only replica never lags.
-func (p *partition) StaleRow(ctx context.Context, key []byte) (store.Row, bool, error) {
+func (p *partition) StaleRow(ctx context.Context, key []byte) (storetype.Row, bool, error) {
 	return p.Row(ctx, key)
 }
 
@@ -242,16 +243,16 @@ func (p *partition) OffsetForTime(ctx context.Context, ms int64) (base.Offset, t
 	return engine.AwaitOffsetForTime(ctx, r, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
 }
 
-func (p *partition) Trim(_ context.Context, to base.Offset) (store.TrimStats, error) {
+func (p *partition) Trim(_ context.Context, to base.Offset) (storetype.TrimStats, error) {
 	r, err := p.Local()
 	if err != nil {
-		return store.TrimStats{}, err
+		return storetype.TrimStats{}, err
 	}
 	return r.Trim(to)
 }
 
 // Expire implements engine.Maintenance.
-func (e *Engine) Expire(ctx context.Context, p engine.Partition, to base.Offset) (store.TrimStats, error) {
+func (e *Engine) Expire(ctx context.Context, p engine.Partition, to base.Offset) (storetype.TrimStats, error) {
 	return p.Trim(ctx, to)
 }
 
@@ -284,7 +285,7 @@ type reader struct {
 	wake chan<- struct{}
 }
 
-func (r reader) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
+func (r reader) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error {
 	err := r.Partition.Read(f, from, maxBytes)
 	if len(f.Batches) == 0 && r.Leaving() {
 		f.HighWatermark = from // the topic is being deleted; the reader is notified shortly

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
@@ -13,7 +14,7 @@ import (
 )
 
 // ShareGroups implements engine.Queues.
-func (e *Engine) ShareGroups(_ context.Context, p engine.Partition) ([]store.ShareGroup, error) {
+func (e *Engine) ShareGroups(_ context.Context, p engine.Partition) ([]storetype.ShareGroup, error) {
 	return e.Store.ShareGroups(p.ID())
 }
 
@@ -70,7 +71,7 @@ func (b shareBackend) Recover() (membersSurvive bool, err error) { return false,
 
 // hold stores a hold for each element of acks. After an error it returns those stored so far. It does
 // not wait for an fsync: the commit follows the holds in the write-ahead log.
-func (e *Engine) hold(ctx context.Context, acks []engine.Acks) (holds []store.ShareHold, err error) {
+func (e *Engine) hold(ctx context.Context, acks []engine.Acks) (holds []storetype.ShareHold, err error) {
 	for _, a := range acks {
 		local, err := e.localShare(a.In.(*partition), a.Group)
 		if err != nil {
@@ -87,9 +88,9 @@ func (e *Engine) hold(ctx context.Context, acks []engine.Acks) (holds []store.Sh
 
 // settle ends the holds of a commit whose result so far is err, and returns its final result. Only a
 // successful commit with batches is sure to have ended its holds.
-func (e *Engine) settle(seen engine.Seen, holds []store.ShareHold, hasBatches bool, err error) error {
+func (e *Engine) settle(seen engine.Seen, holds []storetype.ShareHold, hasBatches bool, err error) error {
 	if err == nil && !hasBatches {
-		var a store.Append
+		var a storetype.Append
 		dependOn(&a, seen, holds)
 		e.updates.note(+1)
 		err = e.Store.CommitHolds(&a)

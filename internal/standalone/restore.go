@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
@@ -157,7 +158,7 @@ func restoreQueues(m engine.Machine, r *backup.Record, outcomes map[int64]txn.Ou
 			m.Logger.Warn("restore: the backup lacks the queue's state; delete the queue to use it again", "group", c.Name)
 		}
 	}
-	var holds []store.ShareHold
+	var holds []storetype.ShareHold
 	for _, h := range r.Holds {
 		o, owner := outcomes[h.ProducerID], queue.Owner{Epoch: h.ProducerEpoch}
 		if !o.Commit || !owner.EndedBy(o.Producer.Epoch) || !slices.Contains(o.Partitions, base.TopicPartition{Topic: h.Topic, Partition: h.Partition}) {
@@ -172,5 +173,5 @@ func restoreQueues(m engine.Machine, r *backup.Record, outcomes map[int64]txn.Ou
 	if len(holds) == 0 {
 		return nil
 	}
-	return m.Store.CommitHolds(&store.Append{Holds: holds})
+	return m.Store.CommitHolds(&storetype.Append{Holds: holds})
 }

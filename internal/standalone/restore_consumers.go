@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -25,7 +26,7 @@ func removeMembers(ctx context.Context, m engine.Machine, r *backup.Record) erro
 		if err == nil {
 			records, err = coordinator.RemoveAllMembers(ctx, log.Replay, m.Clock.Now())
 		}
-		if _, invalid := errors.AsType[*coordinator.CorruptError](err); invalid || errors.Is(err, store.ErrCorrupt) {
+		if _, invalid := errors.AsType[*coordinator.CorruptError](err); invalid || errors.Is(err, storetype.ErrCorrupt) {
 			// The coordinator cannot load the partition either, so its groups accept no commits. The other data must open.
 			m.Logger.Error("restore: reading groups failed", "partition", number, "err", err)
 			continue

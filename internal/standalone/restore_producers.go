@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -106,7 +107,7 @@ const recordsPerBatch = 1000
 // appendRecords appends to a coordinator's partition.
 func appendRecords(ctx context.Context, m engine.Machine, log engine.OffsetsLog, all []coordinator.KV) (err error) {
 	for records := range slices.Chunk(all, recordsPerBatch) {
-		a := &store.Append{Partition: log.Stored}
+		a := &storetype.Append{Partition: log.Stored}
 		a.Batch, a.Header, err = log.Encode(ctx, nil, records)
 		if err == nil {
 			err = appendAll(m, a)
@@ -118,8 +119,8 @@ func appendRecords(ctx context.Context, m engine.Machine, log engine.OffsetsLog,
 	return nil
 }
 
-func appendAll(m engine.Machine, list ...*store.Append) error {
-	err := m.Store.Append(list, store.AppendHooks{})
+func appendAll(m engine.Machine, list ...*storetype.Append) error {
+	err := m.Store.Append(list, storetype.AppendHooks{})
 	for _, a := range list {
 		err = errors.Join(err, a.Err)
 	}
@@ -143,7 +144,7 @@ func endTransactions(m engine.Machine, r *backup.Record, unfinished map[string][
 			if err != nil {
 				return err
 			}
-			var markers []*store.Append
+			var markers []*storetype.Append
 			for _, x := range producers {
 				if x.TransactionStart < 0 {
 					continue
@@ -152,7 +153,7 @@ func endTransactions(m engine.Machine, r *backup.Record, unfinished map[string][
 				if o, ok := outcomes[x.ID]; ok && slices.Contains(o.Partitions, base.TopicPartition{Topic: t.Name, Partition: number}) {
 					is = o
 				}
-				a := &store.Append{Partition: p, Batch: recordbatch.BuildMarker(recordbatch.Marker{Commit: is.Commit}, x.ID, is.Producer.Epoch, now)}
+				a := &storetype.Append{Partition: p, Batch: recordbatch.BuildMarker(recordbatch.Marker{Commit: is.Commit}, x.ID, is.Producer.Epoch, now)}
 				_, a.Ended = p.Transaction(x.ID)
 				a.Header, err = recordbatch.ParseHeader(a.Batch)
 				if err != nil {

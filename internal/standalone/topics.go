@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -241,7 +242,7 @@ func (e *Engine) deleteTopic(t *topic) error {
 		for i, id := range ids {
 			var err error
 			replicas[i], err = e.Store.Partition(id)
-			if errors.Is(err, store.ErrCorrupt) {
+			if errors.Is(err, storetype.ErrCorrupt) {
 				replicas[i] = e.Store.Unreadable(id)
 			} else if err != nil {
 				return fmt.Errorf("topic %q partition %d: %w", r.Name, i, err)
@@ -309,13 +310,13 @@ func (t *topic) stored(tx *store.Tx) (*record, error) {
 func decode(setting string, value []byte) (*record, error) {
 	r := new(record)
 	if err := json.Unmarshal(value, r); err != nil {
-		return nil, fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, setting, err)
+		return nil, fmt.Errorf("%w: setting %q: %w", storetype.ErrCorrupt, setting, err)
 	}
 	if r.Version > recordVersion {
-		return nil, fmt.Errorf("%w: setting %q has version %d, this version reads up to %d", store.ErrNewerFormat, setting, r.Version, recordVersion)
+		return nil, fmt.Errorf("%w: setting %q has version %d, this version reads up to %d", storetype.ErrNewerFormat, setting, r.Version, recordVersion)
 	}
 	if topicPrefix+r.Name != setting || len(r.PartitionIDs) == 0 {
-		return nil, fmt.Errorf("%w: setting %q describes topic %q with %d partitions", store.ErrCorrupt, setting, r.Name, len(r.PartitionIDs))
+		return nil, fmt.Errorf("%w: setting %q describes topic %q with %d partitions", storetype.ErrCorrupt, setting, r.Name, len(r.PartitionIDs))
 	}
 	return r, nil
 }
@@ -347,7 +348,7 @@ func number(v []byte, ok bool, err error) (uint64, error) {
 	case err != nil || !ok:
 		return 0, err
 	case len(v) != 8:
-		return 0, fmt.Errorf("%w: %d bytes, want 8", store.ErrCorrupt, len(v))
+		return 0, fmt.Errorf("%w: %d bytes, want 8", storetype.ErrCorrupt, len(v))
 	}
 	return binary.BigEndian.Uint64(v), nil
 }

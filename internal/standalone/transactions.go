@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -76,7 +77,7 @@ func (o *transactionLog) Finish(ctx context.Context, records []txn.KV, markers [
 	if err != nil {
 		return err
 	}
-	return o.e.finish(&store.Append{Batch: batch, Header: h, Partition: o.Stored}, markers, placed)
+	return o.e.finish(&storetype.Append{Batch: batch, Header: h, Partition: o.Stored}, markers, placed)
 }
 
 // WriteMarkers implements engine.TransactionBackend.
@@ -106,15 +107,15 @@ func (e *Engine) Admit(ctx context.Context, req *txn.AddRequest, here func(conte
 
 // marker is a transaction marker to be appended to a partition.
 type marker struct {
-	store.Append
+	storetype.Append
 	in     base.TopicPartition
 	ending *txn.Markers
 }
 
 // finish stores the coordinator's record, if any, and the markers of the ending transactions in one
 // commit. It then notifies the group coordinator of the markers in __consumer_offsets.
-func (e *Engine) finish(record *store.Append, ending []txn.Markers, placed func()) error {
-	var list []*store.Append
+func (e *Engine) finish(record *storetype.Append, ending []txn.Markers, placed func()) error {
+	var list []*storetype.Append
 	if record != nil {
 		list = append(list, record)
 	}
@@ -132,7 +133,7 @@ func (e *Engine) finish(record *store.Append, ending []txn.Markers, placed func(
 			markers, list = append(markers, m), append(list, &m.Append)
 		}
 	}
-	if err := e.Store.Append(list, store.AppendHooks{Applied: placed}); err != nil {
+	if err := e.Store.Append(list, storetype.AppendHooks{Applied: placed}); err != nil {
 		return err
 	}
 	if record != nil && record.Err != nil {
@@ -144,7 +145,7 @@ func (e *Engine) finish(record *store.Append, ending []txn.Markers, placed func(
 		switch {
 		case m.Err == nil && m.in.Topic == engine.OffsetsTopic && groups != nil:
 			groups.EndTransaction(m.in.Partition, m.ending.Producer.ID, m.ending.Commit, m.BaseOffset)
-		case m.Err != nil && !errors.Is(m.Err, store.ErrPartitionDropped) && !errors.Is(m.Err, store.ErrTransactionEnded):
+		case m.Err != nil && !errors.Is(m.Err, storetype.ErrPartitionDropped) && !errors.Is(m.Err, storetype.ErrTransactionEnded):
 			rejected = append(rejected, fmt.Errorf("writing transaction marker to partition %d of topic %q: %w", m.in.Partition, m.in.Topic, m.Err))
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // updates lets a backup over the Kafka protocol detect and pause calls of Commit, which write
@@ -21,13 +21,13 @@ type updates struct {
 }
 
 // storeUpdates stores batches that include those of a Commit.
-func (e *Engine) storeUpdates(list []*store.Append) error {
+func (e *Engine) storeUpdates(list []*storetype.Append) error {
 	e.updates.note(+1)
 	defer e.updates.note(-1)
 	for _, a := range list {
 		a.Epoch = e.epoch
 	}
-	return e.Store.Append(list, store.AppendHooks{})
+	return e.Store.Append(list, storetype.AppendHooks{})
 }
 
 func (u *updates) note(storing int) {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -16,9 +17,9 @@ import (
 type abortHistory struct {
 	t       *testing.T
 	p       *Partition
-	first   map[int64]base.Offset // of the open transactions
-	next    map[int64]int32       // sequences
-	aborted []AbortedTransaction  // by marker
+	first   map[int64]base.Offset          // of the open transactions
+	next    map[int64]int32                // sequences
+	aborted []storetype.AbortedTransaction // by marker
 }
 
 func newAbortHistory(t *testing.T, o Options) *abortHistory {
@@ -37,14 +38,14 @@ func (h *abortHistory) toggle(producer int64, end recordbatch.Marker) {
 	}
 	delete(h.first, producer)
 	if at := appendTo(h.t, h.p, marker(h.t, h.p, producer, 0, end)); !end.Commit {
-		h.aborted = append(h.aborted, AbortedTransaction{producer, first, at})
+		h.aborted = append(h.aborted, storetype.AbortedTransaction{ProducerID: producer, First: first, Marker: at})
 	}
 }
 
 // read compares the aborted transactions of one read with the history, and returns the next offset.
-func (h *abortHistory) read(f *Fetch, from base.Offset, maxBytes int) (next base.Offset) {
+func (h *abortHistory) read(f *storetype.Fetch, from base.Offset, maxBytes int) (next base.Offset) {
 	require.NoError(h.t, h.p.Read(f, from, maxBytes))
-	var want []AbortedTransaction
+	var want []storetype.AbortedTransaction
 	last, err := recordbatch.ParseHeader(f.Batches[len(f.Batches)-1])
 	require.NoError(h.t, err)
 	for _, a := range h.aborted {
@@ -56,7 +57,7 @@ func (h *abortHistory) read(f *Fetch, from base.Offset, maxBytes int) (next base
 	for _, b := range f.Batches {
 		header, err := recordbatch.ParseHeader(b)
 		require.NoError(h.t, err)
-		aborted := slices.ContainsFunc(want, func(a AbortedTransaction) bool { return a.First == header.BaseOffset })
+		aborted := slices.ContainsFunc(want, func(a storetype.AbortedTransaction) bool { return a.First == header.BaseOffset })
 		require.Equal(h.t, aborted, f.IsAborted(&header), "offset %d", header.BaseOffset)
 	}
 	return last.NextOffset()
@@ -73,7 +74,7 @@ func TestReadCommittedWorkIsLinearBehindLongTransaction(t *testing.T) {
 					h.toggle(2, aborts)
 				}
 				h.toggle(1, end)
-				f := Fetch{Committed: true}
+				f := storetype.Fetch{Committed: true}
 				reads := 0
 				for at := base.Offset(0); at < h.p.LastStable(); reads++ {
 					at = h.read(&f, at, 1<<10)
@@ -92,7 +93,7 @@ func TestAbortedIndexMatchesHistory(t *testing.T) {
 	for seed := range uint64(4) {
 		rng := rand.New(rand.NewPCG(seed, 21))
 		h := newAbortHistory(t, Options{TailCacheBytes: 1})
-		f := Fetch{Committed: true}
+		f := storetype.Fetch{Committed: true}
 		for step := range 3000 {
 			producer := rng.Int64N(3)
 			if rng.IntN(150) == 0 { // long transactions that nest and overlap

@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -119,10 +120,10 @@ func (a *agedStore) try(t *testing.T, dir, what, culprit string, changes files) 
 	o.Dir, o.FS = "copy", disk.wrap(a.fs)
 	s, err := Open(o)
 	if err != nil {
-		require.ErrorIs(t, err, ErrCorrupt, what)
+		require.ErrorIs(t, err, storetype.ErrCorrupt, what)
 		require.ErrorContains(t, err, path.Base(culprit), what)
 		require.False(t, strings.HasPrefix(culprit, "OPTIONS"), what)
-		if errors.Is(err, ErrFailed) && path.Ext(culprit) == ".sst" { // Pebble has met it while it loaded its statistics
+		if errors.Is(err, storetype.ErrFailed) && path.Ext(culprit) == ".sst" { // Pebble has met it while it loaded its statistics
 			return "stopped"
 		}
 		require.Regexp(t, "restore a backup", err.Error(), what)
@@ -135,7 +136,7 @@ func (a *agedStore) try(t *testing.T, dir, what, culprit string, changes files) 
 	}
 	require.True(t, isImmutable(culprit), "%s: data was lost", what)
 	_, err = s.Verify(t.Context(), nil)
-	require.ErrorIs(t, err, ErrCorrupt, what)
+	require.ErrorIs(t, err, storetype.ErrCorrupt, what)
 	defer closeDamaged(t, s, what)
 	// A compaction reads the file on one of Pebble's goroutines, where a panic would end the process.
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -149,8 +150,8 @@ func (a *agedStore) try(t *testing.T, dir, what, culprit string, changes files) 
 // closeDamaged closes a store that may have stopped, because Pebble's own work has met the damage.
 func closeDamaged(t *testing.T, s *Store, what string) {
 	if err := s.Close(); err != nil {
-		require.ErrorIs(t, err, ErrFailed, what)
-		require.ErrorIs(t, err, ErrCorrupt, what)
+		require.ErrorIs(t, err, storetype.ErrFailed, what)
+		require.ErrorIs(t, err, storetype.ErrCorrupt, what)
 		require.NotEmpty(t, s.damages.record.Names(), what)
 	}
 }

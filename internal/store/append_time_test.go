@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
@@ -18,14 +19,14 @@ func TestAppendTimes(t *testing.T) {
 	p, err := s.Partition(1)
 	require.NoError(t, err)
 	sequence := int32(0)
-	appendAt := func(ms int64, sequence int32) *Append {
+	appendAt := func(ms int64, sequence int32) *storetype.Append {
 		batch := batchtest.OfValues(t, recordbatch.FinishOptions{ProducerID: 7, BaseSequence: sequence}, 5, "v")
 		recordbatch.SetLogAppendTime(batch, ms)
 		recordbatch.Reseal(batch)
 		h, err := recordbatch.Verify(batch)
 		require.NoError(t, err)
-		a := &Append{Partition: p, Batch: batch, Header: h, AheadMax: 100}
-		require.NoError(t, s.Append([]*Append{a}, AppendHooks{}))
+		a := &storetype.Append{Partition: p, Batch: batch, Header: h, AheadMax: 100}
+		require.NoError(t, s.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 		require.NoError(t, a.Err)
 		return a
 	}

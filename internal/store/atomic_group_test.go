@@ -12,14 +12,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 )
 
 // atomicGroupOf returns an atomic group with one batch for each partition.
-func atomicGroupOf(t testing.TB, value string, ps ...*Partition) []*Append {
+func atomicGroupOf(t testing.TB, value string, ps ...*Partition) []*storetype.Append {
 	t.Helper()
-	out := make([]*Append, len(ps))
+	out := make([]*storetype.Append, len(ps))
 	for i, p := range ps {
 		out[i] = sealed(t, -1, -1, -1, 0, value)
 		out[i].Partition = p
@@ -52,9 +53,9 @@ func TestAtomicGroupRejectedAsUnit(t *testing.T) {
 	stored := atomicGroupOf(t, "stored", ps[0], ps[2])
 	alone := atomicGroupOf(t, "alone", ps[2])
 	all := append(append(append(refused, producer...), stored...), alone...)
-	require.NoError(t, s.Append(all, AppendHooks{}))
+	require.NoError(t, s.Append(all, storetype.AppendHooks{}))
 	require.ErrorIs(t, refused[0].Err, ErrRefusedWith)
-	require.ErrorIs(t, refused[1].Err, ErrPartitionDropped)
+	require.ErrorIs(t, refused[1].Err, storetype.ErrPartitionDropped)
 	require.ErrorIs(t, refused[2].Err, ErrRefusedWith)
 	require.ErrorIs(t, producer[1].Err, recordbatch.ErrInvalidRecord)
 	require.Equal(t, []string{"stored"}, values(t, ps[0], 0))
@@ -84,7 +85,7 @@ func TestAtomicGroupVisibility(t *testing.T) {
 	for range 4 {
 		writers.Go(func() {
 			for range 200 {
-				if err := s.Append(atomicGroupOf(t, "v", ps...), AppendHooks{}); err != nil {
+				if err := s.Append(atomicGroupOf(t, "v", ps...), storetype.AppendHooks{}); err != nil {
 					t.Error(err)
 				}
 			}
@@ -117,7 +118,7 @@ func TestAtomicGroupAfterPowerLoss(t *testing.T) {
 			wg.Go(func() {
 				for i := range 40 {
 					value := strconv.Itoa(w) + "/" + strconv.Itoa(i) + "/" + pad
-					if err := s.Append(atomicGroupOf(t, value, ps...), AppendHooks{}); err != nil {
+					if err := s.Append(atomicGroupOf(t, value, ps...), storetype.AppendHooks{}); err != nil {
 						t.Error(err)
 						return
 					}

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -49,7 +50,7 @@ func BenchmarkAppend(b *testing.B) {
 							return
 						}
 						h, _ := recordbatch.ParseHeader(buf)
-						if err := s.Append([]*Append{{Partition: p, Batch: buf, Header: h}}, AppendHooks{}); err != nil {
+						if err := s.Append([]*storetype.Append{{Partition: p, Batch: buf, Header: h}}, storetype.AppendHooks{}); err != nil {
 							b.Error(err)
 							return
 						}

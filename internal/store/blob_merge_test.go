@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -55,13 +56,13 @@ func (s *spread) settle() {
 // grow appends batches until each partition has n.
 func (s *spread) grow(n int) {
 	for ; s.batches < n; s.batches++ {
-		var commit []*Append
+		var commit []*storetype.Append
 		for i := range spreadPartitions {
 			a := sealed(s.t, -1, -1, -1, 1, spreadValue(i, s.batches))
 			a.Partition = s.partition(i)
 			commit = append(commit, a)
 		}
-		require.NoError(s.t, s.Append(commit, AppendHooks{}))
+		require.NoError(s.t, s.Append(commit, storetype.AppendHooks{}))
 		s.settle()
 	}
 }

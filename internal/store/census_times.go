@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 const (
@@ -33,7 +34,7 @@ func (s *Store) beginCensus(ctx context.Context) error {
 		}
 	}
 	v, ok, err := s.Get(censusSetting)
-	if err != nil && !errors.Is(err, ErrCorrupt) { // corruption is listed by Damages, and must not stop the sweeps
+	if err != nil && !errors.Is(err, storetype.ErrCorrupt) { // corruption is listed by Damages, and must not stop the sweeps
 		return err
 	}
 	c := &s.census

@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/vlog"
@@ -300,7 +301,7 @@ func TestTemporaryFilesAreRemoved(t *testing.T) {
 			require.Empty(t, closed, "Close waits for the removal")
 			return nil
 		}})
-		require.ErrorIs(t, err, ErrClosed)
+		require.ErrorIs(t, err, storetype.ErrClosed)
 		require.NoError(t, <-closed)
 		require.Empty(t, spillFiles(t, disk, "log"))
 
@@ -315,7 +316,7 @@ func TestTemporaryFilesAreRemoved(t *testing.T) {
 
 // A trim or drop does not wait for a compaction, which then stops reading.
 func TestRemovalOvertakesCompaction(t *testing.T) {
-	for _, want := range []error{nil, ErrPartitionDropped} {
+	for _, want := range []error{nil, storetype.ErrPartitionDropped} {
 		s, p := openPartition(t, Options{})
 		twoVersions(t, p)
 		var read int64

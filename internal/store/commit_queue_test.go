@@ -10,6 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // TestCommitQueue runs random histories of arrivals and commits.
@@ -47,10 +49,10 @@ func TestCommitQueue(t *testing.T) {
 			"arrive": func(t *rapid.T) {
 				next := &task{size: rapid.SampledFrom([]taskSize{smallTask, smallTask, smallTask, mediumTask, bulkTask}).Draw(t, "size")}
 				for _, p := range rapid.SliceOfN(rapid.SampledFrom(partitions), 1, 2).Draw(t, "partitions") {
-					next.appends = append(next.appends, &Append{Partition: p})
+					next.appends = append(next.appends, &storetype.Append{Partition: p})
 				}
 				if rapid.IntRange(0, 5).Draw(t, "condition") == 0 {
-					next.appends[0].Lasts = []LastRead{{Partition: partitions[0]}}
+					next.appends[0].Lasts = []storetype.LastRead{{Partition: partitions[0]}}
 				}
 				anyBulk = anyBulk || next.size == bulkTask
 				q.push(next)
@@ -94,7 +96,7 @@ func (o *overlap) appendOther(sequence int32, value string) *Partition {
 	require.NoError(o.t, err)
 	a := sealed(o.t, 8, 0, sequence, 1, value)
 	a.Partition = p
-	o.start(func() error { return errors.Join(o.s.Append([]*Append{a}, AppendHooks{}), a.Err) })
+	o.start(func() error { return errors.Join(o.s.Append([]*storetype.Append{a}, storetype.AppendHooks{}), a.Err) })
 	return p
 }
 

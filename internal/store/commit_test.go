@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
@@ -106,7 +107,7 @@ func (o *overlap) append(at int, large bool) {
 		}
 	}
 	o.start(func() error {
-		err := o.s.Append([]*Append{a}, AppendHooks{Applied: note(&o.applied), Published: note(&o.published)})
+		err := o.s.Append([]*storetype.Append{a}, storetype.AppendHooks{Applied: note(&o.applied), Published: note(&o.published)})
 		return errors.Join(err, a.Err)
 	})
 }
@@ -168,7 +169,7 @@ func TestFailedValueSyncFailsNextCommit(t *testing.T) {
 		o.finish(syscall.EIO)
 		require.Len(t, o.errs, 2)
 		for _, err := range o.errs {
-			require.ErrorIs(t, err, ErrFailed)
+			require.ErrorIs(t, err, storetype.ErrFailed)
 			require.ErrorIs(t, err, syscall.EIO)
 		}
 		require.Empty(t, o.applied)
@@ -197,10 +198,12 @@ func TestBuildSeesOverlappedCommit(t *testing.T) {
 func TestBlindTasks(t *testing.T) {
 	plain, table := new(Partition), new(Partition)
 	table.rows.Store(new(partitionRows))
-	blind := func(a *Append) bool { return (&task{appends: []*Append{{Partition: plain}, a}}).blind() }
-	require.True(t, blind(&Append{Partition: plain}))
-	require.False(t, blind(&Append{Partition: table}))
-	require.False(t, blind(&Append{Partition: plain, Reads: make([]RowRead, 1)}))
-	require.False(t, blind(&Append{Partition: plain, Ranges: make([]RangeRead, 1)}))
-	require.False(t, blind(&Append{Partition: plain, Holds: make([]ShareHold, 1)}))
+	blind := func(a *storetype.Append) bool {
+		return (&task{appends: []*storetype.Append{{Partition: plain}, a}}).blind()
+	}
+	require.True(t, blind(&storetype.Append{Partition: plain}))
+	require.False(t, blind(&storetype.Append{Partition: table}))
+	require.False(t, blind(&storetype.Append{Partition: plain, Reads: make([]storetype.RowRead, 1)}))
+	require.False(t, blind(&storetype.Append{Partition: plain, Ranges: make([]storetype.RangeRead, 1)}))
+	require.False(t, blind(&storetype.Append{Partition: plain, Holds: make([]storetype.ShareHold, 1)}))
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/ratelimit"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
@@ -33,7 +34,7 @@ func (r keyValue) bytes() (key, value []byte) {
 	return key, value
 }
 
-func keyed(t testing.TB, o recordbatch.FinishOptions, ts int64, records ...keyValue) *Append {
+func keyed(t testing.TB, o recordbatch.FinishOptions, ts int64, records ...keyValue) *storetype.Append {
 	t.Helper()
 	return toAppend(t, batchtest.New(t, o, func(b *recordbatch.Builder) error {
 		for _, r := range records {
@@ -52,7 +53,7 @@ var nobody = recordbatch.FinishOptions{ProducerID: -1}
 func readAll(t testing.TB, p *Partition, from base.Offset) []keyValue {
 	t.Helper()
 	var out []keyValue
-	var f Fetch
+	var f storetype.Fetch
 	for from < p.HighWatermark() {
 		require.NoError(t, p.Read(&f, from, 64<<10))
 		require.NotEmpty(t, f.Batches, "there is always a batch below the high watermark: offset %d", from)
@@ -235,10 +236,10 @@ func TestCompactKeepsTheIdempotenceState(t *testing.T) {
 	for _, trim := range []bool{false, true} {
 		t.Run(fmt.Sprintf("trim=%v", trim), func(t *testing.T) {
 			s, p := openPartition(t, Options{})
-			of := func(seq int32) *Append {
+			of := func(seq int32) *storetype.Append {
 				a := keyed(t, recordbatch.FinishOptions{ProducerID: 9, BaseSequence: seq}, 10, keyValue{"a", "1", 0}, keyValue{"b", "2", 0})
 				a.Partition = p
-				require.NoError(t, s.Append([]*Append{a}, AppendHooks{}))
+				require.NoError(t, s.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 				return a
 			}
 			for i := range int32(7) {
@@ -257,8 +258,8 @@ func TestCompactKeepsTheIdempotenceState(t *testing.T) {
 					require.True(t, a.Duplicate)
 					require.Equal(t, base.Offset(i*2), a.BaseOffset)
 				}
-				require.ErrorIs(t, of(2).Err, ErrOutOfOrderSequence)
-				require.ErrorIs(t, of(16).Err, ErrOutOfOrderSequence)
+				require.ErrorIs(t, of(2).Err, storetype.ErrOutOfOrderSequence)
+				require.ErrorIs(t, of(16).Err, storetype.ErrOutOfOrderSequence)
 				s, p = reopen(t, s, 1)
 			}
 			require.NoError(t, of(14).Err)
@@ -330,7 +331,7 @@ func TestCompactCanBeCancelledAndIsPaced(t *testing.T) {
 	require.Equal(t, []keyValue{{"a", "99", 99}}, readAll(t, p, 0))
 	require.NoError(t, s.Close())
 	_, err = p.Compact(t.Context(), CompactOptions{})
-	require.ErrorIs(t, err, ErrClosed)
+	require.ErrorIs(t, err, storetype.ErrClosed)
 }
 
 // TestCompactWithConcurrentOperations runs appends, reads and trims during compaction, and checks

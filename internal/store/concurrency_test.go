@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -40,10 +41,10 @@ func follow(t *testing.T, p *Partition, from base.Offset, stop <-chan struct{}, 
 	wake := make(chan struct{}, 1)
 	p.Watch(wake)
 	defer p.Unwatch(wake)
-	var f Fetch
+	var f storetype.Fetch
 	for {
 		err := p.Read(&f, from, 16<<10)
-		var oor *OffsetOutOfRangeError
+		var oor *storetype.OffsetOutOfRangeError
 		switch {
 		case errors.As(err, &oor) && from < oor.LogStart:
 			from = oor.LogStart // overtaken by a trim
@@ -107,7 +108,7 @@ func testConcurrentUse(t *testing.T, apart int) {
 		ps[i], err = s.Partition(base.PartitionID(i + 1))
 		require.NoError(t, err)
 	}
-	batch := func(i, n int) *Append {
+	batch := func(i, n int) *storetype.Append {
 		var values []string
 		for j := range n {
 			values = append(values, fmt.Sprint(ps[i].ID(), "/", j))
@@ -124,14 +125,14 @@ func testConcurrentUse(t *testing.T, apart int) {
 			r := rand.New(rand.NewPCG(uint64(w), 3))
 			var last [partitions]base.Offset
 			for range perWriter {
-				var appends []*Append
+				var appends []*storetype.Append
 				var at []int
 				for range 1 + r.IntN(3) {
 					i := r.IntN(partitions)
 					appends, at = append(appends, batch(i, 1+r.IntN(4))), append(at, i)
 				}
 				published := false
-				err := s.Append(appends, AppendHooks{Published: func() { published = true }})
+				err := s.Append(appends, storetype.AppendHooks{Published: func() { published = true }})
 				if err != nil || !published {
 					t.Error(err, published)
 					return
@@ -228,12 +229,12 @@ func TestCloseWithConcurrentOperations(t *testing.T) {
 					ap := sealed(t, -1, -1, -1, 1, "v")
 					ap.Partition = p
 					enqueued := 0
-					err := s.Append([]*Append{ap}, AppendHooks{Enqueued: func() { enqueued++ }})
+					err := s.Append([]*storetype.Append{ap}, storetype.AppendHooks{Enqueued: func() { enqueued++ }})
 					if enqueued != 1 {
 						t.Error("enqueued", enqueued, "times")
 					}
 					if err != nil {
-						if !errors.Is(err, ErrClosed) {
+						if !errors.Is(err, storetype.ErrClosed) {
 							t.Error(err)
 						}
 						return
@@ -246,7 +247,7 @@ func TestCloseWithConcurrentOperations(t *testing.T) {
 				for err := error(nil); err == nil; {
 					switch w % 4 {
 					case 0:
-						err = p.Read(&Fetch{}, p.LogStart(), 1000)
+						err = p.Read(&storetype.Fetch{}, p.LogStart(), 1000)
 					case 1:
 						err = s.Update(func(tx *Tx) error { return tx.Set("k", nil) })
 					case 2:
@@ -257,7 +258,7 @@ func TestCloseWithConcurrentOperations(t *testing.T) {
 					case 3:
 						_, err = p.Compact(t.Context(), CompactOptions{Now: 1})
 					}
-					if err != nil && !errors.Is(err, ErrClosed) {
+					if err != nil && !errors.Is(err, storetype.ErrClosed) {
 						t.Error(err)
 					}
 				}
@@ -302,7 +303,7 @@ func TestOneProducerFromManyGoroutines(t *testing.T) {
 			wg.Go(func() {
 				a := sealed(t, 4, 0, seq, 1, "v")
 				a.Partition = p
-				if err := s.Append([]*Append{a}, AppendHooks{}); err != nil || a.Err != nil {
+				if err := s.Append([]*storetype.Append{a}, storetype.AppendHooks{}); err != nil || a.Err != nil {
 					t.Error(err, a.Err)
 					return
 				}
@@ -328,17 +329,21 @@ func TestOneProducerFromManyGoroutines(t *testing.T) {
 // rejected, and that the partition still opens afterwards.
 func TestAppendRejectsInvalidHeader(t *testing.T) {
 	s, p := openPartition(t, Options{})
-	for i, change := range []func(a *Append){
-		func(a *Append) { a.Header.LastOffsetDelta = -1 },
-		func(a *Append) { a.Header.LastOffsetDelta = math.MaxInt32 },
-		func(a *Append) { a.Epoch = -2 },
-		func(a *Append) { a.Header.ProducerID, a.Header.ProducerEpoch, a.Header.BaseSequence = 1, -1, 0 },
-		func(a *Append) { a.Header.ProducerID, a.Header.ProducerEpoch, a.Header.BaseSequence = 1, 0, -1 },
+	for i, change := range []func(a *storetype.Append){
+		func(a *storetype.Append) { a.Header.LastOffsetDelta = -1 },
+		func(a *storetype.Append) { a.Header.LastOffsetDelta = math.MaxInt32 },
+		func(a *storetype.Append) { a.Epoch = -2 },
+		func(a *storetype.Append) {
+			a.Header.ProducerID, a.Header.ProducerEpoch, a.Header.BaseSequence = 1, -1, 0
+		},
+		func(a *storetype.Append) {
+			a.Header.ProducerID, a.Header.ProducerEpoch, a.Header.BaseSequence = 1, 0, -1
+		},
 	} {
 		a := sealed(t, -1, -1, -1, 1, "v")
 		a.Partition = p
 		change(a)
-		require.NoError(t, s.Append([]*Append{a}, AppendHooks{}))
+		require.NoError(t, s.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 		require.ErrorIs(t, a.Err, recordbatch.ErrInvalidRecord, "%d", i)
 	}
 	appendTo(t, p, sealed(t, -1, -1, -1, math.MaxInt64, "v"))

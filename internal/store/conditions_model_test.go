@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
@@ -21,13 +22,13 @@ func (m *txnModel) lastRecord() base.Offset {
 }
 
 // admitLast checks a condition on the last record, and starts tracking if it holds.
-func (m *txnModel) admitLast(last LastRecord, producer int64) error {
+func (m *txnModel) admitLast(last storetype.LastRecord, producer int64) error {
 	if m.tracksLast && last.Offset != m.lastRecord() || !m.tracksLast && last.Newest != m.next()-1 {
-		return ErrRowChanged
+		return storetype.ErrRowChanged
 	}
 	for id, p := range m.producers {
 		if p.first >= 0 && id != producer {
-			return ErrRowChanged
+			return storetype.ErrRowChanged
 		}
 	}
 	m.tracksLast = true
@@ -41,7 +42,7 @@ func (m *txnModel) checkLastRecord(p *Partition) error {
 	if err := errors.Join(err, v.Close()); err != nil {
 		return err
 	}
-	want := LastRecord{m.lastRecord(), m.next() - 1}
+	want := storetype.LastRecord{Offset: m.lastRecord(), Newest: m.next() - 1}
 	if !m.tracksLast {
 		want.Offset = max(want.Offset, m.start-1)
 		if got.Offset < m.compactedTo { // a later batch that compaction has removed may stand in
@@ -61,11 +62,11 @@ func (x *raftTxnRun) expect(m *txnModel, q *txnRequest) {
 	if q.kind != layout.TxnData || q.holds || x.r.IntN(4) > 0 {
 		return
 	}
-	var u UpdateConditions // a repeated request shares its conditions
+	var u storetype.UpdateConditions // a repeated request shares its conditions
 	if q.update != nil {
 		u = *q.update
 	}
-	u.Last, q.update = &LastRecord{m.lastRecord(), m.next() - 1}, &u
+	u.Last, q.update = &storetype.LastRecord{Offset: m.lastRecord(), Newest: m.next() - 1}, &u
 	if x.r.IntN(5) == 0 && u.Last.Offset >= 0 {
 		u.Last.Offset--
 		u.Last.Newest--
@@ -79,12 +80,12 @@ type modelChange struct {
 }
 
 // randomRanges returns key ranges that may overlap or be empty, and the same as a condition.
-func randomRanges(r *rand.Rand, newest base.Offset) ([]KeyRange, RangeCondition) {
+func randomRanges(r *rand.Rand, newest base.Offset) ([]storetype.KeyRange, storetype.RangeCondition) {
 	for {
-		ranges := make([]KeyRange, 1+r.IntN(3))
+		ranges := make([]storetype.KeyRange, 1+r.IntN(3))
 		for i := range ranges {
 			from := r.IntN(10)
-			ranges[i] = KeyRange{From: fmt.Append(nil, "k", from), To: fmt.Append(nil, "k", from+r.IntN(3)), Reverse: r.IntN(2) == 0}
+			ranges[i] = storetype.KeyRange{From: fmt.Append(nil, "k", from), To: fmt.Append(nil, "k", from+r.IntN(3)), Reverse: r.IntN(2) == 0}
 			switch r.IntN(12) {
 			case 0:
 				ranges[i].From = nil
@@ -92,17 +93,17 @@ func randomRanges(r *rand.Rand, newest base.Offset) ([]KeyRange, RangeCondition)
 				ranges[i].To = nil
 			}
 		}
-		if merged := MergeKeyRanges(slices.Clone(ranges)); len(merged) > 0 {
-			return ranges, RangeCondition{newest, merged}
+		if merged := storetype.MergeKeyRanges(slices.Clone(ranges)); len(merged) > 0 {
+			return ranges, storetype.RangeCondition{Newest: newest, Keys: merged}
 		}
 	}
 }
 
 // conflicts reports whether a row in the ranges has changed after newest, or another producer has a
 // pending write to one.
-func (m *tableModel) conflicts(ranges []KeyRange, newest base.Offset, producer int64) bool {
+func (m *tableModel) conflicts(ranges []storetype.KeyRange, newest base.Offset, producer int64) bool {
 	read := func(key string) bool {
-		return slices.ContainsFunc(ranges, func(k KeyRange) bool { return k.Contains([]byte(key)) })
+		return slices.ContainsFunc(ranges, func(k storetype.KeyRange) bool { return k.Contains([]byte(key)) })
 	}
 	for id, h := range m.held {
 		for key := range h.writes {
@@ -123,7 +124,7 @@ func (x *raftTxnRun) checkRanges(r *txnReplica, from base.RaftIndex) {
 		newest, producer := max(-1, known-base.Offset(x.r.IntN(2)*x.r.IntN(20))), int64(x.r.IntN(5))
 		ranges, c := randomRanges(x.r, newest)
 		err, want := p.Validate(Validation{Producer: producer, Ranges: &c}), m.table.conflicts(ranges, newest, producer)
-		if got := errors.Is(err, ErrRowChanged); !got {
+		if got := errors.Is(err, storetype.ErrRowChanged); !got {
 			x.ok(err)
 		}
 		if want && err == nil || !want && err != nil && newest == known {
@@ -136,7 +137,7 @@ func (x *raftTxnRun) checkRanges(r *txnReplica, from base.RaftIndex) {
 // another partition that depends on the read.
 func (x *txnRun) commitAfterReads() {
 	x.ok(x.m.checkLastRecord(x.p))
-	last := LastRecord{x.m.lastRecord(), x.m.next() - 1}
+	last := storetype.LastRecord{Offset: x.m.lastRecord(), Newest: x.m.next() - 1}
 	for range x.r.IntN(3) {
 		x.append()
 	}
@@ -147,14 +148,14 @@ func (x *txnRun) commitAfterReads() {
 	var want bool
 	if x.rows && x.r.IntN(3) > 0 {
 		ranges, c := randomRanges(x.r, last.Newest)
-		a.Ranges, want = []RangeRead{{x.p, c}}, x.m.table.conflicts(ranges, last.Newest, -1)
+		a.Ranges, want = []storetype.RangeRead{{Partition: x.p, RangeCondition: c}}, x.m.table.conflicts(ranges, last.Newest, -1)
 		x.say("read %v at %d", c.Keys, last.Newest)
 	} else {
-		a.Lasts, want = []LastRead{{x.p, last}}, x.m.admitLast(last, -1) != nil
+		a.Lasts, want = []storetype.LastRead{{Partition: x.p, LastRecord: last}}, x.m.admitLast(last, -1) != nil
 		x.say("read the last record %+v", last)
 	}
-	x.ok(x.s.Append([]*Append{a}, AppendHooks{}))
-	if errors.Is(a.Err, ErrRowChanged) != want || !want && a.Err != nil {
+	x.ok(x.s.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
+	if errors.Is(a.Err, storetype.ErrRowChanged) != want || !want && a.Err != nil {
 		x.ok(fmt.Errorf("commit: %v, want a conflict: %v", a.Err, want))
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
@@ -154,7 +155,7 @@ func outcome(t *testing.T, fl files, h []history) (prefix int, err error) {
 		}
 		ends[id] = p.HighWatermark()
 		got[id] = map[base.Offset]string{}
-		var f Fetch
+		var f storetype.Fetch
 		for at := p.LogStart(); at < p.HighWatermark(); {
 			if err := p.Read(&f, at, 1<<20); err != nil {
 				return 0, err
@@ -309,9 +310,9 @@ func TestCorruptRecords(t *testing.T) {
 
 	corrupt := func(err error) {
 		t.Helper()
-		var c *CorruptBatchError
+		var c *storetype.CorruptBatchError
 		require.ErrorAs(t, err, &c)
-		require.ErrorIs(t, err, ErrCorrupt)
+		require.ErrorIs(t, err, storetype.ErrCorrupt)
 		require.Equal(t, bad, c.Offset)
 		require.Equal(t, base.PartitionID(1), c.Partition)
 	}
@@ -321,7 +322,7 @@ func TestCorruptRecords(t *testing.T) {
 	flipped[recordbatch.HeaderSize+2] ^= 1
 	for _, v := range [][]byte{nil, good[:20], flipped, wrongOffset, append(bytes.Clone(good), 0)} {
 		put(data, v)
-		var f Fetch
+		var f storetype.Fetch
 		err := p.Read(&f, 0, 1<<20)
 		corrupt(err)
 		require.Len(t, f.Batches, 1, "preceding batches are returned")
@@ -350,13 +351,13 @@ func TestCorruptRecords(t *testing.T) {
 	for _, kind := range []byte{keys.KindState, keys.KindProducers} {
 		require.NoError(t, kv.PebbleDB(s.db).Set(keys.Partition(kind, 9), []byte("nonsense"), nil))
 		_, err = s.Partition(9)
-		require.ErrorIs(t, err, ErrCorrupt)
+		require.ErrorIs(t, err, storetype.ErrCorrupt)
 		require.ErrorContains(t, err, "cannot be decoded")
 		require.NoError(t, kv.PebbleDB(s.db).Delete(keys.Partition(kind, 9), nil))
 	}
 	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Meta(formatKey), []byte{formatNewest + 1}, nil))
 	require.NoError(t, s.Close())
 	_, err = Open(s.opts)
-	require.ErrorIs(t, err, ErrNewerFormat)
-	require.False(t, errors.Is(err, ErrCorrupt))
+	require.ErrorIs(t, err, storetype.ErrNewerFormat)
+	require.False(t, errors.Is(err, storetype.ErrCorrupt))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -174,7 +175,7 @@ func (s *Store) stopForDamage(cause error) {
 		cause = fmt.Errorf("%s: %w", info.Path, info.Details) // the text of the wrapper has a second line without meaning
 	}
 	if pebble.IsCorruptionError(cause) {
-		cause = fmt.Errorf("%w: %s", ErrCorrupt, cause.Error()) // a logger would print the stack of Pebble's error
+		cause = fmt.Errorf("%w: %s", storetype.ErrCorrupt, cause.Error()) // a logger would print the stack of Pebble's error
 	}
 	if due := s.salvageDue(); due != nil {
 		cause = fmt.Errorf("%w; %w", cause, due)
@@ -242,7 +243,7 @@ func (s *Store) backgroundError(err error) {
 
 // readDamaged reports the damage that a read of the partition has met, if any.
 func (p *Partition) readDamaged(err error) {
-	if !errors.Is(err, ErrCorrupt) {
+	if !errors.Is(err, storetype.ErrCorrupt) {
 		return
 	}
 	p.store.partitionDamaged(p.id, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -96,7 +97,7 @@ func testCorruptionContained(t *testing.T, fs FS, damaged string, want map[base.
 		}
 		require.Equal(t, len(values), int(p.HighWatermark()))
 		for at, v := range values {
-			var f Fetch
+			var f storetype.Fetch
 			if err := p.Read(&f, base.Offset(at), 1); err != nil {
 				bad[id] = err
 			} else {
@@ -111,7 +112,7 @@ func testCorruptionContained(t *testing.T, fs FS, damaged string, want map[base.
 	var ids []base.PartitionID
 	for id, err := range bad {
 		ids = append(ids, id)
-		require.ErrorIs(t, err, ErrCorrupt)
+		require.ErrorIs(t, err, storetype.ErrCorrupt)
 		require.True(t, slices.ContainsFunc(s.Damages(), func(d Damage) bool { return d.Touches(id) }), "%v", s.Damages())
 	}
 	for _, d := range s.Damages() {
@@ -164,8 +165,8 @@ func TestStoppedStoreDoesNotSpinOnDamagedFile(t *testing.T) {
 			time.Sleep(time.Minute)
 			err = s.Close()
 		}
-		require.ErrorIs(t, err, ErrFailed)
-		require.ErrorIs(t, err, ErrCorrupt)
+		require.ErrorIs(t, err, storetype.ErrFailed)
+		require.ErrorIs(t, err, storetype.ErrCorrupt)
 		require.Less(t, tries.Load(), int64(100))
 	})
 }

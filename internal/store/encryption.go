@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/volume"
 )
@@ -32,7 +33,7 @@ func openKeys(fsys FS, dir string, o cryptfs.Options) (FS, error) {
 		case !volume.IsNoSpace(err):
 			return nil, fmt.Errorf("opening %s: %w", dir, err)
 		case !volume.ReleaseReserve(fsys, dir):
-			return nil, fmt.Errorf("opening %s: %w: %w", dir, ErrDiskFull, err)
+			return nil, fmt.Errorf("opening %s: %w: %w", dir, storetype.ErrDiskFull, err)
 		}
 	}
 }

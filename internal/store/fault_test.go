@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/vlog"
@@ -122,7 +123,7 @@ func writeUntilFailure(t testing.TB, s *Store, a *acks) error {
 				v := fmt.Sprint(w, "-", i, pad)
 				ap := sealed(t, -1, -1, -1, 1, v, v)
 				ap.Partition = p
-				if err := s.Append([]*Append{ap}, AppendHooks{}); err != nil {
+				if err := s.Append([]*storetype.Append{ap}, storetype.AppendHooks{}); err != nil {
 					first.CompareAndSwap(nil, &err)
 					return
 				}
@@ -226,21 +227,21 @@ func testDiskFault(t *testing.T, point faultPoint, cause error, once bool) {
 	})
 	err = writeUntilFailure(t, s, &a)
 	require.Error(t, err, "the fault must be met")
-	require.ErrorIs(t, err, ErrFailed)
+	require.ErrorIs(t, err, storetype.ErrFailed)
 	require.ErrorIs(t, err, cause)
 	require.ErrorIs(t, <-failed, cause)
 	require.Empty(t, failed, "OnFail is called once")
 	require.ErrorIs(t, s.Failure(), cause)
 	within(t, "work after the failure", func() {
-		require.ErrorIs(t, s.Flush(), ErrFailed)
-		require.ErrorIs(t, s.Update(func(tx *Tx) error { return tx.Set("a", nil) }), ErrFailed)
-		require.ErrorIs(t, s.Checkpoint("copy"), ErrFailed)
-		require.ErrorIs(t, p.TrimTo(1), ErrFailed)
+		require.ErrorIs(t, s.Flush(), storetype.ErrFailed)
+		require.ErrorIs(t, s.Update(func(tx *Tx) error { return tx.Set("a", nil) }), storetype.ErrFailed)
+		require.ErrorIs(t, s.Checkpoint("copy"), storetype.ErrFailed)
+		require.ErrorIs(t, p.TrimTo(1), storetype.ErrFailed)
 		_, err := p.Compact(t.Context(), CompactOptions{})
-		require.ErrorIs(t, err, ErrFailed)
+		require.ErrorIs(t, err, storetype.ErrFailed)
 		a.require(t, s)
 	})
-	within(t, "Close", func() { require.ErrorIs(t, s.Close(), ErrFailed) })
+	within(t, "Close", func() { require.ErrorIs(t, s.Close(), storetype.ErrFailed) })
 
 	f.hook.Store(nil)
 	for _, percent := range []int{0, 50, 100} {
@@ -282,7 +283,7 @@ func TestHungFsync(t *testing.T) {
 		wg.Go(func() {
 			a := sealed(t, -1, -1, -1, 1, "waits")
 			a.Partition = p
-			if err := s.Append([]*Append{a}, AppendHooks{Applied: func() {
+			if err := s.Append([]*storetype.Append{a}, storetype.AppendHooks{Applied: func() {
 				applied <- struct{}{}
 			}, Published: func() {
 				if p.HighWatermark() <= a.BaseOffset {
@@ -297,8 +298,8 @@ func TestHungFsync(t *testing.T) {
 	<-applied // in the memtable, and visible to Pebble
 	require.Equal(t, base.Offset(1), p.HighWatermark())
 	require.Equal(t, []string{"before"}, values(t, p, 0))
-	var oor *OffsetOutOfRangeError
-	require.ErrorAs(t, p.Read(&Fetch{}, 2, 100), &oor)
+	var oor *storetype.OffsetOutOfRangeError
+	require.ErrorAs(t, p.Read(&storetype.Fetch{}, 2, 100), &oor)
 	_, found, err := p.OffsetForTime(0, 2)
 	require.NoError(t, err)
 	require.False(t, found)
@@ -380,7 +381,7 @@ func TestReplayedLogIsDurable(t *testing.T) {
 	wg.Go(func() {
 		a := sealed(t, -1, -1, -1, 1, "b")
 		a.Partition = p
-		_ = s.Append([]*Append{a}, AppendHooks{Applied: func() { close(applied) }})
+		_ = s.Append([]*storetype.Append{a}, storetype.AppendHooks{Applied: func() { close(applied) }})
 	})
 	<-applied
 	var killed *faultdisk.Mem
@@ -423,14 +424,14 @@ func TestReadFault(t *testing.T) {
 				return nil
 			})
 			defer f.hook.Store(nil)
-			return p.Read(&Fetch{}, 0, 100)
+			return p.Read(&storetype.Fetch{}, 0, 100)
 		}
-		require.NotErrorIs(t, read(math.MaxInt64, syscall.ENOMEM), ErrCorrupt)
+		require.NotErrorIs(t, read(math.MaxInt64, syscall.ENOMEM), storetype.ErrCorrupt)
 		require.Empty(t, s.damages.record.Names())
 
 		err := read(math.MaxInt64, syscall.EIO)
 		require.ErrorIs(t, err, syscall.EIO)
-		require.ErrorIs(t, err, ErrCorrupt)
+		require.ErrorIs(t, err, storetype.ErrCorrupt)
 		require.Len(t, s.damages.record.Names(), 1)
 		require.Len(t, s.Damages(), 1)
 		require.NoError(t, read(1, syscall.EIO))

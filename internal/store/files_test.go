@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
@@ -25,7 +26,7 @@ import (
 func appendSized(t *testing.T, p *Partition, bytes int) error {
 	a := sealed(t, -1, -1, -1, 1, strings.Repeat("v", bytes))
 	a.Partition = p
-	return errors.Join(p.store.Append([]*Append{a}, AppendHooks{}), a.Err)
+	return errors.Join(p.store.Append([]*storetype.Append{a}, storetype.AppendHooks{}), a.Err)
 }
 
 // openOnDisk opens a store that has every kind of file.
@@ -59,7 +60,7 @@ func TestDeletedFilesStopWrites(t *testing.T) {
 					require.NoError(t, appendSized(t, p, 1))
 					time.Sleep(2 * time.Second)
 				}
-				require.ErrorIs(t, appendSized(t, p, 1), ErrFailed)
+				require.ErrorIs(t, appendSized(t, p, 1), storetype.ErrFailed)
 				require.ErrorContains(t, s.Close(), "deleted or moved")
 			})
 		})
@@ -82,7 +83,7 @@ func TestReplacedDirectoryIsNotChanged(t *testing.T) {
 				require.NoError(t, errors.Join(os.Rename(dir, dir+".old"), os.CopyFS(dir, os.DirFS(dir+".old"))))
 				before := readFiles(t, Disk(), dir)
 				err := use(t, p)
-				require.ErrorIs(t, err, ErrFailed)
+				require.ErrorIs(t, err, storetype.ErrFailed)
 				require.ErrorContains(t, err, "was replaced")
 				_ = s.Close() // the same failure
 				require.True(t, maps.EqualFunc(before, readFiles(t, Disk(), dir), bytes.Equal))
@@ -158,7 +159,7 @@ func TestCorruptWALWithoutSyncedFile(t *testing.T) {
 	wal := slices.Max(slices.DeleteFunc(slices.Collect(maps.Keys(killed)), func(name string) bool { return path.Ext(name) != ".log" }))
 	killed[wal] = flipped(killed[wal], 60_000)
 	_, err := Open(Options{Dir: "log", FS: killed.mem(t)})
-	require.ErrorIs(t, err, ErrCorrupt)
+	require.ErrorIs(t, err, storetype.ErrCorrupt)
 	require.ErrorContains(t, err, wal)
 }
 

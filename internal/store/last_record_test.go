@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // Compaction keeps the log's last batch, which need not be its last committed one.
@@ -38,7 +39,7 @@ func TestLastRecordCoversCompactedTombstone(t *testing.T) {
 
 func TestHashCoversTrackedLastRecord(t *testing.T) {
 	sums := make(map[[32]byte]bool)
-	for _, u := range []*UpdateConditions{nil, {Last: &LastRecord{Offset: -1, Newest: 0}}, {Last: &LastRecord{Offset: 0, Newest: 0}}} {
+	for _, u := range []*storetype.UpdateConditions{nil, {Last: &storetype.LastRecord{Offset: -1, Newest: 0}}, {Last: &storetype.LastRecord{Offset: 0, Newest: 0}}} {
 		s := openMem(t, NewMemFS())
 		r := newReplica(t, s, 16)
 		r.create(7)

@@ -4,10 +4,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // kept appends a batch with one large record, backed by m.
-func kept(t *testing.T, p *Partition, m *Memory) {
+func kept(t *testing.T, p *Partition, m *storetype.Memory) {
 	t.Helper()
 	a := sealed(t, -1, -1, -1, 1, string(make([]byte, 600)))
 	a.Memory = m
@@ -30,12 +32,12 @@ func TestMemoryFreedAfterTailEviction(t *testing.T) {
 			p, err := s.Partition(1)
 			require.NoError(t, err)
 			freed := 0
-			m := NewMemory(func() { freed++ })
+			m := storetype.NewMemory(func() { freed++ })
 			kept(t, p, m)
 			require.Zero(t, freed)
 			m.Release()
 			require.Zero(t, freed, "the tail has it")
-			var f Fetch
+			var f storetype.Fetch
 			if tt.read {
 				require.NoError(t, p.Read(&f, 0, 1<<20))
 				require.Len(t, f.Batches, 1)
@@ -62,10 +64,10 @@ func TestMemoryNotHeldForUnstoredBatch(t *testing.T) {
 		freed bool
 	}{{"stored", 0, false}, {"a retry", 0, true}, {"out of order", 7, true}} {
 		freed := false
-		m := NewMemory(func() { freed = true })
+		m := storetype.NewMemory(func() { freed = true })
 		a := sealed(t, 5, 0, tt.seq, 1, "v")
 		a.Partition, a.Memory = p, m
-		require.NoError(t, s.Append([]*Append{a}, AppendHooks{}))
+		require.NoError(t, s.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 		m.Release()
 		require.Equal(t, tt.freed, freed, "%s: %v", tt.what, a.Err)
 	}
@@ -74,7 +76,7 @@ func TestMemoryNotHeldForUnstoredBatch(t *testing.T) {
 // A nil Memory stands for a buffer that is not reused.
 func TestNilMemory(t *testing.T) {
 	t.Parallel()
-	var m *Memory
+	var m *storetype.Memory
 	m.Hold()
 	m.Share()
 	m.Release()

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
@@ -212,7 +213,7 @@ func (x *metamorphic) batch(m *modelPartition) modelAppend {
 	return a
 }
 
-func (x *metamorphic) build(p *Partition, a modelAppend) *Append {
+func (x *metamorphic) build(p *Partition, a modelAppend) *storetype.Append {
 	codec := recordbatch.None
 	if x.r.IntN(4) == 0 {
 		codec = recordbatch.Snappy
@@ -228,7 +229,7 @@ func (x *metamorphic) append() {
 	if x.r.IntN(4) == 0 {
 		n = 1 + x.r.IntN(5)
 	}
-	var appends []*Append
+	var appends []*storetype.Append
 	var models []modelAppend
 	var at []base.Offset
 	var dups []bool
@@ -241,7 +242,7 @@ func (x *metamorphic) append() {
 		appends, models = append(appends, x.build(p, a)), append(models, a)
 		at, dups, errs = append(at, o), append(dups, dup), append(errs, err)
 	}
-	x.ok(x.s.Append(appends, AppendHooks{}))
+	x.ok(x.s.Append(appends, storetype.AppendHooks{}))
 	for i, a := range appends {
 		if !errors.Is(a.Err, errs[i]) || (a.Err == nil && (a.BaseOffset != at[i] || a.Duplicate != dups[i])) {
 			x.ok(fmt.Errorf("append %d of %+v: got %d, duplicate %v, %w; want %d, %v, %w", i, models[i], a.BaseOffset, a.Duplicate, a.Err, at[i], dups[i], errs[i]))
@@ -260,7 +261,7 @@ func (x *metamorphic) trim() {
 	x.say("trim %d to %d", id, to)
 	err := p.TrimTo(to)
 	if to > m.next {
-		require.ErrorAs(x.t, err, new(*OffsetOutOfRangeError))
+		require.ErrorAs(x.t, err, new(*storetype.OffsetOutOfRangeError))
 		return
 	}
 	x.ok(err)
@@ -332,11 +333,11 @@ func (x *metamorphic) drop() {
 	x.say("drop %d", id)
 	x.ok(x.s.Update(func(tx *Tx) error { return tx.DropPartition(p) }))
 	a := x.build(p, modelAppend{records: x.records(), id: -1})
-	x.ok(x.s.Append([]*Append{a}, AppendHooks{}))
-	require.ErrorIs(x.t, a.Err, ErrPartitionDropped)
-	require.ErrorIs(x.t, p.Read(&Fetch{}, 0, 100), ErrPartitionDropped)
+	x.ok(x.s.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
+	require.ErrorIs(x.t, a.Err, storetype.ErrPartitionDropped)
+	require.ErrorIs(x.t, p.Read(&storetype.Fetch{}, 0, 100), storetype.ErrPartitionDropped)
 	_, err := p.Compact(x.t.Context(), CompactOptions{})
-	require.ErrorIs(x.t, err, ErrPartitionDropped)
+	require.ErrorIs(x.t, err, storetype.ErrPartitionDropped)
 	// Reopening the ID shows no old data.
 	p, err = x.s.Partition(id)
 	x.ok(err)
@@ -397,7 +398,7 @@ func (x *metamorphic) crashUnderLoad() {
 	type flight struct {
 		id    base.PartitionID
 		m     modelAppend
-		a     *Append
+		a     *storetype.Append
 		acked atomic.Bool
 	}
 	var flights []*flight
@@ -411,7 +412,7 @@ func (x *metamorphic) crashUnderLoad() {
 	x.say("%d appends in flight", len(flights))
 	for _, f := range flights {
 		wg.Go(func() {
-			if err := x.s.Append([]*Append{f.a}, AppendHooks{}); err != nil || f.a.Err != nil {
+			if err := x.s.Append([]*storetype.Append{f.a}, storetype.AppendHooks{}); err != nil || f.a.Err != nil {
 				x.t.Error(err, f.a.Err)
 			}
 			f.acked.Store(true)

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // The model is a reference implementation of the store, built from slices and maps.
@@ -72,9 +73,9 @@ func (m *modelPartition) append(a modelAppend) (at base.Offset, dup bool, err er
 			}
 			switch {
 			case a.epoch < p.epoch:
-				return 0, false, ErrInvalidProducerEpoch
+				return 0, false, storetype.ErrInvalidProducerEpoch
 			case a.epoch > p.epoch && a.seq != 0, a.epoch == p.epoch && a.seq != next:
-				return 0, false, ErrOutOfOrderSequence
+				return 0, false, storetype.ErrOutOfOrderSequence
 			}
 		}
 		if p == nil || p.epoch != a.epoch {
@@ -233,7 +234,7 @@ func (m *modelPartition) check(p *Partition) error {
 	if m.start == m.next {
 		return nil
 	}
-	var f Fetch
+	var f storetype.Fetch
 	if err := p.Read(&f, m.start, math.MaxInt); err != nil {
 		return err
 	}
@@ -267,10 +268,10 @@ func (m *modelPartition) checkBatches(got [][]byte, want []modelBatch) error {
 func (m *modelPartition) checkRead(r *rand.Rand, p *Partition) error {
 	from := m.start - 2 + base.Offset(r.Int64N(int64(m.next-m.start)+5))
 	maxBytes := []int{0, -1, 1, 500, 5000, 1 << 20, math.MaxInt}[r.IntN(7)]
-	var f Fetch
+	var f storetype.Fetch
 	err := p.Read(&f, from, maxBytes)
 	if from < m.start || from > m.next {
-		var oor *OffsetOutOfRangeError
+		var oor *storetype.OffsetOutOfRangeError
 		if !errors.As(err, &oor) || oor.LogStart != m.start || oor.HighWatermark != m.next {
 			return fmt.Errorf("read at %d: %v", from, err)
 		}

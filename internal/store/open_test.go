@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -141,7 +142,7 @@ func TestNewerFormat(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
 	_, err = Open(Options{Dir: "log", FS: fs})
-	require.ErrorIs(t, err, ErrNewerFormat)
+	require.ErrorIs(t, err, storetype.ErrNewerFormat)
 	require.ErrorContains(t, err, "log")
 }
 
@@ -170,7 +171,7 @@ func TestForeignDirectory(t *testing.T) {
 	require.NoError(t, db.Set([]byte("theirs"), []byte("1"), pebble.Sync))
 	require.NoError(t, db.Close())
 	_, err = Open(Options{Dir: "other", FS: fs})
-	require.ErrorIs(t, err, ErrCorrupt)
+	require.ErrorIs(t, err, storetype.ErrCorrupt)
 	require.ErrorContains(t, err, "format record")
 }
 
@@ -180,19 +181,19 @@ func TestClosedStore(t *testing.T) {
 	require.NoError(t, s.Close())
 	require.NoError(t, s.Close())
 	_, err := s.Partition(1)
-	require.ErrorIs(t, err, ErrClosed)
+	require.ErrorIs(t, err, storetype.ErrClosed)
 	_, _, err = s.Get("a")
-	require.ErrorIs(t, err, ErrClosed)
-	require.ErrorIs(t, s.Scan("", nil), ErrClosed)
-	require.ErrorIs(t, s.Update(nil), ErrClosed)
-	require.ErrorIs(t, s.Flush(), ErrClosed)
-	require.ErrorIs(t, s.Checkpoint("copy"), ErrClosed)
-	require.ErrorIs(t, p.TrimTo(1), ErrClosed)
-	require.ErrorIs(t, p.TrimTo(0), ErrClosed)
+	require.ErrorIs(t, err, storetype.ErrClosed)
+	require.ErrorIs(t, s.Scan("", nil), storetype.ErrClosed)
+	require.ErrorIs(t, s.Update(nil), storetype.ErrClosed)
+	require.ErrorIs(t, s.Flush(), storetype.ErrClosed)
+	require.ErrorIs(t, s.Checkpoint("copy"), storetype.ErrClosed)
+	require.ErrorIs(t, p.TrimTo(1), storetype.ErrClosed)
+	require.ErrorIs(t, p.TrimTo(0), storetype.ErrClosed)
 	_, _, err = p.OffsetForTime(0, 1)
-	require.ErrorIs(t, err, ErrClosed)
+	require.ErrorIs(t, err, storetype.ErrClosed)
 	_, err = p.Cleanable(CompactOptions{})
-	require.ErrorIs(t, err, ErrClosed)
+	require.ErrorIs(t, err, storetype.ErrClosed)
 	require.Equal(t, base.Offset(1), p.HighWatermark())
 	_ = s.Metrics()
 }

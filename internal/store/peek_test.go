@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
@@ -72,7 +73,7 @@ func TestPeekExcludesUnsyncedData(t *testing.T) {
 	a := sealed(t, -1, -1, -1, 5, "x")
 	a.Partition = p
 	looked := false
-	require.NoError(t, s.Append([]*Append{a}, AppendHooks{Applied: func() {
+	require.NoError(t, s.Append([]*storetype.Append{a}, storetype.AppendHooks{Applied: func() {
 		looked = true
 		_ = s.Peek([]base.PartitionID{1}, func(_ int, k Peek, err error) {
 			require.NoError(t, err)
@@ -95,7 +96,7 @@ func TestPeekReportsCorruptPartition(t *testing.T) {
 	var bad []int
 	require.NoError(t, s.Peek([]base.PartitionID{1, 2, 3}, func(i int, k Peek, err error) {
 		if err != nil {
-			require.ErrorIs(t, err, ErrCorrupt)
+			require.ErrorIs(t, err, storetype.ErrCorrupt)
 			bad = append(bad, i)
 			return
 		}
@@ -114,7 +115,7 @@ func BenchmarkPeek(b *testing.B) {
 		ids[i] = base.PartitionID(i + 1)
 	}
 	for c := 0; c < n; c += 500 {
-		var as []*Append
+		var as []*storetype.Append
 		for _, id := range ids[c : c+500] {
 			p, err := s.Partition(id)
 			require.NoError(b, err)
@@ -124,7 +125,7 @@ func BenchmarkPeek(b *testing.B) {
 				as = append(as, a)
 			}
 		}
-		require.NoError(b, s.Append(as, AppendHooks{}))
+		require.NoError(b, s.Append(as, storetype.AppendHooks{}))
 	}
 	require.NoError(b, s.Flush())
 	b.ResetTimer()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -64,7 +65,7 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		}
 		unused := p.app.Next == 0 && p.rows.Load() == nil // a table's partition gets its rows when it is first opened
 		if x.Table && !unused && !p.rowsAre(true) {
-			return &AdoptError{id, fmt.Errorf("%w, or they are incomplete: open the log standalone once more", ErrNoRows)}
+			return &AdoptError{id, fmt.Errorf("%w, or they are incomplete: open the log standalone once more", storetype.ErrNoRows)}
 		}
 		index = max(index, base.RaftIndex(p.app.Next))
 		epoch = max(epoch, p.app.Epoch, x.Epoch)

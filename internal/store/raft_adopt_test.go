@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -118,7 +119,7 @@ func TestAdoptShard(t *testing.T) {
 	var refused *AdoptError
 	require.ErrorAs(t, err, &refused)
 	require.Equal(t, adoptedPlain, refused.Partition)
-	require.ErrorIs(t, err, ErrNoRows)
+	require.ErrorIs(t, err, storetype.ErrNoRows)
 	require.NoError(t, s.Update(adopt))
 	require.NoError(t, s.Close())
 
@@ -139,7 +140,7 @@ func TestAdoptShard(t *testing.T) {
 	require.True(t, duplicate)
 	require.Equal(t, base.Offset(14), at)
 	_, _, err = r.append(adoptedPlain, sealed(t, 5, 0, 20, 10, "a gap"))
-	require.ErrorIs(t, err, ErrOutOfOrderSequence)
+	require.ErrorIs(t, err, storetype.ErrOutOfOrderSequence)
 
 	// Open transactions end normally.
 	x := r.partition(adoptedTransacts)
@@ -154,7 +155,7 @@ func TestAdoptShard(t *testing.T) {
 
 	// A table keeps maintaining its rows, and a former table has none.
 	_, _, err = r.partition(adoptedRows).Row([]byte("k"))
-	require.ErrorIs(t, err, ErrNoRows)
+	require.ErrorIs(t, err, storetype.ErrNoRows)
 	_, _, err = r.append(adoptedTable, keyed(t, nobody, 10, keyValue{"k", "newer", 0}))
 	require.NoError(t, err)
 	for key, want := range map[string]string{"k": "newer", "l": "row"} {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
@@ -59,7 +60,7 @@ func TestApplyCrash(t *testing.T) {
 			r.create(7)
 			rnd := rand.New(rand.NewPCG(seed, uint64(percent)))
 			offsets := map[base.RaftIndex]base.Offset{}
-			batches := map[base.RaftIndex]*Append{}
+			batches := map[base.RaftIndex]*storetype.Append{}
 			for range 5 + rnd.IntN(20) {
 				x := sealed(t, -1, -1, -1, r.now, strings.Repeat("v", rnd.IntN(30_000)))
 				i := r.save(7, x)
@@ -133,13 +134,13 @@ func TestApplyAfterDiskFailure(t *testing.T) {
 			}
 		}
 	})
-	require.ErrorIs(t, err, ErrFailed)
+	require.ErrorIs(t, err, storetype.ErrFailed)
 	require.ErrorIs(t, err, syscall.EIO)
 	_, err = s.BeginApply(16)
-	require.ErrorIs(t, err, ErrFailed)
-	require.ErrorIs(t, s.SyncApplied(), ErrFailed)
+	require.ErrorIs(t, err, storetype.ErrFailed)
+	require.ErrorIs(t, s.SyncApplied(), storetype.ErrFailed)
 	require.Equal(t, "a", values(t, r.partition(7), 0)[0])
-	within(t, "closing", func() { require.ErrorIs(t, s.Close(), ErrFailed) })
+	within(t, "closing", func() { require.ErrorIs(t, s.Close(), storetype.ErrFailed) })
 }
 
 // TestReadsConcurrentWithApply reads, inspects and compacts while several shards apply entries.
@@ -165,12 +166,12 @@ func TestReadsConcurrentWithApply(t *testing.T) {
 			}
 		})
 		readers.Go(func() {
-			var f Fetch
+			var f storetype.Fetch
 			from := base.Offset(0)
 			for {
 				err := p.Read(&f, from, 4<<10)
 				if from = max(from, p.LogStart()); err != nil {
-					require.ErrorAs(t, err, new(*OffsetOutOfRangeError))
+					require.ErrorAs(t, err, new(*storetype.OffsetOutOfRangeError))
 					continue
 				}
 				for _, b := range f.Batches {

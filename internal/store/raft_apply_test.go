@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/producers"
@@ -37,7 +38,7 @@ func newReplica(t testing.TB, s *Store, id base.ShardID) *replica {
 }
 
 // save appends an entry with a batch to the log and returns its index.
-func (r *replica) save(p base.PartitionID, a *Append) base.RaftIndex {
+func (r *replica) save(p base.PartitionID, a *storetype.Append) base.RaftIndex {
 	r.t.Helper()
 	r.last++
 	e := LogEntry{Index: r.last, Head: []byte("h")}
@@ -68,12 +69,12 @@ func (r *replica) create(ids ...base.PartitionID) {
 	})
 }
 
-func (r *replica) command(p base.PartitionID, at base.RaftIndex, a *Append) AppendCommand {
+func (r *replica) command(p base.PartitionID, at base.RaftIndex, a *storetype.Append) AppendCommand {
 	return AppendCommand{Partition: p, Position: at, Batch: a.Batch, Header: a.Header, Epoch: 1, NowMillis: r.now}
 }
 
 // append saves and applies a batch.
-func (r *replica) append(p base.PartitionID, x *Append) (at base.Offset, duplicate bool, err error) {
+func (r *replica) append(p base.PartitionID, x *storetype.Append) (at base.Offset, duplicate bool, err error) {
 	r.t.Helper()
 	i := r.save(p, x)
 	r.apply(func(a *Apply) { at, duplicate, err = a.Append(r.command(p, i, x)) })
@@ -136,7 +137,7 @@ func TestApplyMakesBatchesReadable(t *testing.T) {
 			require.NoError(t, p.valid())
 			require.Equal(t, base.Offset(4), p.HighWatermark())
 			require.Equal(t, []string{"b", "c", strings.Repeat("d", 20_000)}, values(t, p, 1))
-			var f Fetch
+			var f storetype.Fetch
 			require.NoError(t, p.Read(&f, 2, 1))
 			require.Len(t, f.Batches, 1)
 			h, _, err := decodeBatch(f.Batches[0])
@@ -176,7 +177,7 @@ func TestApplyRejectsDuplicatesAndSkipsTheirData(t *testing.T) {
 	s := openMem(t, fs)
 	r := newReplica(t, s, 16)
 	r.create(7)
-	batch := func(seq int32, v string) *Append { return sealed(t, 5, 0, seq, r.now, v) }
+	batch := func(seq int32, v string) *storetype.Append { return sealed(t, 5, 0, seq, r.now, v) }
 	at, _, err := r.append(7, batch(0, "a"))
 	require.NoError(t, err)
 	require.Equal(t, base.Offset(0), at)
@@ -186,7 +187,7 @@ func TestApplyRejectsDuplicatesAndSkipsTheirData(t *testing.T) {
 	require.Equal(t, base.Offset(0), at)
 	duplicate := r.last
 	_, _, err = r.append(7, batch(5, "gap"))
-	require.ErrorIs(t, err, ErrOutOfOrderSequence)
+	require.ErrorIs(t, err, storetype.ErrOutOfOrderSequence)
 	_, _, err = r.append(99, batch(0, "nowhere"))
 	require.ErrorIs(t, err, ErrUnknownPartition)
 	at, _, err = r.append(7, batch(1, "b"))
@@ -263,8 +264,8 @@ func TestReplicatedTrimKeepsWhatTheRaftLogNeeds(t *testing.T) {
 		require.Len(t, readLog(t, s, 16, 1, first, last+1), int(last-first+1))
 	}
 	check(4)
-	err := p.Read(&Fetch{}, 10, 1)
-	require.ErrorAs(t, err, new(*OffsetOutOfRangeError))
+	err := p.Read(&storetype.Fetch{}, 10, 1)
+	require.ErrorAs(t, err, new(*storetype.OffsetOutOfRangeError))
 	require.NoError(t, s.Close())
 	s = openMem(t, fs)
 	r = newReplica(t, s, 16)
@@ -281,7 +282,7 @@ func TestReplicatedTrimKeepsWhatTheRaftLogNeeds(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, base.Offset(20), at)
 		_, err = a.Trim(7, 22)
-		require.ErrorAs(t, err, new(*OffsetOutOfRangeError))
+		require.ErrorAs(t, err, new(*storetype.OffsetOutOfRangeError))
 		start, err := a.Trim(7, 21)
 		require.NoError(t, err)
 		require.Equal(t, base.Offset(21), start)
@@ -328,7 +329,7 @@ func TestReplicatedDrop(t *testing.T) {
 		require.NoError(t, a.CreatePartition(9))
 	})
 	<-woken
-	require.ErrorIs(t, p.Read(&Fetch{}, 0, 1), ErrPartitionDropped)
+	require.ErrorIs(t, p.Read(&storetype.Fetch{}, 0, 1), storetype.ErrPartitionDropped)
 	_, err := s.Replicated(7)
 	require.ErrorIs(t, err, ErrUnknownPartition)
 	require.True(t, hasPosition(t, s, 7, 4))
@@ -349,7 +350,7 @@ func TestReplicatedDrop(t *testing.T) {
 	require.NoError(t, s.RemoveReplica(16, 1))
 	require.NoError(t, s.RemoveShard(16))
 	require.NoError(t, s.RemoveShard(16))
-	require.ErrorIs(t, p.Read(&Fetch{}, 0, 1), ErrPartitionDropped)
+	require.ErrorIs(t, p.Read(&storetype.Fetch{}, 0, 1), storetype.ErrPartitionDropped)
 	for _, kind := range []byte{keys.KindState, keys.KindProducers, keys.KindRaftMeta, keys.KindRaftEntry, keys.KindShard, keys.KindData, keys.KindMember, keys.KindIndex, keys.KindShardSetting, keys.KindDeferred} {
 		require.Zero(t, countKeys(t, s, kind), "kind %x", kind)
 	}
@@ -471,7 +472,7 @@ func TestApplyCommitAndDiscard(t *testing.T) {
 	// Standalone operations do not affect replicated partitions.
 	y := sealed(t, -1, -1, -1, 1, "y")
 	y.Partition = p
-	require.NoError(t, s.Append([]*Append{y}, AppendHooks{}))
+	require.NoError(t, s.Append([]*storetype.Append{y}, storetype.AppendHooks{}))
 	require.ErrorIs(t, y.Err, ErrReplicated)
 	require.ErrorIs(t, s.Update(func(tx *Tx) error { return tx.DropPartition(p) }), ErrReplicated)
 	// Nor do commands affect standalone partitions.
@@ -490,8 +491,8 @@ func TestApplyCommitAndDiscard(t *testing.T) {
 	})
 	z := sealed(t, -1, -1, -1, 1, "z")
 	z.Partition = early
-	require.NoError(t, s.Append([]*Append{z}, AppendHooks{}))
-	require.ErrorIs(t, z.Err, ErrPartitionDropped)
+	require.NoError(t, s.Append([]*storetype.Append{z}, storetype.AppendHooks{}))
+	require.ErrorIs(t, z.Err, storetype.ErrPartitionDropped)
 	r.mustAppend(51, "q")
 	require.Equal(t, []string{"alone"}, values(t, alone, 0))
 	other := newReplica(t, s, 17)
@@ -524,7 +525,7 @@ func TestReplicatedEpochNeverDecreases(t *testing.T) {
 	s = openMem(t, fs)
 	r = newReplica(t, s, 16)
 	add(3)
-	var f Fetch
+	var f storetype.Fetch
 	require.NoError(t, r.partition(7).Read(&f, 2, 1))
 	h, _, err := decodeBatch(f.Batches[0])
 	require.NoError(t, err)
@@ -559,12 +560,12 @@ func TestReplicatedProducersExpireByCommandTime(t *testing.T) {
 		}
 		require.NoError(t, step(0, 0))
 		require.NoError(t, step(1, 23*time.Hour))
-		require.ErrorIs(t, step(7, time.Hour), ErrOutOfOrderSequence)
+		require.ErrorIs(t, step(7, time.Hour), storetype.ErrOutOfOrderSequence)
 		require.NoError(t, step(2, time.Hour))
-		require.ErrorIs(t, step(7, -30*time.Hour), ErrOutOfOrderSequence)
-		require.ErrorIs(t, step(7, 54*time.Hour), ErrOutOfOrderSequence)
+		require.ErrorIs(t, step(7, -30*time.Hour), storetype.ErrOutOfOrderSequence)
+		require.ErrorIs(t, step(7, 54*time.Hour), storetype.ErrOutOfOrderSequence)
 		require.NoError(t, step(7, time.Millisecond), "forgotten, it may begin anywhere")
-		require.ErrorIs(t, step(7+2, 0), ErrOutOfOrderSequence)
+		require.ErrorIs(t, step(7+2, 0), storetype.ErrOutOfOrderSequence)
 		require.NoError(t, r.partition(7).valid())
 		require.NoError(t, s.Close())
 	}

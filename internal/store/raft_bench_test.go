@@ -13,11 +13,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
 // benchBatch returns a sealed batch with one record of random bytes.
-func benchBatch(b *testing.B, size int) *Append {
+func benchBatch(b *testing.B, size int) *storetype.Append {
 	value := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
 	return toAppend(b, batchtest.OfValues(b, nobody, 1, string(value)))
@@ -109,13 +110,13 @@ func BenchmarkReplicatedRead(b *testing.B) {
 					p, err = s.Partition(1)
 					require.NoError(b, err)
 					for range batches {
-						appendTo(b, p, &Append{Batch: bytes.Clone(x.Batch), Header: x.Header})
+						appendTo(b, p, &storetype.Append{Batch: bytes.Clone(x.Batch), Header: x.Header})
 					}
 				}
 				require.NoError(b, s.Flush())
 				b.SetBytes(int64(size))
 				b.ReportAllocs()
-				var f Fetch
+				var f storetype.Fetch
 				n := 0
 				for from := base.Offset(0); b.Loop(); {
 					if n == 0 {

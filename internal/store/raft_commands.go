@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -34,7 +35,7 @@ type AppendCommand struct {
 	NewEpoch      bool
 	// Update holds the read conditions of a transaction that read rows. If Batch is empty, Position
 	// is still the entry's index, and Producer and ProducerEpoch identify the transaction.
-	Update        *UpdateConditions
+	Update        *storetype.UpdateConditions
 	Producer      int64
 	ProducerEpoch int16
 	// Refuse, if not nil, rejects the batch unconditionally. Append returns it.
@@ -216,7 +217,7 @@ func (c *AppendCommand) inspect() (is batchKind, err error) {
 		return is, fmt.Errorf("%w: batch has %d bytes, but its header says %d", recordbatch.ErrInvalidRecord, len(c.Batch), c.Header.Size())
 	}
 	if c.Transactional {
-		x := Append{Batch: c.Batch, Header: c.Header}
+		x := storetype.Append{Batch: c.Batch, Header: c.Header}
 		is.kind, is.marker, err = transactionOf(&x)
 		if err != nil { // always the batch's fault, never a store failure
 			return is, fmt.Errorf("%w: %w", recordbatch.ErrInvalidRecord, err)
@@ -278,7 +279,7 @@ func (a *Apply) Trim(id base.PartitionID, to base.Offset) (logStart base.Offset,
 		return app.LogStart, nil
 	}
 	if to > app.Next {
-		return 0, &OffsetOutOfRangeError{Partition: id, Offset: to, LogStart: app.LogStart, HighWatermark: app.Next}
+		return 0, &storetype.OffsetOutOfRangeError{Partition: id, Offset: to, LogStart: app.LogStart, HighWatermark: app.Next}
 	}
 	if err := a.trim(t, to); err != nil {
 		return 0, a.broken(err)

@@ -6,13 +6,14 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // commitCommand is a copy of a one-phase commit in the log of a raftTxnRun.
 type commitCommand struct {
-	commit  *ShardCommit
+	commit  *storetype.ShardCommit
 	parts   map[base.PartitionID]txnRequest
 	fenced  bool
 	encoded []byte
@@ -35,7 +36,7 @@ func (x *raftTxnRun) proposeCommit() {
 	if len(earlier) > 0 && x.r.IntN(3) == 0 {
 		was := earlier[x.r.IntN(len(earlier))]
 		if c.commit, c.parts = was.commit, was.parts; x.r.IntN(4) == 0 {
-			c.commit, c.parts = &ShardCommit{Slot: was.commit.Slot, Sequence: was.commit.Sequence, Abort: true}, nil
+			c.commit, c.parts = &storetype.ShardCommit{Slot: was.commit.Slot, Sequence: was.commit.Sequence, Abort: true}, nil
 		}
 	}
 	c.encoded, c.fenced = c.commit.AppendTo(nil), x.r.IntN(6) == 0
@@ -53,7 +54,7 @@ func (x *raftTxnRun) proposeCommit() {
 
 // newCommit returns a commit that writes and reads one or both partitions, usually with valid conditions.
 func (x *raftTxnRun) newCommit() *commitCommand {
-	c := &commitCommand{commit: &ShardCommit{Slot: Slot{1, x.r.Uint64N(3)}, Sequence: Sequence{0, 1, uint64(len(x.log) + 1)}},
+	c := &commitCommand{commit: &storetype.ShardCommit{Slot: storetype.Slot{Node: 1, Number: x.r.Uint64N(3)}, Sequence: storetype.Sequence{0, 1, uint64(len(x.log) + 1)}},
 		parts: make(map[base.PartitionID]txnRequest)}
 	for _, n := range x.r.Perm(2)[:1+x.r.IntN(2)] {
 		id := txnPlainPartition + base.PartitionID(n)
@@ -67,7 +68,7 @@ func (x *raftTxnRun) newCommit() *commitCommand {
 		if x.tables {
 			x.decide(m, &q)
 		}
-		part := CommitPart{Partition: id, Conditions: q.update}
+		part := storetype.CommitPart{Partition: id, Conditions: q.update}
 		if q.kind = layout.TxnNone; !q.holds {
 			part.Batch = q.build(x.t).Batch
 		}

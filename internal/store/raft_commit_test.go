@@ -11,27 +11,28 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
 
 // newCommit returns a commit with a batch of one value for each partition.
-func (r *replica) newCommit(value string, to ...base.PartitionID) *ShardCommit {
-	c := &ShardCommit{Slot: Slot{1, 0}, Sequence: Sequence{0, 1, uint64(r.last + 1)}}
+func (r *replica) newCommit(value string, to ...base.PartitionID) *storetype.ShardCommit {
+	c := &storetype.ShardCommit{Slot: storetype.Slot{Node: 1, Number: 0}, Sequence: storetype.Sequence{0, 1, uint64(r.last + 1)}}
 	for _, id := range to {
-		c.Parts = append(c.Parts, CommitPart{Partition: id, Batch: sealed(r.t, -1, -1, -1, r.now, value).Batch})
+		c.Parts = append(c.Parts, storetype.CommitPart{Partition: id, Batch: sealed(r.t, -1, -1, -1, r.now, value).Batch})
 	}
 	return c
 }
 
-func (r *replica) saveCommit(c *ShardCommit) {
+func (r *replica) saveCommit(c *storetype.ShardCommit) {
 	r.last++
 	saveLog(r.t, r.s, LogUpdate{Shard: r.id, Replica: 1, Entries: []LogEntry{commitEntry(r.last, c.AppendTo(nil))}})
 }
 
 // commit saves and applies a commit, and returns its outcome.
-func (r *replica) commit(c *ShardCommit) Outcome {
+func (r *replica) commit(c *storetype.ShardCommit) Outcome {
 	r.t.Helper()
 	r.saveCommit(c)
 	r.apply(func(a *Apply) {
@@ -106,7 +107,7 @@ func TestCorruptBatchOfACommitNamesItsPartition(t *testing.T) {
 	flipped[len(flipped)-2] ^= 1
 	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Position(8, r.last), flipped, pebble.Sync))
 	err := s.LogEntries(16, 1, r.last, r.last+1, math.MaxUint64, func(LogEntry) (bool, error) { return true, nil })
-	require.ErrorIs(t, err, ErrCorrupt)
+	require.ErrorIs(t, err, storetype.ErrCorrupt)
 	require.ErrorContains(t, err, "partition 8")
 }
 
@@ -116,10 +117,10 @@ func TestCommitEndsItsHolds(t *testing.T) {
 	defer s.Close()
 	r := newReplica(t, s, 16)
 	r.create(7, 8)
-	holding := func(c *ShardCommit, id int64) *ShardCommit {
+	holding := func(c *storetype.ShardCommit, id int64) *storetype.ShardCommit {
 		r.step(7, queue.Op{Key: queue.HoldKey(id), Value: []byte("held")})
 		with := *c
-		with.Holds = []CommitHold{{7, "g", id}}
+		with.Holds = []storetype.CommitHold{{Partition: 7, Group: "g", ID: id}}
 		return &with
 	}
 	state := func(id int64) [2]string {
@@ -141,7 +142,7 @@ func TestCommitEndsItsHolds(t *testing.T) {
 	require.Equal(t, [2]string{}, state(3))
 
 	late := r.newCommit("c", 8)
-	late.Holds = []CommitHold{{7, "g", 3}}
+	late.Holds = []storetype.CommitHold{{Partition: 7, Group: "g", ID: 3}}
 	require.Equal(t, HoldEnded, r.commit(late))
 	require.EqualValues(t, 1, r.partition(8).HighWatermark())
 }
@@ -160,15 +161,15 @@ func TestCommitRejectsBatchOfAProducer(t *testing.T) {
 
 func TestReceiptEncodingDoesNotChange(t *testing.T) {
 	t.Parallel()
-	r := Receipt{Sequence{1, 2, 300}, Committed, []StoredBatch{{7, -1}}}
+	r := Receipt{storetype.Sequence{1, 2, 300}, Committed, []StoredBatch{{7, -1}}}
 	require.Equal(t, "0101"+"0102ac02"+"0701", hex.EncodeToString(r.AppendTo(nil)))
-	require.Equal(t, keys.ShardSetting(16, "commit-3-63"), receiptKey(16, Slot{3, 63}))
+	require.Equal(t, keys.ShardSetting(16, "commit-3-63"), receiptKey(16, storetype.Slot{Node: 3, Number: 63}))
 }
 
 func FuzzShardCommit(f *testing.F) {
-	f.Add((&ShardCommit{Slot: Slot{1, 2}, Sequence: Sequence{3, 4, 5}, Holds: []CommitHold{{6, "g", 7}},
-		Parts: []CommitPart{{8, []byte("batch"), nil}, {9, nil, &UpdateConditions{Rows: []RowCondition{{[]byte("k"), 1}}}}}}).AppendTo(nil))
-	f.Add((&Receipt{Sequence{1, 2, 3}, Committed, []StoredBatch{{7, 8}}}).AppendTo(nil))
+	f.Add((&storetype.ShardCommit{Slot: storetype.Slot{Node: 1, Number: 2}, Sequence: storetype.Sequence{3, 4, 5}, Holds: []storetype.CommitHold{{Partition: 6, Group: "g", ID: 7}},
+		Parts: []storetype.CommitPart{{Partition: 8, Batch: []byte("batch"), Conditions: nil}, {Partition: 9, Batch: nil, Conditions: &storetype.UpdateConditions{Rows: []storetype.RowCondition{{Key: []byte("k"), Offset: 1}}}}}}).AppendTo(nil))
+	f.Add((&Receipt{storetype.Sequence{1, 2, 3}, Committed, []StoredBatch{{7, 8}}}).AppendTo(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if r, err := DecodeReceipt(b); err == nil {
 			again, err := DecodeReceipt(r.AppendTo(nil))

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -30,7 +31,7 @@ type shardUnderLoad struct {
 }
 
 // batch returns the deterministic batch of entry i.
-func (x *shardUnderLoad) batch(t testing.TB, i base.RaftIndex) *Append {
+func (x *shardUnderLoad) batch(t testing.TB, i base.RaftIndex) *storetype.Append {
 	return sealed(t, -1, -1, -1, 1, fmt.Sprint(x.id, "-", i), strings.Repeat("x", 2000))
 }
 
@@ -184,31 +185,31 @@ func testRaftDiskFault(t *testing.T, point faultPoint, cause error, once bool) {
 	}
 	within(t, "the load", wg.Wait)
 	for _, err := range errs {
-		require.ErrorIs(t, err, ErrFailed)
+		require.ErrorIs(t, err, storetype.ErrFailed)
 		require.ErrorIs(t, err, cause)
 	}
 	within(t, "work after the failure", func() {
-		require.ErrorIs(t, s.SaveLog([]LogUpdate{{Shard: 16, Replica: 1, State: []byte("s")}}), ErrFailed)
+		require.ErrorIs(t, s.SaveLog([]LogUpdate{{Shard: 16, Replica: 1, State: []byte("s")}}), storetype.ErrFailed)
 		_, err := s.BeginApply(16)
-		require.ErrorIs(t, err, ErrFailed)
+		require.ErrorIs(t, err, storetype.ErrFailed)
 		_, err = importShard(s, 16, bytes.NewReader(stream), nil, nil)
-		require.ErrorIs(t, err, ErrFailed)
+		require.ErrorIs(t, err, storetype.ErrFailed)
 		_, err = s.View(16)
-		require.ErrorIs(t, err, ErrFailed)
-		require.ErrorIs(t, s.RemoveLogTo(16, 1, 5), ErrFailed)
-		require.ErrorIs(t, s.RemoveReplica(16, 1), ErrFailed)
+		require.ErrorIs(t, err, storetype.ErrFailed)
+		require.ErrorIs(t, s.RemoveLogTo(16, 1, 5), storetype.ErrFailed)
+		require.ErrorIs(t, s.RemoveReplica(16, 1), storetype.ErrFailed)
 		require.ErrorIs(t, s.RemoveShard(17), ErrReplicaExists)
-		require.ErrorIs(t, s.SyncApplied(), ErrFailed)
+		require.ErrorIs(t, s.SyncApplied(), storetype.ErrFailed)
 		for _, x := range shards {
 			p, err := s.Replicated(x.p)
 			require.NoError(t, err)
 			require.NotEmpty(t, values(t, p, p.LogStart()), "what was readable stays so")
 			_, err = p.Compact(t.Context(), CompactOptions{})
-			require.ErrorIs(t, err, ErrFailed)
+			require.ErrorIs(t, err, storetype.ErrFailed)
 		}
 		require.NoError(t, v.Close())
 	})
-	within(t, "Close", func() { require.ErrorIs(t, s.Close(), ErrFailed) })
+	within(t, "Close", func() { require.ErrorIs(t, s.Close(), storetype.ErrFailed) })
 
 	f.hook.Store(nil)
 	for _, percent := range []int{0, 50, 100} {
@@ -318,7 +319,7 @@ func TestImportOnAFailingDisk(t *testing.T) {
 		})
 		switch {
 		case s.Failure() != nil:
-			require.ErrorIs(t, err, ErrFailed, "after %d writes", n*n)
+			require.ErrorIs(t, err, storetype.ErrFailed, "after %d writes", n*n)
 		case err != nil: // staging already failed
 			require.ErrorIs(t, err, syscall.EIO, "after %d writes", n*n)
 			require.Equal(t, []string{"old"}, values(t, old.partition(7), 0))
@@ -354,7 +355,7 @@ func TestReadWhileAShardIsRemoved(t *testing.T) {
 	p, err := s.Replicated(7)
 	require.NoError(t, err)
 	require.NoError(t, s.RemoveReplica(16, 1))
-	var read Fetch
+	var read storetype.Fetch
 	require.NoError(t, p.Read(&read, 0, 1000))
 	require.Len(t, read.Batches, 2)
 

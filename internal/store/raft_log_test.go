@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
@@ -125,8 +126,8 @@ func TestSaveLogRoundTrip(t *testing.T) {
 	stop := errors.New("stop")
 	require.ErrorIs(t, s.LogEntries(16, 1, 1, 6, 99, func(LogEntry) (bool, error) { return false, stop }), stop)
 	require.NoError(t, s.Close())
-	require.ErrorIs(t, s.SaveLog(nil), ErrClosed)
-	require.ErrorIs(t, s.LogEntries(16, 1, 1, 6, 99, nil), ErrClosed)
+	require.ErrorIs(t, s.SaveLog(nil), storetype.ErrClosed)
+	require.ErrorIs(t, s.LogEntries(16, 1, 1, 6, 99, nil), storetype.ErrClosed)
 	s = openMem(t, fs)
 	check()
 }
@@ -347,14 +348,14 @@ func TestSaveLogAfterDiskFailure(t *testing.T) {
 					next++
 				}
 			})
-			require.ErrorIs(t, err, ErrFailed)
+			require.ErrorIs(t, err, storetype.ErrFailed)
 			require.ErrorIs(t, err, syscall.ENOSPC)
-			require.ErrorIs(t, s.SaveLog([]LogUpdate{{Shard: 16, Replica: 1, State: []byte("x")}}), ErrFailed)
-			require.ErrorIs(t, s.RemoveLogTo(16, 1, 0), ErrFailed)
-			require.ErrorIs(t, s.RemoveReplica(16, 1), ErrFailed)
-			require.ErrorIs(t, s.SetBootstrap(16, 1, nil), ErrFailed)
+			require.ErrorIs(t, s.SaveLog([]LogUpdate{{Shard: 16, Replica: 1, State: []byte("x")}}), storetype.ErrFailed)
+			require.ErrorIs(t, s.RemoveLogTo(16, 1, 0), storetype.ErrFailed)
+			require.ErrorIs(t, s.RemoveReplica(16, 1), storetype.ErrFailed)
+			require.ErrorIs(t, s.SetBootstrap(16, 1, nil), storetype.ErrFailed)
 			require.Len(t, readLog(t, s, 16, 1, 1, 4), 3, "what is durable can be read")
-			within(t, "closing", func() { require.ErrorIs(t, s.Close(), ErrFailed) })
+			within(t, "closing", func() { require.ErrorIs(t, s.Close(), storetype.ErrFailed) })
 			s = openMem(t, disk.CrashClone(vfs.CrashCloneCfg{}))
 			require.Equal(t, logEntries(1, 3, 7, "a"), readLog(t, s, 16, 1, 1, 4))
 		})
@@ -376,16 +377,16 @@ func TestLogEntriesDetectsCorruptPayload(t *testing.T) {
 		var out *CorruptLogError
 		require.ErrorAs(t, read(), &out)
 		require.Equal(t, base.RaftIndex(2), out.Index)
-		require.ErrorIs(t, out, ErrCorrupt)
+		require.ErrorIs(t, out, storetype.ErrCorrupt)
 	}
 	require.NoError(t, kv.PebbleDB(s.db).Delete(keys.Position(7, 2), nil))
-	require.ErrorIs(t, read(), ErrCorrupt)
+	require.ErrorIs(t, read(), storetype.ErrCorrupt)
 	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Position(7, 2), good, nil))
 	require.NoError(t, read())
 	require.NoError(t, kv.PebbleDB(s.db).Delete(keys.RaftEntry(16, 1, 2), nil))
-	require.ErrorIs(t, read(), ErrCorrupt)
+	require.ErrorIs(t, read(), storetype.ErrCorrupt)
 	require.NoError(t, kv.PebbleDB(s.db).Set(keys.RaftEntry(16, 1, 2), []byte{9}, nil))
-	require.ErrorIs(t, read(), ErrCorrupt)
+	require.ErrorIs(t, read(), storetype.ErrCorrupt)
 }
 
 // The store does not know the applied index of a shard without partitions. A payload that an

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -88,7 +89,7 @@ func testRaftConcurrentOperations(t *testing.T, apart int) {
 	repeat := func(fn func() error) { others.Go(func() { repeatUntil(t, stop, fn) }) }
 	// expected filters out the errors that callers tolerate.
 	expected := func(err error) error {
-		if errors.Is(err, ErrShardImporting) || errors.As(err, new(*OffsetOutOfRangeError)) || errors.Is(err, ErrLogRange) {
+		if errors.Is(err, storetype.ErrShardImporting) || errors.As(err, new(*storetype.OffsetOutOfRangeError)) || errors.Is(err, ErrLogRange) {
 			return nil
 		}
 		return err
@@ -170,7 +171,7 @@ func testRaftConcurrentOperations(t *testing.T, apart int) {
 			return errors.Join(err, v.Close())
 		})
 		repeat(func() error {
-			var f Fetch
+			var f storetype.Fetch
 			if err := expected(part.Read(&f, part.LogStart(), 1<<20)); err != nil {
 				return err
 			}
@@ -298,9 +299,9 @@ func TestReadOfCorruptReplicatedBatch(t *testing.T) {
 		},
 	} {
 		require.NoError(t, damage(), name)
-		var f Fetch
+		var f storetype.Fetch
 		err := p.Read(&f, 0, 1<<20)
-		var bad *CorruptBatchError
+		var bad *storetype.CorruptBatchError
 		require.ErrorAs(t, err, &bad, name)
 		require.Equal(t, base.Offset(4), bad.Offset, name)
 		require.Len(t, f.Batches, 2, name)
@@ -311,9 +312,9 @@ func TestReadOfCorruptReplicatedBatch(t *testing.T) {
 		require.Len(t, f.Batches, 2, name)
 		v, err := s.View(16)
 		require.NoError(t, err)
-		require.ErrorIs(t, v.ExportShard(io.Discard, nil, nil), ErrCorrupt, name)
+		require.ErrorIs(t, v.ExportShard(io.Discard, nil, nil), storetype.ErrCorrupt, name)
 		_, err = v.Hash(nil)
-		require.ErrorIs(t, err, ErrCorrupt, name)
+		require.ErrorIs(t, err, storetype.ErrCorrupt, name)
 		require.NoError(t, v.Close())
 		restore()
 	}

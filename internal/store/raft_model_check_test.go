@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -19,7 +20,7 @@ type raftCommand struct {
 	kind  string
 	p     base.PartitionID
 	to    base.Offset
-	batch *Append
+	batch *storetype.Append
 	model modelAppend
 	now   int64
 	name  string
@@ -55,7 +56,7 @@ func (w *raftWorld) applyOne(a *Apply, i base.RaftIndex, c *raftCommand) error {
 		err = a.Delete(c.name)
 	case "trim":
 		at, err = a.Trim(c.p, c.to)
-		if errors.As(err, new(*OffsetOutOfRangeError)) {
+		if errors.As(err, new(*storetype.OffsetOutOfRangeError)) {
 			err = errOutOfRange
 		}
 	case "append":

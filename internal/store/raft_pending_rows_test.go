@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // Neither the commit of a transaction nor the validation of a range against it visits the keys of the
@@ -14,20 +16,20 @@ func TestPendingRowsSkipEarlierTransactions(t *testing.T) {
 	r.createTable(7)
 	x := &scannedTable{t: t, p: r.partition(7), r: r}
 	validate := func(from, to string) error {
-		read := RangeCondition{Newest: x.p.HighWatermark() - 1, Keys: []KeyRange{{From: []byte(from), To: []byte(to)}}}
+		read := storetype.RangeCondition{Newest: x.p.HighWatermark() - 1, Keys: []storetype.KeyRange{{From: []byte(from), To: []byte(to)}}}
 		return x.p.Validate(Validation{Producer: -1, Ranges: &read})
 	}
 	for epoch, keys := range [][]string{numbered(0, many), {"a", "z"}} {
 		require.NoError(t, r.update(7, 1, int16(epoch), nil, alternate("v", keys)...))
 		require.NoError(t, x.p.validLocks())
 		visited := x.visited(func() {
-			require.ErrorIs(t, validate(keys[1], keys[1]+"\x00"), ErrRowChanged)
+			require.ErrorIs(t, validate(keys[1], keys[1]+"\x00"), storetype.ErrRowChanged)
 			require.NoError(t, validate(keys[0]+"\x00", keys[1]))
 			r.end(7, 1, int16(epoch), commits)
 		})
 		require.LessOrEqual(t, visited, 4*len(keys))
 	}
-	require.Len(t, x.scan(nil, KeyRange{}, 0), many+2)
+	require.Len(t, x.scan(nil, storetype.KeyRange{}, 0), many+2)
 }
 
 // Activity visits neither deleted rows nor the keys of earlier transactions, and reports the state of its
@@ -51,7 +53,7 @@ func TestActivitySkipsDeletedRows(t *testing.T) {
 	check := func(v *RowView, want RowActivity) {
 		t.Helper()
 		require.Less(t, x.visited(func() {
-			got, err := v.Activity(x.p, []KeyRange{{To: []byte("l")}}, since)
+			got, err := v.Activity(x.p, []storetype.KeyRange{{To: []byte("l")}}, since)
 			require.NoError(t, err)
 			require.Equal(t, want, got)
 		}), 10)
@@ -69,7 +71,7 @@ func TestActivitySkipsDeletedRows(t *testing.T) {
 	pending = view()
 	for _, end := range []func(){func() {}, func() { r.end(7, 1, 2, commits) }} {
 		end()
-		got, err := pending.Activity(x.p, []KeyRange{{}}, since)
+		got, err := pending.Activity(x.p, []storetype.KeyRange{{}}, since)
 		require.NoError(t, err)
 		require.Equal(t, RowActivity{Pending: since + 1}, got)
 	}

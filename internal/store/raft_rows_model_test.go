@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
@@ -49,9 +50,9 @@ func (m *tableModel) admit(a txnRequest, start base.Offset) error {
 	if h := m.held[a.producer]; h != nil && h.epoch >= 0 {
 		switch {
 		case a.epoch < h.epoch, a.kind.IsMarker() && a.newEpoch && a.epoch == h.epoch:
-			return ErrInvalidProducerEpoch
+			return storetype.ErrInvalidProducerEpoch
 		case a.epoch > h.epoch && !a.kind.IsMarker():
-			return ErrInvalidTransactionState
+			return storetype.ErrInvalidTransactionState
 		}
 	}
 	if a.update == nil {
@@ -60,11 +61,11 @@ func (m *tableModel) admit(a txnRequest, start base.Offset) error {
 	for _, c := range a.update.Rows {
 		// Removal by a trim is not a conflict.
 		if now := m.read(string(c.Key), start); now != c.Offset && (now >= 0 || c.Offset >= start) {
-			return ErrRowChanged
+			return storetype.ErrRowChanged
 		}
 	}
 	if a.update.Ranges && m.changed > a.update.Newest {
-		return ErrRowChanged
+		return storetype.ErrRowChanged
 	}
 	for id, h := range m.held {
 		if id == a.producer {
@@ -72,15 +73,15 @@ func (m *tableModel) admit(a txnRequest, start base.Offset) error {
 		}
 		for _, c := range a.update.Rows {
 			if _, ok := h.writes[string(c.Key)]; ok {
-				return ErrRowChanged
+				return storetype.ErrRowChanged
 			}
 		}
 		if a.update.Ranges && len(h.writes) > 0 {
-			return ErrRowChanged
+			return storetype.ErrRowChanged
 		}
 		for _, r := range a.records {
 			if _, ok := h.writes[r.key]; ok || h.reads[r.key] || h.ranges {
-				return ErrRowChanged
+				return storetype.ErrRowChanged
 			}
 		}
 	}
@@ -132,11 +133,11 @@ func (m *txnModel) hold(a txnRequest) error {
 	p := m.producer(a.producer)
 	switch {
 	case a.epoch < p.epoch:
-		return ErrInvalidProducerEpoch
+		return storetype.ErrInvalidProducerEpoch
 	case a.ended != p.ended:
-		return ErrTransactionEnded
+		return storetype.ErrTransactionEnded
 	case p.first >= 0 && a.epoch > p.epoch:
-		return ErrInvalidTransactionState
+		return storetype.ErrInvalidTransactionState
 	}
 	err := m.table.admit(a, m.start)
 	if err == nil {
@@ -150,14 +151,14 @@ func (x *raftTxnRun) decide(m *txnModel, q *txnRequest) {
 	if q.kind != layout.TxnData || q.update != nil || x.r.IntN(3) == 0 {
 		return
 	}
-	q.update = new(UpdateConditions)
+	q.update = new(storetype.UpdateConditions)
 	for range x.r.IntN(3) {
 		key := fmt.Sprint("k", x.r.IntN(10))
 		at := m.table.read(key, m.start)
 		if x.r.IntN(10) == 0 {
 			at = max(-1, at-1)
 		}
-		q.update.Rows = append(q.update.Rows, RowCondition{Key: []byte(key), Offset: at})
+		q.update.Rows = append(q.update.Rows, storetype.RowCondition{Key: []byte(key), Offset: at})
 	}
 	if x.r.IntN(8) == 0 {
 		q.update.Ranges, q.update.Newest = true, m.next()-1-base.Offset(x.r.IntN(10)/9)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -34,11 +35,11 @@ func (r *replica) put(id base.PartitionID, kvs ...string) {
 }
 
 // update saves and applies an update, which has no batch if kvs is empty.
-func (r *replica) update(id base.PartitionID, producer int64, epoch int16, u *UpdateConditions, kvs ...string) error {
+func (r *replica) update(id base.PartitionID, producer int64, epoch int16, u *storetype.UpdateConditions, kvs ...string) error {
 	r.t.Helper()
 	c := AppendCommand{Partition: id, Epoch: 1, NowMillis: r.now, Transactional: true, Update: u, Producer: producer, ProducerEpoch: epoch}
 	_, c.Ended = r.partition(id).Transaction(producer)
-	var x *Append
+	var x *storetype.Append
 	if len(kvs) > 0 {
 		x = keyed(r.t, recordbatch.FinishOptions{ProducerID: producer, ProducerEpoch: epoch, Transactional: true}, r.now, pairs(kvs)...)
 		c.Batch, c.Header = x.Batch, x.Header
@@ -55,10 +56,10 @@ func (r *replica) end(id base.PartitionID, producer int64, epoch int16, m record
 }
 
 // wasRead returns read conditions from alternating keys and offsets.
-func wasRead(keyOffsets ...any) *UpdateConditions {
-	u := new(UpdateConditions)
+func wasRead(keyOffsets ...any) *storetype.UpdateConditions {
+	u := new(storetype.UpdateConditions)
 	for i := 0; i < len(keyOffsets); i += 2 {
-		u.Rows = append(u.Rows, RowCondition{Key: []byte(keyOffsets[i].(string)), Offset: base.Offset(keyOffsets[i+1].(int))})
+		u.Rows = append(u.Rows, storetype.RowCondition{Key: []byte(keyOffsets[i].(string)), Offset: base.Offset(keyOffsets[i+1].(int))})
 	}
 	return u
 }
@@ -67,27 +68,29 @@ func wasRead(keyOffsets ...any) *UpdateConditions {
 // is rejected.
 func TestConflictingUpdatesAreRejected(t *testing.T) {
 	t.Parallel()
-	all := func(newest base.Offset) *UpdateConditions { return &UpdateConditions{Ranges: true, Newest: newest} }
+	all := func(newest base.Offset) *storetype.UpdateConditions {
+		return &storetype.UpdateConditions{Ranges: true, Newest: newest}
+	}
 	for _, c := range []struct {
 		name     string
-		read     *UpdateConditions // read by the first update, which is still open
+		read     *storetype.UpdateConditions // read by the first update, which is still open
 		put      []string
-		mine     *UpdateConditions // read by the second update
+		mine     *storetype.UpdateConditions // read by the second update
 		puts     []string
 		want     error
 		wantOnce error // after the first has committed
 	}{
 		{name: "of other rows", read: wasRead("a", 0), put: []string{"a", "2"}, mine: wasRead("b", 1), puts: []string{"b", "2"}},
 		{name: "both read", read: wasRead("a", 0), mine: wasRead("a", 0), puts: []string{"b", "2"}},
-		{name: "both write", read: wasRead(), put: []string{"a", "2"}, mine: wasRead(), puts: []string{"a", "3"}, want: ErrRowChanged},
-		{name: "reads what is written", read: wasRead(), put: []string{"a", "2"}, mine: wasRead("a", 0), want: ErrRowChanged, wantOnce: ErrRowChanged},
-		{name: "writes what was read", read: wasRead("a", 0), mine: wasRead(), puts: []string{"a", "3"}, want: ErrRowChanged},
-		{name: "writes what was not there", read: wasRead("c", -1), mine: wasRead(), puts: []string{"c", "3"}, want: ErrRowChanged},
-		{name: "writes amid a range", read: all(1), mine: wasRead(), puts: []string{"z", "3"}, want: ErrRowChanged},
-		{name: "reads a range amid writes", read: wasRead(), put: []string{"z", "2"}, mine: all(1), want: ErrRowChanged, wantOnce: ErrRowChanged},
+		{name: "both write", read: wasRead(), put: []string{"a", "2"}, mine: wasRead(), puts: []string{"a", "3"}, want: storetype.ErrRowChanged},
+		{name: "reads what is written", read: wasRead(), put: []string{"a", "2"}, mine: wasRead("a", 0), want: storetype.ErrRowChanged, wantOnce: storetype.ErrRowChanged},
+		{name: "writes what was read", read: wasRead("a", 0), mine: wasRead(), puts: []string{"a", "3"}, want: storetype.ErrRowChanged},
+		{name: "writes what was not there", read: wasRead("c", -1), mine: wasRead(), puts: []string{"c", "3"}, want: storetype.ErrRowChanged},
+		{name: "writes amid a range", read: all(1), mine: wasRead(), puts: []string{"z", "3"}, want: storetype.ErrRowChanged},
+		{name: "reads a range amid writes", read: wasRead(), put: []string{"z", "2"}, mine: all(1), want: storetype.ErrRowChanged, wantOnce: storetype.ErrRowChanged},
 		{name: "both read ranges", read: all(1), mine: all(1)},
-		{name: "has read something older", read: wasRead(), mine: wasRead("a", -1), want: ErrRowChanged, wantOnce: ErrRowChanged},
-		{name: "has read a range before", read: wasRead(), mine: all(0), want: ErrRowChanged, wantOnce: ErrRowChanged},
+		{name: "has read something older", read: wasRead(), mine: wasRead("a", -1), want: storetype.ErrRowChanged, wantOnce: storetype.ErrRowChanged},
+		{name: "has read a range before", read: wasRead(), mine: all(0), want: storetype.ErrRowChanged, wantOnce: storetype.ErrRowChanged},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newReplica(t, openMem(t, NewMemFS()), 16)
@@ -110,7 +113,7 @@ func TestRowLocksDoNotBlockBlindWrites(t *testing.T) {
 	r := newReplica(t, openMem(t, NewMemFS()), 16)
 	r.createTable(7)
 	r.create(8)
-	require.NoError(t, r.update(7, 1, 0, &UpdateConditions{Ranges: true, Newest: -1}, "a", "1", "b", "1"))
+	require.NoError(t, r.update(7, 1, 0, &storetype.UpdateConditions{Ranges: true, Newest: -1}, "a", "1", "b", "1"))
 	r.put(7, "a", "2")
 	r.mustTransact(7, inTransaction(t, r.partition(7), 2, 0, 0, keyValue{"b", "2", 0}))
 	r.end(7, 1, 0, commits)
@@ -119,8 +122,8 @@ func TestRowLocksDoNotBlockBlindWrites(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []keyValue{{"a", "2", 2}, {"b", "1", 1}}, got)
 
-	require.ErrorIs(t, r.update(8, 1, 1, wasRead("a", -1), "a", "1"), ErrNoRows)
-	require.ErrorIs(t, r.update(8, 1, 1, wasRead()), ErrNoRows)
+	require.ErrorIs(t, r.update(8, 1, 1, wasRead("a", -1), "a", "1"), storetype.ErrNoRows)
+	require.ErrorIs(t, r.update(8, 1, 1, wasRead()), storetype.ErrNoRows)
 	require.NoError(t, r.update(8, 1, 1, wasRead(), "a", "1"))
 	require.ErrorIs(t, r.partition(8).KeepRows(true), ErrReplicated)
 	require.NoError(t, r.partition(7).KeepRows(true))
@@ -142,11 +145,11 @@ func TestLateReadsTakeNoLocks(t *testing.T) {
 	require.NoError(t, apply(late))
 	require.NoError(t, apply(late), "twice is as once")
 	r.end(7, 1, 0, commits)
-	require.ErrorIs(t, apply(late), ErrTransactionEnded)
+	require.ErrorIs(t, apply(late), storetype.ErrTransactionEnded)
 	late.Ended = 0
 	require.NoError(t, apply(late))
 	late.ProducerEpoch = 1
-	require.ErrorIs(t, apply(late), ErrInvalidTransactionState, "the marker of the last one is on its way")
+	require.ErrorIs(t, apply(late), storetype.ErrInvalidTransactionState, "the marker of the last one is on its way")
 	late.ProducerEpoch, late.Producer = 0, -1
 	require.ErrorIs(t, apply(late), recordbatch.ErrInvalidRecord)
 	r.end(7, 1, 0, aborts)
@@ -166,7 +169,7 @@ func TestRowViewsOfReplicas(t *testing.T) {
 	v := s.RowView()
 	stream := export(t, s, 16)
 	_, _, err := before.Row(p, []byte("a"))
-	require.ErrorIs(t, err, ErrNoRows)
+	require.ErrorIs(t, err, storetype.ErrNoRows)
 	newest, err := v.Newest(p)
 	require.NoError(t, err)
 	require.EqualValues(t, 0, newest)
@@ -193,13 +196,13 @@ func TestRowViewsOfReplicas(t *testing.T) {
 		return string(r.Value), err
 	}
 	_, err = look(amid)
-	require.ErrorIs(t, err, ErrShardImporting)
+	require.ErrorIs(t, err, storetype.ErrShardImporting)
 	_, _, err = p.Row([]byte("a"))
-	require.ErrorIs(t, err, ErrShardImporting)
-	require.ErrorIs(t, p.sweepRows(func(int64) error { return nil }), ErrShardImporting)
+	require.ErrorIs(t, err, storetype.ErrShardImporting)
+	require.ErrorIs(t, p.sweepRows(func(int64) error { return nil }), storetype.ErrShardImporting)
 	require.NoError(t, other.InstallShard(16, applied))
 	_, err = look(amid)
-	require.ErrorIs(t, err, ErrShardImporting, "it is as of then")
+	require.ErrorIs(t, err, storetype.ErrShardImporting, "it is as of then")
 	got, err := look(was)
 	require.NoError(t, err)
 	require.Equal(t, "old", got)
@@ -226,7 +229,7 @@ func TestTableImportDetectsCorruption(t *testing.T) {
 		bad := bytes.Clone(stream)
 		bad[i] ^= 1 << (i % 8)
 		_, err := importShard(s, 16, bytes.NewReader(bad), nil, nil)
-		if !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrNewerFormat) && !errors.Is(err, io.ErrUnexpectedEOF) {
+		if !errors.Is(err, storetype.ErrCorrupt) && !errors.Is(err, storetype.ErrNewerFormat) && !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Fatalf("byte %d: %v", i, err)
 		}
 	}
@@ -254,13 +257,13 @@ func TestTableImportDetectsCorruption(t *testing.T) {
 }
 
 func TestGoldenConditions(t *testing.T) {
-	for name, want := range map[string]*UpdateConditions{
+	for name, want := range map[string]*storetype.UpdateConditions{
 		"conditions-none":  {},
-		"conditions-rows":  {Rows: []RowCondition{{Key: []byte("a"), Offset: -1}, {Key: []byte{}, Offset: 300}}},
-		"conditions-range": {Rows: []RowCondition{{Key: []byte("a"), Offset: 0}}, Ranges: true, Newest: 300},
+		"conditions-rows":  {Rows: []storetype.RowCondition{{Key: []byte("a"), Offset: -1}, {Key: []byte{}, Offset: 300}}},
+		"conditions-range": {Rows: []storetype.RowCondition{{Key: []byte("a"), Offset: 0}}, Ranges: true, Newest: 300},
 	} {
 		golden.Hex(t, name, want.AppendTo(nil))
-		got, err := DecodeUpdateConditions(want.AppendTo(nil))
+		got, err := storetype.DecodeUpdateConditions(want.AppendTo(nil))
 		require.NoError(t, err)
 		require.Equal(t, want, got)
 	}
@@ -273,12 +276,12 @@ func TestGoldenConditions(t *testing.T) {
 }
 
 func FuzzConditions(f *testing.F) {
-	f.Add((&UpdateConditions{Rows: []RowCondition{{Key: []byte("a"), Offset: 1}}, Ranges: true, Newest: 3}).AppendTo(nil))
-	f.Add((&UpdateConditions{Last: &LastRecord{Offset: 1, Newest: 2}}).AppendTo(nil))
+	f.Add((&storetype.UpdateConditions{Rows: []storetype.RowCondition{{Key: []byte("a"), Offset: 1}}, Ranges: true, Newest: 3}).AppendTo(nil))
+	f.Add((&storetype.UpdateConditions{Last: &storetype.LastRecord{Offset: 1, Newest: 2}}).AppendTo(nil))
 	f.Add((&rowReadsRecord{ranges: true, reads: map[keymap.Hash]struct{}{{}: {}}}).encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if c, err := DecodeUpdateConditions(b); err == nil {
-			same, err := DecodeUpdateConditions(c.AppendTo(nil))
+		if c, err := storetype.DecodeUpdateConditions(b); err == nil {
+			same, err := storetype.DecodeUpdateConditions(c.AppendTo(nil))
 			require.NoError(t, err)
 			require.Equal(t, c, same)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
@@ -36,7 +37,7 @@ func TestShardBytes(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, kv.PebbleDB(s.db).Set(key, []byte{0xff}, pebble.NoSync))
 	_, err = s.ShardBytes(7)
-	require.ErrorIs(t, err, ErrCorrupt)
+	require.ErrorIs(t, err, storetype.ErrCorrupt)
 	require.NoError(t, kv.PebbleDB(s.db).Set(key, state, pebble.NoSync))
 	requireBatches(s, 2)
 	require.Empty(t, s.partitions, "no partition was opened")

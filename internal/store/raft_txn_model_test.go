@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/layout"
 )
@@ -20,8 +21,8 @@ import (
 type txnCommand struct {
 	p     base.PartitionID
 	q     txnRequest
-	batch *Append     // nil for a trim
-	to    base.Offset // trim offset
+	batch *storetype.Append // nil for a trim
+	to    base.Offset       // trim offset
 	now   int64
 	one   *commitCommand // if not nil, only now is used besides
 
@@ -65,7 +66,7 @@ type raftTxnRun struct {
 	trimEvery int  // average number of entries per trim
 	// compactedTo is the highest of any replica, by partition. A transfer passes compacted batches on.
 	compactedTo [3]base.Offset
-	decided     map[Slot]Sequence // the latest one-phase commits
+	decided     map[storetype.Slot]storetype.Sequence // the latest one-phase commits
 }
 
 // TestReplicatedTransactionsMetamorphic runs transactional producers and one-phase commits, with delayed and duplicated
@@ -84,7 +85,7 @@ func testReplicatedTransactions(t *testing.T, tables bool) {
 }
 
 func newRaftTxnRun(t *testing.T, seed uint64, tables bool) *raftTxnRun {
-	x := &raftTxnRun{clock: 1_700_000_000_000, tables: tables, trimEvery: 15, decided: make(map[Slot]Sequence)}
+	x := &raftTxnRun{clock: 1_700_000_000_000, tables: tables, trimEvery: 15, decided: make(map[storetype.Slot]storetype.Sequence)}
 	x.t, x.r, x.now = t, rand.New(rand.NewPCG(seed, 3)), time.UnixMilli(x.clock)
 	x.opts = Options{
 		Dir: "log", CacheBytes: 1 << 20, MemTableBytes: 64 << 10,

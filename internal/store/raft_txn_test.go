@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/producers"
@@ -22,7 +23,7 @@ import (
 )
 
 // transact saves and applies a batch that may be transactional.
-func (r *replica) transact(p base.PartitionID, x *Append) (at base.Offset, err error) {
+func (r *replica) transact(p base.PartitionID, x *storetype.Append) (at base.Offset, err error) {
 	r.t.Helper()
 	i := r.save(p, x)
 	r.apply(func(a *Apply) {
@@ -33,7 +34,7 @@ func (r *replica) transact(p base.PartitionID, x *Append) (at base.Offset, err e
 	return at, err
 }
 
-func (r *replica) mustTransact(p base.PartitionID, x *Append) base.Offset {
+func (r *replica) mustTransact(p base.PartitionID, x *storetype.Append) base.Offset {
 	r.t.Helper()
 	at, err := r.transact(p, x)
 	require.NoError(r.t, err)
@@ -105,13 +106,13 @@ func TestSnapshotWithOpenTransactions(t *testing.T) {
 			late := inTransaction(t, p, 1, 0, 1, keyValue{"a", "late", 0})
 			late.Ended = -1
 			_, err := r.transact(7, late)
-			require.ErrorIs(t, err, ErrTransactionEnded)
+			require.ErrorIs(t, err, storetype.ErrTransactionEnded)
 			_, err = r.transact(7, marker(t, p, 5, 1, recordbatch.Marker{CoordinatorEpoch: 3}))
-			require.ErrorIs(t, err, ErrCoordinatorFenced)
+			require.ErrorIs(t, err, storetype.ErrCoordinatorFenced)
 			_, err = r.transact(7, inTransaction(t, p, 6, 3, recordbatch.NoSequence, keyValue{"f", "offsets", 0}))
-			require.ErrorIs(t, err, ErrInvalidProducerEpoch)
+			require.ErrorIs(t, err, storetype.ErrInvalidProducerEpoch)
 			_, _, err = r.append(7, sealed(t, 3, 0, 1, r.now, "plain"))
-			require.ErrorIs(t, err, ErrInvalidTransactionState)
+			require.ErrorIs(t, err, storetype.ErrInvalidTransactionState)
 			r.mustTransact(7, inTransaction(t, p, 3, 0, 1, keyValue{"c", "open", 0}))
 			require.Equal(t, base.Offset(12), r.mustTransact(7, marker(t, p, 3, 0, aborts)))
 			require.Equal(t, base.Offset(8), p.LastStable())
@@ -148,7 +149,7 @@ func TestSnapshotWithoutTransactionsIsBackwardCompatible(t *testing.T) {
 	stream = export(t, s, 16)
 	stream[len(streamMagic)] = streamVersion
 	_, err = importShard(openMem(t, NewMemFS()), 16, bytes.NewReader(stream), nil, nil)
-	require.ErrorIs(t, err, ErrCorrupt)
+	require.ErrorIs(t, err, storetype.ErrCorrupt)
 
 	// A snapshot staged by an older version can be installed.
 	staged := stagedRecord{shard: 16, applied: 5, partitions: []base.PartitionID{7}}
@@ -180,7 +181,7 @@ func TestImportWithTransactionsDetectsCorruption(t *testing.T) {
 		bad := bytes.Clone(stream)
 		bad[i] ^= 1 << (i % 8)
 		_, err := importShard(s, 16, bytes.NewReader(bad), nil, nil)
-		if !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrNewerFormat) && !errors.Is(err, io.ErrUnexpectedEOF) {
+		if !errors.Is(err, storetype.ErrCorrupt) && !errors.Is(err, storetype.ErrNewerFormat) && !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Fatalf("byte %d: %v", i, err)
 		}
 	}
@@ -210,7 +211,7 @@ func TestAbortedRecordsStayHiddenDuringPartitionRemoval(t *testing.T) {
 		r := transactingShard(t, s)
 		stream := export(t, s, 16)
 		p := r.partition(7)
-		f := Fetch{Committed: true, End: p.LastStable()}
+		f := storetype.Fetch{Committed: true, End: p.LastStable()}
 		found, err := p.readTail(&f, 1, 1<<20)
 		require.NoError(t, err)
 		require.True(t, found)
@@ -233,7 +234,7 @@ func TestApplyRejectsMalformedMarkers(t *testing.T) {
 	r.create(7)
 	good := recordbatch.BuildMarker(commits, 1, 0, 5)
 	for i := recordbatch.HeaderSize; i < len(good); i++ {
-		_, err := r.transact(7, &Append{Batch: good[:i:i], Header: toAppend(t, good).Header, Ended: -1})
+		_, err := r.transact(7, &storetype.Append{Batch: good[:i:i], Header: toAppend(t, good).Header, Ended: -1})
 		require.ErrorIs(t, err, recordbatch.ErrInvalidRecord, "%d bytes", i)
 	}
 	for i := 21; i < len(good); i++ { // after the checksum
@@ -245,7 +246,7 @@ func TestApplyRejectsMalformedMarkers(t *testing.T) {
 				continue // caught by earlier validation
 			}
 			_, ended := r.partition(7).Transaction(h.ProducerID)
-			if _, err := r.transact(7, &Append{Batch: bad, Header: h, Ended: ended}); err != nil && !errors.As(err, new(*SequenceError)) && !errors.As(err, new(*TransactionError)) {
+			if _, err := r.transact(7, &storetype.Append{Batch: bad, Header: h, Ended: ended}); err != nil && !errors.As(err, new(*storetype.SequenceError)) && !errors.As(err, new(*storetype.TransactionError)) {
 				require.ErrorIs(t, err, recordbatch.ErrInvalidRecord, "bit %d of byte %d", bit, i)
 			}
 		}
@@ -262,7 +263,7 @@ func TestReadCommittedOfAReplica(t *testing.T) {
 	r := newReplica(t, source, 16)
 	r.create(7)
 	rnd := rand.New(rand.NewPCG(1, 1))
-	var log []*Append
+	var log []*storetype.Append
 	streams := map[int][]byte{} // by number of entries covered
 	open, want := map[int64][]keyValue{}, []keyValue(nil)
 	seq := map[int64]int32{}
@@ -303,7 +304,7 @@ func TestReadCommittedOfAReplica(t *testing.T) {
 			now := int64(1)
 			repeatUntil(t, done, func() error {
 				now++
-				if _, err := p.Compact(t.Context(), CompactOptions{Now: now}); !errors.Is(err, ErrShardImporting) {
+				if _, err := p.Compact(t.Context(), CompactOptions{Now: now}); !errors.Is(err, storetype.ErrShardImporting) {
 					return err
 				}
 				return nil
@@ -319,7 +320,7 @@ func TestReadCommittedOfAReplica(t *testing.T) {
 					records, next, err := readCommitted(p, from, 1<<10)
 					if err == nil {
 						got[i], from = append(got[i], records...), next
-					} else if !errors.Is(err, ErrShardImporting) {
+					} else if !errors.Is(err, storetype.ErrShardImporting) {
 						t.Errorf("reading from %d: %v", from, err)
 						return
 					}
@@ -379,7 +380,7 @@ func TestProducerExpiryIsEqualOnAllReplicas(t *testing.T) {
 			p.app.producers.Expire(r.now - producers.ReplicatedExpiration.Milliseconds())
 		}
 		_, err = r.transact(7, late)
-		require.ErrorIs(t, err, ErrTransactionEnded, "the coordinator is asked again")
+		require.ErrorIs(t, err, storetype.ErrTransactionEnded, "the coordinator is asked again")
 		_, ended := p.Transaction(1)
 		require.Equal(t, base.Offset(-1), ended)
 		if i == 1 {

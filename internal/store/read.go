@@ -1,80 +1,17 @@
 package store
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 )
-
-// Fetch is the result of a Read. It may be reused; batches from an earlier Read stay valid.
-type Fetch struct {
-	// Batches are complete batches in offset order. The first may begin below the requested offset.
-	// They must not be modified.
-	Batches [][]byte
-	// Bytes is the sum of their lengths.
-	Bytes int
-	// HighWatermark and LogStart are as of the read.
-	HighWatermark base.Offset
-	LogStart      base.Offset
-	// LastStable is the last stable offset, also as of the read.
-	LastStable base.Offset
-
-	// Committed selects read_committed: Read stops at the last stable offset, and replaces Aborted
-	// with the aborted transactions that the batches may belong to.
-	Committed bool
-	Aborted   []AbortedTransaction
-
-	// Lookup means that no Read of the following batches is expected, so none are downloaded ahead.
-	Lookup bool
-
-	// Alloc returns n bytes, with arbitrary contents, for batches read from disk. If it is nil,
-	// Read allocates from the heap. It lets a caller reuse memory once it is done with the batches.
-	Alloc func(n int) []byte
-
-	// The store owns End and Generation during a read.
-	End        base.Offset // exclusive upper bound of the read
-	Generation Generation  // when the batches were taken from the tail cache
-
-	// sorted is sortedFrom by producer and marker, for IsAborted. It is stale unless sortedFrom is Aborted.
-	sorted, sortedFrom []AbortedTransaction
-}
-
-// Reset discards the results of a read.
-func (f *Fetch) Reset() {
-	f.Batches, f.Bytes, f.Aborted, f.sortedFrom = f.Batches[:0], 0, f.Aborted[:0], nil
-}
-
-// Allocate returns n bytes with arbitrary contents.
-func (f *Fetch) Allocate(n int) []byte {
-	if f.Alloc != nil {
-		return f.Alloc(n)
-	}
-	return make([]byte, n)
-}
-
-// keep copies a batch that was read from disk. Small batches share arena.
-func (f *Fetch) keep(v []byte, arena *[]byte) []byte {
-	switch {
-	case len(v) >= cloneBytes && f.Alloc == nil:
-		return bytes.Clone(v) // avoids zeroing
-	case len(v) >= cloneBytes:
-		b := f.Alloc(len(v))
-		return b[:copy(b, v):len(v)]
-	case cap(*arena)-len(*arena) < len(v):
-		// Grow gradually, so that many partitions with one small batch each use little memory.
-		*arena = f.Allocate(min(arenaBytes, max(len(v), 4*cap(*arena))))[:0]
-	}
-	n := len(*arena)
-	*arena = append(*arena, v...)
-	return (*arena)[n:len(*arena):len(*arena)]
-}
 
 // Read returns batches in f, starting with the batch that contains from, up to the high watermark
 // and about maxBytes. It returns at least one batch if any is available. At the high watermark, or
@@ -86,7 +23,7 @@ func (f *Fetch) keep(v []byte, arena *[]byte) []byte {
 //
 // Recent batches come from the tail cache and are shared with other readers. Older batches are read
 // from disk into new memory, or memory from f.Alloc.
-func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
+func (p *Partition) Read(f *storetype.Fetch, from base.Offset, maxBytes int) (err error) {
 	f.Reset()
 	if err := p.store.beginRead(); err != nil {
 		return err
@@ -104,7 +41,7 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 	}
 	if from >= f.End {
 		if p.isDropped() {
-			return ErrPartitionDropped
+			return storetype.ErrPartitionDropped
 		}
 		return nil
 	}
@@ -131,7 +68,7 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 	p.store.counters.tailMisses.Add(1)
 	// If a tiered batch cannot be downloaded and has been trimmed meanwhile, the reader gets the out-of-range error
 	// below instead of the error of the download.
-	if err := p.readDisk(f, from, maxBytes); err != nil && (!errors.Is(err, ErrRemote) || from >= p.LogStart()) {
+	if err := p.readDisk(f, from, maxBytes); err != nil && (!errors.Is(err, storetype.ErrRemote) || from >= p.LogStart()) {
 		return err
 	}
 	// A concurrent trim may have removed the requested data. The log start offset advances before
@@ -146,9 +83,9 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 
 func (p *Partition) outOfRange(from base.Offset) error {
 	if p.isDropped() {
-		return ErrPartitionDropped
+		return storetype.ErrPartitionDropped
 	}
-	return &OffsetOutOfRangeError{Partition: p.id, Offset: from, LogStart: p.LogStart(), HighWatermark: p.HighWatermark()}
+	return &storetype.OffsetOutOfRangeError{Partition: p.id, Offset: from, LogStart: p.LogStart(), HighWatermark: p.HighWatermark()}
 }
 
 func (p *Partition) isDropped() bool {
@@ -158,7 +95,7 @@ func (p *Partition) isDropped() bool {
 }
 
 // readTail reads from the tail cache. found is false if from is older than the cache.
-func (p *Partition) readTail(f *Fetch, from base.Offset, maxBytes int) (found bool, err error) {
+func (p *Partition) readTail(f *storetype.Fetch, from base.Offset, maxBytes int) (found bool, err error) {
 	proposed, err := p.takeTail(f, from, maxBytes)
 	if err != nil || len(proposed) == 0 {
 		return len(f.Batches) > 0, err
@@ -177,11 +114,11 @@ func (p *Partition) readTail(f *Fetch, from base.Offset, maxBytes int) (found bo
 }
 
 // takeTail adds cached batches to f and returns the suffix of them that must be stamped before use.
-func (p *Partition) takeTail(f *Fetch, from base.Offset, maxBytes int) (proposed []tailBatch, err error) {
+func (p *Partition) takeTail(f *storetype.Fetch, from base.Offset, maxBytes int) (proposed []tailBatch, err error) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	if p.dropped {
-		return nil, ErrPartitionDropped
+		return nil, storetype.ErrPartitionDropped
 	}
 	f.Generation = p.generationLocked()
 	for _, b := range p.tail.find(from) {
@@ -199,15 +136,8 @@ func (p *Partition) takeTail(f *Fetch, from base.Offset, maxBytes int) (proposed
 	return proposed, nil
 }
 
-const (
-	// cloneBytes is the size from which a batch read from disk gets its own allocation, which needs
-	// no zeroing. Smaller batches share arenas of up to arenaBytes.
-	cloneBytes = 16 << 10
-	arenaBytes = 64 << 10
-)
-
 // readDisk reads batches from Pebble and verifies them.
-func (p *Partition) readDisk(f *Fetch, from base.Offset, maxBytes int) (err error) {
+func (p *Partition) readDisk(f *storetype.Fetch, from base.Offset, maxBytes int) (err error) {
 	if p.sh != nil {
 		return p.readReplicated(f, from, maxBytes)
 	}
@@ -221,7 +151,7 @@ func (p *Partition) readDisk(f *Fetch, from base.Offset, maxBytes int) (err erro
 }
 
 // readBatches reads batches from an iterator and verifies them.
-func (p *Partition) readBatches(f *Fetch, it *dataIter, from base.Offset, maxBytes int) error {
+func (p *Partition) readBatches(f *storetype.Fetch, it *dataIter, from base.Offset, maxBytes int) error {
 
 	// A batch's key is its base offset, which is what a sequential consumer usually requests. Any other offset may lie
 	// inside the preceding batch, so the read starts there.
@@ -254,7 +184,7 @@ func (p *Partition) readBatches(f *Fetch, it *dataIter, from base.Offset, maxByt
 			continue
 		}
 		if !mine {
-			v = f.keep(v, &arena)
+			v = f.Keep(v, &arena)
 		}
 		f.Bytes += len(v)
 		f.Batches = append(f.Batches, v)
@@ -271,7 +201,7 @@ func (p *Partition) verified(it *dataIter, v []byte, err error) (recordbatch.Hea
 		return h, p.readError(at, err)
 	}
 	if h.BaseOffset != at {
-		return h, &CorruptBatchError{p.id, at, fmt.Errorf("batch header has base offset %d", h.BaseOffset)}
+		return h, &storetype.CorruptBatchError{Partition: p.id, Offset: at, Cause: fmt.Errorf("batch header has base offset %d", h.BaseOffset)}
 	}
 	return h, nil
 }
@@ -282,11 +212,11 @@ func (p *Partition) verified(it *dataIter, v []byte, err error) (recordbatch.Hea
 func (p *Partition) readError(at base.Offset, err error) error { return readError(at, err, p.id) }
 
 func readError(at base.Offset, err error, id base.PartitionID) error {
-	if errors.Is(err, ErrDownloading) {
+	if errors.Is(err, storetype.ErrDownloading) {
 		return err
 	}
 	if isUnreadableBatch(err) {
-		return &CorruptBatchError{Partition: id, Offset: at, Cause: err}
+		return &storetype.CorruptBatchError{Partition: id, Offset: at, Cause: err}
 	}
 	return fmt.Errorf("reading the batch at offset %d: %w", at, err)
 }
@@ -300,10 +230,10 @@ func isUnreadableBatch(err error) bool {
 // recoverPanic, when deferred, converts a Pebble panic to an error and records any corruption.
 func (p *Partition) recoverPanic(err *error) {
 	if r := recover(); r != nil {
-		*err = errors.Join(*err, fmt.Errorf("reading from %s: %w: %v", p.store.opts.Dir, ErrCorrupt, r))
+		*err = errors.Join(*err, fmt.Errorf("reading from %s: %w: %v", p.store.opts.Dir, storetype.ErrCorrupt, r))
 	}
 	if *err != nil {
-		if pebble.IsCorruptionError(*err) && !errors.Is(*err, ErrCorrupt) {
+		if pebble.IsCorruptionError(*err) && !errors.Is(*err, storetype.ErrCorrupt) {
 			*err = p.store.readError("the partition", *err)
 		}
 		p.readDamaged(*err)

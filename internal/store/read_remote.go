@@ -6,17 +6,12 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
 var (
-	// ErrDownloading is returned by a read whose first batch is being downloaded from remote storage. The
-	// partition signals its watchers when the read should be repeated.
-	ErrDownloading = errors.New("records are being downloaded from remote storage")
-	// ErrRemote is matched by the errors of remote storage. They do not mean that the replica is corrupt.
-	ErrRemote = errors.New("leat: remote storage failed")
-
-	errNoSegments = fmt.Errorf("%w: the records are in tiered storage, but no bucket is configured; set Config.Remote or --bucket", ErrRemote)
+	errNoSegments = fmt.Errorf("%w: the records are in tiered storage, but no bucket is configured; set Config.Remote or --bucket", storetype.ErrRemote)
 )
 
 // readAheadSegments is the number of segments that are requested ahead of a sequential reader.
@@ -83,7 +78,7 @@ func (s *Store) wake(id base.PartitionID) {
 }
 
 // endRemoteRead finishes a Read from d that has ended with err. A sequential reader gets the next segments requested.
-func (p *Partition) endRemoteRead(f *Fetch, d *dataIter, err error) error {
+func (p *Partition) endRemoteRead(f *storetype.Fetch, d *dataIter, err error) error {
 	switch last := d.remote.ref; {
 	case d.remote.segment == nil:
 	case f.Lookup:
@@ -91,7 +86,7 @@ func (p *Partition) endRemoteRead(f *Fetch, d *dataIter, err error) error {
 	case last.Position+last.Size > last.Segment.Size/2:
 		p.prefetch(last.Segment.End)
 	}
-	if len(f.Batches) > 0 && errors.Is(err, ErrDownloading) {
+	if len(f.Batches) > 0 && errors.Is(err, storetype.ErrDownloading) {
 		return nil
 	}
 	return err
@@ -119,35 +114,8 @@ func (p *Partition) prefetch(from base.Offset) {
 }
 
 // ReadWait is Read, but waits for a download instead of returning ErrDownloading.
-func (p *Partition) ReadWait(ctx context.Context, f *Fetch, from base.Offset, maxBytes int) error {
-	return AwaitDownloads(ctx, p, func() error { return p.Read(f, from, maxBytes) })
-}
-
-// Watchable has the methods of a Partition that report changes.
-type Watchable interface {
-	Watch(c chan<- struct{})
-	Unwatch(c chan<- struct{})
-}
-
-// AwaitDownloads calls read, which reads from p, again after each download, for as long as it returns ErrDownloading.
-func AwaitDownloads(ctx context.Context, p Watchable, read func() error) error {
-	err := read()
-	if !errors.Is(err, ErrDownloading) {
-		return err
-	}
-	wake := make(chan struct{}, 1)
-	p.Watch(wake)
-	defer p.Unwatch(wake)
-	for {
-		if err = read(); !errors.Is(err, ErrDownloading) {
-			return err
-		}
-		select {
-		case <-wake:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
+func (p *Partition) ReadWait(ctx context.Context, f *storetype.Fetch, from base.Offset, maxBytes int) error {
+	return storetype.AwaitDownloads(ctx, p, func() error { return p.Read(f, from, maxBytes) })
 }
 
 // RemoteTime returns the maximum timestamp of the batch at an offset, if that batch is in remote storage. It
@@ -179,5 +147,5 @@ func (s *Store) awaitSegments(id base.PartitionID, read func() error) error {
 	if err != nil {
 		return err
 	}
-	return AwaitDownloads(context.Background(), p, read)
+	return storetype.AwaitDownloads(context.Background(), p, read)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // fillStore writes about 16 MiB, spread evenly over four partitions, so that each file holds data
@@ -120,12 +121,12 @@ func TestReclaimRanges(t *testing.T) {
 func TestReclaimRewritesKeysOnlyForEnoughGarbage(t *testing.T) {
 	s, p := openPartition(t, Options{MemTableBytes: 64 << 10})
 	for range 20 {
-		all := make([]*Append, 100)
+		all := make([]*storetype.Append, 100)
 		for i := range all {
 			all[i] = sealed(t, -1, -1, -1, 1, string(make([]byte, 150))) // small enough to stay in the sstables
 			all[i].Partition = p
 		}
-		require.NoError(t, s.Append(all, AppendHooks{}))
+		require.NoError(t, s.Append(all, storetype.AppendHooks{}))
 	}
 	require.NoError(t, s.Flush())
 	require.NoError(t, p.TrimTo(10))

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
@@ -95,7 +96,7 @@ func TestCloseDuringDescriptorExhaustion(t *testing.T) {
 			v := fmt.Sprint(i, strings.Repeat("x", 4<<10))
 			ap := sealed(t, -1, -1, -1, 1, v)
 			ap.Partition = p
-			if err := s.Append([]*Append{ap}, AppendHooks{}); err != nil {
+			if err := s.Append([]*storetype.Append{ap}, storetype.AppendHooks{}); err != nil {
 				done <- err
 				return
 			}

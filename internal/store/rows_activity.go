@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 )
@@ -23,9 +24,9 @@ type RowActivity struct {
 
 // Activity returns the writes to the ranges that the view has and an earlier view, whose Newest was
 // since, had not committed.
-func (v *RowView) Activity(p *Partition, ranges []KeyRange, since base.Offset) (a RowActivity, err error) {
+func (v *RowView) Activity(p *Partition, ranges []storetype.KeyRange, since base.Offset) (a RowActivity, err error) {
 	a.Pending = -1
-	committed, pending, err := v.narrow(p, MergeKeyRanges(slices.Clone(ranges)), since)
+	committed, pending, err := v.narrow(p, storetype.MergeKeyRanges(slices.Clone(ranges)), since)
 	if err != nil {
 		return a, err
 	}
@@ -59,34 +60,34 @@ const narrowedKeysMax = 1024
 //
 // The partition may be ahead of the view. A row that is pending in the view is then still pending, or
 // has changed since, or was discarded.
-func (v *RowView) narrow(p *Partition, ranges []KeyRange, at base.Offset) (committed []KeyRange, pending map[int64][]KeyRange, err error) {
+func (v *RowView) narrow(p *Partition, ranges []storetype.KeyRange, at base.Offset) (committed []storetype.KeyRange, pending map[int64][]storetype.KeyRange, err error) {
 	if p.sh.importing() {
-		return nil, nil, ErrShardImporting // an import may hold sh.mu for a long time
+		return nil, nil, storetype.ErrShardImporting // an import may hold sh.mu for a long time
 	}
 	p.sh.mu.Lock()
 	defer p.sh.mu.Unlock()
 	if p.sh.importing() {
-		return nil, nil, ErrShardImporting
+		return nil, nil, storetype.ErrShardImporting
 	}
 	if len(ranges) == 0 {
 		return nil, nil, nil
 	}
-	r, read := p.rows.Load(), RangeCondition{Keys: ranges}
-	appendIfRead := func(list []KeyRange, key []byte) []KeyRange {
+	r, read := p.rows.Load(), storetype.RangeCondition{Keys: ranges}
+	appendIfRead := func(list []storetype.KeyRange, key []byte) []storetype.KeyRange {
 		if !read.Contains(key) {
 			return list
 		}
-		return append(list, KeyRange{From: bytes.Clone(key)}.Through(key))
+		return append(list, storetype.KeyRange{From: bytes.Clone(key)}.Through(key))
 	}
 	known := r != nil && r.locks != nil && v.serial > r.gaps.loaded && p.store.rowChanges.each(r, at, func(key []byte) bool {
 		committed = appendIfRead(committed, key)
 		return len(committed) <= narrowedKeysMax
 	})
-	committed = MergeKeyRanges(committed)
+	committed = storetype.MergeKeyRanges(committed)
 	if !known {
 		committed = ranges
 	}
-	pending = make(map[int64][]KeyRange)
+	pending = make(map[int64][]storetype.KeyRange)
 	for id, x := range p.app.producers.Transactions() {
 		if x.First < 0 && x.Ended <= at {
 			continue
@@ -107,7 +108,7 @@ func (v *RowView) narrow(p *Partition, ranges []KeyRange, at base.Offset) (commi
 }
 
 // changedAfter reports whether a committed row in the ranges may have changed after an offset.
-func (v *RowView) changedAfter(p *Partition, ranges []KeyRange, at base.Offset) (changed bool, err error) {
+func (v *RowView) changedAfter(p *Partition, ranges []storetype.KeyRange, at base.Offset) (changed bool, err error) {
 	if len(ranges) == 0 || v.changed[p] <= at+1 {
 		return false, nil
 	}
@@ -123,7 +124,7 @@ func (v *RowView) changedAfter(p *Partition, ranges []KeyRange, at base.Offset) 
 
 // visit calls fn, until it returns false, for the stored rows in [prefix, end) whose keys are in the ranges,
 // none of which may be empty.
-func (v *RowView) visit(prefix, end []byte, ranges []KeyRange, fn func(*layout.Row) bool) (err error) {
+func (v *RowView) visit(prefix, end []byte, ranges []storetype.KeyRange, fn func(*layout.Row) bool) (err error) {
 	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: end})
 	if err != nil {
 		return v.s.readError("rows", err)

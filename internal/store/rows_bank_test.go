@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 )
 
@@ -37,14 +38,14 @@ func TestRowViewSeesCommitsAtomically(t *testing.T) {
 	for w := range 3 {
 		writers.Go(func() {
 			for i := range 100 {
-				var group []*Append
+				var group []*storetype.Append
 				for _, p := range ps {
 					a := keyed(t, nobody, 1, keyValue{key: "k", value: fmt.Sprint(w, "/", i)})
 					a.Partition = p
 					group = append(group, a)
 				}
 				group[0].With = len(ps) - 1
-				if err := s.Append(group, AppendHooks{}); err != nil {
+				if err := s.Append(group, storetype.AppendHooks{}); err != nil {
 					t.Error(err)
 				}
 			}
@@ -60,8 +61,8 @@ func TestRowViewSeesCommitsAtomically(t *testing.T) {
 func transfer(t testing.TB, s *Store, ps []*Partition, rnd *rand.Rand, receipt string) (conflicts int, err error) {
 	for ; ; conflicts++ {
 		v := s.RowView()
-		var reads []RowRead
-		var group []*Append
+		var reads []storetype.RowRead
+		var group []*storetype.Append
 		by := 1 + rnd.IntN(20)
 		for i, p := range ps[:2] {
 			key := "a" + strconv.Itoa(rnd.IntN(4))
@@ -69,7 +70,7 @@ func transfer(t testing.TB, s *Store, ps []*Partition, rnd *rand.Rand, receipt s
 			if err != nil {
 				return conflicts, errors.Join(err, v.Close())
 			}
-			read, balance := RowRead{p, []byte(key), -1}, 0
+			read, balance := storetype.RowRead{Partition: p, Key: []byte(key), Offset: -1}, 0
 			if ok {
 				read.Offset = r.Offset
 				if balance, err = strconv.Atoi(string(r.Value)); err != nil {
@@ -91,10 +92,10 @@ func transfer(t testing.TB, s *Store, ps []*Partition, rnd *rand.Rand, receipt s
 		if rnd.IntN(2) == 0 {
 			group[0].AsOf = v.AsOf()
 		}
-		if err := errors.Join(v.Close(), s.Append(group, AppendHooks{})); err != nil {
+		if err := errors.Join(v.Close(), s.Append(group, storetype.AppendHooks{})); err != nil {
 			return conflicts, err
 		}
-		if err := group[0].Err; !errors.Is(err, ErrRowChanged) {
+		if err := group[0].Err; !errors.Is(err, storetype.ErrRowChanged) {
 			return conflicts, err
 		}
 	}

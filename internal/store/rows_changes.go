@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // rowChanges remembers the keys of a store's most recent row changes, to validate range reads. It is
@@ -50,7 +51,7 @@ func (c *rowChanges) add(r *partitionRows, key []byte, at base.Offset) {
 }
 
 // mayAffect reports whether a row that was read has changed, or the changes since are no longer known.
-func (c *rowChanges) mayAffect(r *partitionRows, read *RangeCondition) bool {
+func (c *rowChanges) mayAffect(r *partitionRows, read *storetype.RangeCondition) bool {
 	return !c.each(r, read.Newest, func(key []byte) bool { return !read.Contains(key) })
 }
 

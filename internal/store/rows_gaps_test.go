@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -99,7 +100,7 @@ func (x *scannedTable) compact() {
 }
 
 // scan returns the first keys of a range in a view, or in a new view if v is nil.
-func (x *scannedTable) scan(v *RowView, in KeyRange, most int) (keys []string) {
+func (x *scannedTable) scan(v *RowView, in storetype.KeyRange, most int) (keys []string) {
 	if v == nil {
 		v = x.p.store.RowView()
 		defer v.Close()
@@ -151,7 +152,7 @@ func TestFirstRowSkipsDeletedRows(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			forScannedTables(t, func(t *testing.T, x *scannedTable) {
-				in := KeyRange{Reverse: c.reverse}
+				in := storetype.KeyRange{Reverse: c.reverse}
 				first := func() []string { return x.scan(nil, in, 1) }
 				x.set("v", numbered(0, old+c.backlog)...)
 				x.set("-", numbered(0, old)...)
@@ -185,14 +186,14 @@ func TestFirstRowSkipsDeletedRows(t *testing.T) {
 func TestGapsSurviveManyPuts(t *testing.T) {
 	forScannedTables(t, func(t *testing.T, x *scannedTable) {
 		x.set("-", numbered(3000, 6000)...)
-		require.Empty(t, x.scan(nil, KeyRange{}, 0))
+		require.Empty(t, x.scan(nil, storetype.KeyRange{}, 0))
 		below := numbered(0, 3000)
 		slices.Reverse(below)
 		x.set("v", append(below, numbered(6000, 9000)...)...)
 		x.checkGaps()
 		require.Less(t, len(x.p.rows.Load().gaps.list), 3*gapSplitsMax)
 		require.Less(t, x.visited(func() {
-			require.Equal(t, numbered(6000, 6001), x.scan(nil, KeyRange{From: []byte("job-003000")}, 1))
+			require.Equal(t, numbered(6000, 6001), x.scan(nil, storetype.KeyRange{From: []byte("job-003000")}, 1))
 		}), gapKeysMin)
 	})
 }
@@ -209,13 +210,13 @@ func TestGapsWithRandomKeys(t *testing.T) {
 			return keys
 		}
 		x.set("-", random(5000)...)
-		require.Empty(t, x.scan(nil, KeyRange{}, 0))
+		require.Empty(t, x.scan(nil, storetype.KeyRange{}, 0))
 		const rounds, backlog = 250, 10
 		live := random(backlog)
 		x.set("v", live...)
 		visited := x.visited(func() {
 			for range rounds {
-				require.Equal(t, []string{slices.Min(live)}, x.scan(nil, KeyRange{}, 1))
+				require.Equal(t, []string{slices.Min(live)}, x.scan(nil, storetype.KeyRange{}, 1))
 				x.set("-", live[0])
 				live = append(live[1:], random(1)...)
 				x.set("v", live[backlog-1])
@@ -277,7 +278,7 @@ func TestGapsModel(t *testing.T) {
 					x.compact()
 				}
 
-				in, most := KeyRange{Reverse: r.IntN(2) == 0}, []int{1, 10, 1000}[r.IntN(3)]
+				in, most := storetype.KeyRange{Reverse: r.IntN(2) == 0}, []int{1, 10, 1000}[r.IntN(3)]
 				if r.IntN(2) == 0 {
 					in.From, in.To = []byte(numbered(from, from+1)[0]), fmt.Appendf(nil, "job-%06d", r.IntN(400))
 				}
@@ -318,8 +319,8 @@ func TestGapOfOldViewExcludesLaterPuts(t *testing.T) {
 				defer old.Close()
 				x.set("v", "job-000100")
 				x.set("-", later...)
-				require.Empty(t, x.scan(old, KeyRange{To: []byte("z")}, 0))
-				require.Equal(t, []string{"job-000100"}, x.scan(nil, KeyRange{}, 0))
+				require.Empty(t, x.scan(old, storetype.KeyRange{To: []byte("z")}, 0))
+				require.Equal(t, []string{"job-000100"}, x.scan(nil, storetype.KeyRange{}, 0))
 			})
 		})
 	}
@@ -340,7 +341,7 @@ func TestGapsExcludeUnpublishedDeletions(t *testing.T) {
 	require.NoError(t, errors.Join(err, a.write(r.last)))
 	for range 2 {
 		v := r.s.RowView()
-		require.Empty(t, x.scan(v, KeyRange{}, 0))
+		require.Empty(t, x.scan(v, storetype.KeyRange{}, 0))
 		require.Contains(t, v.ahead, x.p)
 		require.NoError(t, v.Close())
 	}
@@ -359,12 +360,12 @@ func TestGapsDoNotOutliveImport(t *testing.T) {
 	x.set("-", numbered(0, 100)...)
 	old := r.s.RowView()
 	defer old.Close()
-	require.Empty(t, x.scan(nil, KeyRange{}, 0))
+	require.Empty(t, x.scan(nil, storetype.KeyRange{}, 0))
 	applied, _, err := r.s.StageShard(16, bytes.NewReader(export(t, leader.s, 16)), nil, nil)
 	require.NoError(t, err)
 	require.NoError(t, r.s.InstallShard(16, applied))
-	require.Empty(t, x.scan(old, KeyRange{}, 0))
-	require.Equal(t, []string{"a", "b"}, x.scan(nil, KeyRange{}, 0))
+	require.Empty(t, x.scan(old, storetype.KeyRange{}, 0))
+	require.Equal(t, []string{"a", "b"}, x.scan(nil, storetype.KeyRange{}, 0))
 }
 
 // Each commit moves the only row, so every concurrent scan must find exactly one.
@@ -378,7 +379,7 @@ func TestGapsWithConcurrentWrites(t *testing.T) {
 		for _, reverse := range []bool{false, true} {
 			wg.Go(func() {
 				for n := 0; n < 3000 && !done.Load(); n++ {
-					if got := x.scan(nil, KeyRange{Reverse: reverse}, 0); len(got) != 1 {
+					if got := x.scan(nil, storetype.KeyRange{Reverse: reverse}, 0); len(got) != 1 {
 						t.Errorf("rows are %v, want one", got)
 						return
 					}

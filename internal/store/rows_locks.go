@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -211,7 +212,7 @@ func (e *RowLockedError) Error() string {
 }
 
 // Unwrap returns ErrRowChanged.
-func (e *RowLockedError) Unwrap() error { return ErrRowChanged }
+func (e *RowLockedError) Unwrap() error { return storetype.ErrRowChanged }
 
 // Producer returns the producer ID of the transaction.
 func (e *RowLockedError) Producer() int64 { return e.txn.ProducerID }
@@ -237,7 +238,7 @@ func (e *RowLockedError) Wait(ctx context.Context) {
 // reads or writes. The newest offset of a key wins, so the update would otherwise replace a value that
 // it never saw. Batches that depend on no read are ordered by their offsets, like any producer's.
 // Only the commit leader calls it.
-func (s *Store) checkPendingWrites(first *Append, group []*Append) error {
+func (s *Store) checkPendingWrites(first *storetype.Append, group []*storetype.Append) error {
 	if len(first.Reads)+len(first.Ranges)+len(first.Lasts) == 0 {
 		return nil
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 )
@@ -64,7 +65,7 @@ func (m *txnModel) checkRows(r *rand.Rand, p *Partition) (err error) {
 }
 
 func readRows(v *RowView, p *Partition, from, to []byte) (out []keyValue, err error) {
-	for r, err := range v.Rows(p, KeyRange{From: from, To: to}) {
+	for r, err := range v.Rows(p, storetype.KeyRange{From: from, To: to}) {
 		if err != nil {
 			return out, err
 		}

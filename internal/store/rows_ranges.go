@@ -3,56 +3,16 @@ package store
 import (
 	"bytes"
 	"errors"
-	"slices"
-	"sort"
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
-// RangeCondition is the key ranges that a transaction has read in one partition.
-type RangeCondition struct {
-	// Newest is the result of RowView.Newest before the first read.
-	Newest base.Offset
-	// Keys is a result of MergeKeyRanges. If it is empty, the whole partition was read.
-	Keys []KeyRange
-}
-
-// RangeRead is a RangeCondition that a commit on a standalone store depends on.
-type RangeRead struct {
-	Partition Handle
-	RangeCondition
-}
-
-// MergeKeyRanges returns the union of ranges as disjoint, non-empty ranges in ascending order. It
-// reuses the slice.
-func MergeKeyRanges(ranges []KeyRange) []KeyRange {
-	slices.SortFunc(ranges, func(a, b KeyRange) int { return bytes.Compare(a.From, b.From) })
-	out := ranges[:0]
-	for _, k := range ranges {
-		last := len(out) - 1
-		switch {
-		case k.To != nil && bytes.Compare(k.From, k.To) >= 0:
-		case last < 0 || out[last].To != nil && bytes.Compare(out[last].To, k.From) < 0:
-			out = append(out, KeyRange{From: k.From, To: k.To})
-		case out[last].To != nil && (k.To == nil || bytes.Compare(k.To, out[last].To) > 0):
-			out[last].To = k.To
-		}
-	}
-	return out
-}
-
-// Contains reports whether the row of a key was read.
-func (c *RangeCondition) Contains(key []byte) bool {
-	i := sort.Search(len(c.Keys), func(i int) bool { return bytes.Compare(c.Keys[i].From, key) > 0 })
-	return len(c.Keys) == 0 || i > 0 && c.Keys[i-1].Contains(key)
-}
-
 // checkPendingRanges returns a *RowLockedError if an open transaction of another producer has written
 // a row in the ranges. The caller owns p.app.
-func (p *Partition) checkPendingRanges(c *RangeCondition, producer int64) error {
+func (p *Partition) checkPendingRanges(c *storetype.RangeCondition, producer int64) error {
 	for _, txn := range p.app.producers.OpenTransactions() {
 		if txn.ProducerID == producer {
 			continue
@@ -67,7 +27,7 @@ func (p *Partition) checkPendingRanges(c *RangeCondition, producer int64) error 
 }
 
 // hasPendingRow reports whether a producer's open transaction has written a row in the ranges.
-func (p *Partition) hasPendingRow(producer int64, c *RangeCondition) (found bool, err error) {
+func (p *Partition) hasPendingRow(producer int64, c *storetype.RangeCondition) (found bool, err error) {
 	if len(c.Keys) == 0 {
 		return true, nil
 	}
@@ -108,8 +68,8 @@ func (p *Partition) hasPendingRow(producer int64, c *RangeCondition) (found bool
 type Validation struct {
 	// Producer is the update's producer ID, or -1 if it writes nothing.
 	Producer int64
-	Ranges   *RangeCondition
-	Last     *LastRecord
+	Ranges   *storetype.RangeCondition
+	Last     *storetype.LastRecord
 }
 
 // Validate returns ErrRowChanged if a read is stale in this replica, or a *RowLockedError if it is
@@ -121,15 +81,15 @@ func (p *Partition) Validate(v Validation) (err error) {
 	defer p.store.endRead()
 	defer p.recoverPanic(&err)
 	if p.sh.importing() { // an import may hold sh.mu for a long time
-		return ErrShardImporting
+		return storetype.ErrShardImporting
 	}
 	p.sh.mu.Lock()
 	defer p.sh.mu.Unlock()
 	switch {
 	case p.sh.importing():
-		return ErrShardImporting
+		return storetype.ErrShardImporting
 	case p.app.dropped:
-		return ErrPartitionDropped
+		return storetype.ErrPartitionDropped
 	}
 	if v.Last != nil {
 		if err := p.checkLastRecord(*v.Last, v.Producer); err != nil {
@@ -141,9 +101,9 @@ func (p *Partition) Validate(v Validation) (err error) {
 	case v.Ranges == nil:
 		return nil
 	case r == nil:
-		return ErrNoRows
+		return storetype.ErrNoRows
 	case p.store.rowChanges.mayAffect(r, v.Ranges):
-		return ErrRowChanged
+		return storetype.ErrRowChanged
 	}
 	return p.checkPendingRanges(v.Ranges, v.Producer)
 }

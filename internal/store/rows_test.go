@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
@@ -38,7 +39,7 @@ func tables(t testing.TB, s *Store, n int) []*Partition {
 }
 
 // put appends records to a partition. kvs alternates keys and values; the value "-" deletes.
-func put(t testing.TB, p *Partition, kvs ...string) *Append {
+func put(t testing.TB, p *Partition, kvs ...string) *storetype.Append {
 	t.Helper()
 	a := keyed(t, nobody, 1, pairs(kvs)...)
 	appendTo(t, p, a)
@@ -77,7 +78,7 @@ func TestRowViewIsPointInTime(t *testing.T) {
 	require.Equal(t, "", rowValue(t, w, p, "c"), "empty is not deleted")
 	require.NoError(t, errors.Join(v.Close(), v.Close(), w.Close()))
 	_, _, err := v.Row(p, nil)
-	require.ErrorIs(t, err, ErrClosed)
+	require.ErrorIs(t, err, storetype.ErrClosed)
 }
 
 // A row has all the fields of its record, with the log append time.
@@ -97,7 +98,7 @@ func TestRowHasAllRecordFields(t *testing.T) {
 	r, ok, err := v.Row(p, []byte("k"))
 	require.NoError(t, err)
 	require.True(t, ok)
-	require.Equal(t, Row{Key: []byte("k"), Value: []byte("v"), Headers: headers, Timestamp: 7}, r)
+	require.Equal(t, storetype.Row{Key: []byte("k"), Value: []byte("v"), Headers: headers, Timestamp: 7}, r)
 	all, err := readRows(v, p, nil, nil)
 	require.NoError(t, err)
 	require.Equal(t, []keyValue{{"", "of the empty key", 2}, {"k", "v", 0}}, all)
@@ -124,7 +125,7 @@ func TestRowsPages(t *testing.T) {
 	v := s.RowView()
 	defer v.Close()
 	i := 0
-	for r, err := range v.Rows(p, KeyRange{}) {
+	for r, err := range v.Rows(p, storetype.KeyRange{}) {
 		require.NoError(t, err)
 		require.Equal(t, fmt.Sprintf("%04d", i), string(r.Key))
 		require.Len(t, r.Value, i)
@@ -165,14 +166,14 @@ func TestCommitValidatesRowReads(t *testing.T) {
 			if c.key == "" {
 				newest, err := v.Newest(ps[0])
 				require.NoError(t, err)
-				a.Ranges = []RangeRead{{ps[0], RangeCondition{Newest: newest}}}
+				a.Ranges = []storetype.RangeRead{{Partition: ps[0], RangeCondition: storetype.RangeCondition{Newest: newest}}}
 			} else {
 				r, ok, err := v.Row(ps[0], []byte(c.key))
 				require.NoError(t, err)
 				if !ok {
 					r.Offset = -1
 				}
-				a.Reads = []RowRead{{ps[0], []byte(c.key), r.Offset}}
+				a.Reads = []storetype.RowRead{{Partition: ps[0], Key: []byte(c.key), Offset: r.Offset}}
 			}
 			if asOf {
 				a.AsOf = v.AsOf()
@@ -184,9 +185,9 @@ func TestCommitValidatesRowReads(t *testing.T) {
 			require.NoError(t, ps[0].TrimTo(c.trimTo))
 			other := keyed(t, nobody, 1, keyValue{key: "with", value: "v"})
 			other.Partition, a.With = ps[0], 1
-			require.NoError(t, s.Append([]*Append{a, other}, AppendHooks{}))
+			require.NoError(t, s.Append([]*storetype.Append{a, other}, storetype.AppendHooks{}))
 			if c.refused {
-				require.ErrorIs(t, a.Err, ErrRowChanged, c.name)
+				require.ErrorIs(t, a.Err, storetype.ErrRowChanged, c.name)
 				require.ErrorIs(t, other.Err, ErrRefusedWith, c.name)
 				require.Zero(t, ps[1].HighWatermark())
 			} else {
@@ -208,7 +209,9 @@ func TestRowIsDurable(t *testing.T) {
 	a := keyed(t, nobody, 1, keyValue{key: "k", value: "2"})
 	a.Partition = p
 	applied, stored := make(chan struct{}), make(chan error, 1)
-	go func() { stored <- s.Append([]*Append{a}, AppendHooks{Applied: func() { close(applied) }}) }()
+	go func() {
+		stored <- s.Append([]*storetype.Append{a}, storetype.AppendHooks{Applied: func() { close(applied) }})
+	}()
 	<-applied
 	v := s.RowView()
 	require.Equal(t, "2", rowValue(t, v, p, "k"), "a view is ahead")
@@ -240,7 +243,7 @@ func TestRowsRejectMisuse(t *testing.T) {
 	require.NoError(t, ps[0].KeepRows(true))
 	for _, p := range ps[:2] {
 		_, _, err = before.Row(p, []byte("k"))
-		require.ErrorIs(t, err, ErrNoRows)
+		require.ErrorIs(t, err, storetype.ErrNoRows)
 	}
 	v := s.RowView()
 	_, ok, err := v.Row(ps[0], []byte("k"))
@@ -253,30 +256,30 @@ func TestRowsRejectMisuse(t *testing.T) {
 	bad := keyed(t, nobody, 1, keyValue{key: "k", value: "v"})
 	bad.Batch[len(bad.Batch)-1] = 9
 	bad.Partition = ps[0]
-	require.NoError(t, s.Append([]*Append{bad}, AppendHooks{}))
+	require.NoError(t, s.Append([]*storetype.Append{bad}, storetype.AppendHooks{}))
 	require.ErrorIs(t, bad.Err, recordbatch.ErrCorrupt)
 	alone := keyed(t, nobody, 1, keyValue{key: "k", value: "v"})
-	alone.Partition, alone.Reads = ps[2], []RowRead{{ps[1], []byte("k"), -1}}
-	require.NoError(t, s.Append([]*Append{alone}, AppendHooks{}))
-	require.ErrorIs(t, alone.Err, ErrNoRows)
+	alone.Partition, alone.Reads = ps[2], []storetype.RowRead{{Partition: ps[1], Key: []byte("k"), Offset: -1}}
+	require.NoError(t, s.Append([]*storetype.Append{alone}, storetype.AppendHooks{}))
+	require.ErrorIs(t, alone.Err, storetype.ErrNoRows)
 
-	clock.Shift(rowViewMax + time.Second)
+	clock.Shift(storetype.RowViewMax + time.Second)
 	_, _, err = v.Row(ps[0], []byte("k"))
-	require.ErrorIs(t, err, ErrRowViewOld)
+	require.ErrorIs(t, err, storetype.ErrRowViewOld)
 	require.NoError(t, v.Close())
 	require.NoError(t, s.ReclaimDue(context.Background()))
 	require.Empty(t, s.rowViews.open, "what nobody closed holds nothing")
 
 	require.NoError(t, s.Update(func(tx *Tx) error { return tx.DropPartition(ps[0]) }))
-	require.ErrorIs(t, ps[0].KeepRows(false), ErrPartitionDropped)
+	require.ErrorIs(t, ps[0].KeepRows(false), storetype.ErrPartitionDropped)
 	v = s.RowView()
 	_, _, err = v.Row(ps[0], []byte("k"))
-	require.ErrorIs(t, err, ErrPartitionDropped)
+	require.ErrorIs(t, err, storetype.ErrPartitionDropped)
 	require.NoError(t, s.Close())
 	_, _, err = v.Row(ps[0], []byte("k"))
-	require.ErrorIs(t, err, ErrClosed)
+	require.ErrorIs(t, err, storetype.ErrClosed)
 	_, _, err = ps[1].Row(nil)
-	require.ErrorIs(t, err, ErrClosed)
+	require.ErrorIs(t, err, storetype.ErrClosed)
 	require.NoError(t, v.Close())
 }
 
@@ -400,7 +403,7 @@ func TestRowReadMarksCorruptRowsLost(t *testing.T) {
 		require.NoError(t, kv.PebbleDB(s.db).Set(keys.AppendRow(nil, p.id, []byte("a")), []byte("damaged"), pebble.Sync))
 		v := s.RowView()
 		err := read(v, p)
-		require.ErrorIs(t, err, ErrCorrupt)
+		require.ErrorIs(t, err, storetype.ErrCorrupt)
 		require.NotErrorIs(t, err, ErrRowsLost)
 		require.ErrorIs(t, read(v, p), ErrRowsLost)
 		require.NoError(t, v.Close())
@@ -443,7 +446,7 @@ func TestRowsLost(t *testing.T) {
 		v := s.RowView()
 		_, _, err := v.Row(p, []byte("a"))
 		require.ErrorIs(t, err, ErrRowsLost)
-		require.ErrorIs(t, err, ErrCorrupt)
+		require.ErrorIs(t, err, storetype.ErrCorrupt)
 		require.NoError(t, v.Close())
 		require.NoError(t, s.Close())
 		s = openMem(t, fs)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 )
@@ -20,7 +21,7 @@ func transact(t testing.TB, p *Partition, producer int64, i int, commit bool) {
 	a := keyed(t, recordbatch.FinishOptions{ProducerID: producer, BaseSequence: int32(2 * i), Transactional: true}, 1,
 		keyValue{key: fmt.Sprint("k", i), value: "-"}, keyValue{key: fmt.Sprint("t", i), value: "v"})
 	a.Partition, a.Ended = p, ended
-	if err := p.store.Append([]*Append{a}, AppendHooks{}); err != nil || a.Err != nil {
+	if err := p.store.Append([]*storetype.Append{a}, storetype.AppendHooks{}); err != nil || a.Err != nil {
 		t.Error(err, a.Err)
 	}
 	if a = endTransaction(t, p, producer, ended, commit); a.Err != nil {
@@ -28,10 +29,10 @@ func transact(t testing.TB, p *Partition, producer int64, i int, commit bool) {
 	}
 }
 
-func endTransaction(t testing.TB, p *Partition, producer int64, ended base.Offset, commit bool) *Append {
+func endTransaction(t testing.TB, p *Partition, producer int64, ended base.Offset, commit bool) *storetype.Append {
 	a := toAppend(t, recordbatch.BuildMarker(recordbatch.Marker{Commit: commit}, producer, 0, 1))
 	a.Partition, a.Ended = p, ended
-	if err := p.store.Append([]*Append{a}, AppendHooks{}); err != nil {
+	if err := p.store.Append([]*storetype.Append{a}, storetype.AppendHooks{}); err != nil {
 		t.Error(err)
 	}
 	return a
@@ -41,19 +42,19 @@ func endTransaction(t testing.TB, p *Partition, producer int64, ended base.Offse
 func TestRowsOfTransactionsInOneCommit(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	p := tables(t, s, 1)[0]
-	data := func(seq int32, ended base.Offset, kvs ...string) *Append {
+	data := func(seq int32, ended base.Offset, kvs ...string) *storetype.Append {
 		a := keyed(t, recordbatch.FinishOptions{ProducerID: 7, BaseSequence: seq, Transactional: true}, 1, pairs(kvs)...)
 		a.Partition, a.Ended = p, ended
 		return a
 	}
-	marker := func(ended base.Offset, commit bool) *Append {
+	marker := func(ended base.Offset, commit bool) *storetype.Append {
 		a := toAppend(t, recordbatch.BuildMarker(recordbatch.Marker{Commit: commit}, 7, 0, 1))
 		a.Partition, a.Ended = p, ended
 		return a
 	}
-	require.NoError(t, s.Append([]*Append{data(0, -1, "a", "1", "b", "1")}, AppendHooks{}))
-	all := []*Append{marker(-1, false), data(2, 2, "b", "2", "c", "2"), marker(2, true), data(4, 5, "c", "3"), marker(5, false)}
-	require.NoError(t, s.Append(all, AppendHooks{}))
+	require.NoError(t, s.Append([]*storetype.Append{data(0, -1, "a", "1", "b", "1")}, storetype.AppendHooks{}))
+	all := []*storetype.Append{marker(-1, false), data(2, 2, "b", "2", "c", "2"), marker(2, true), data(4, 5, "c", "3"), marker(5, false)}
+	require.NoError(t, s.Append(all, storetype.AppendHooks{}))
 	for _, a := range all {
 		require.NoError(t, a.Err)
 	}
@@ -69,25 +70,25 @@ func TestRowsTooLarge(t *testing.T) {
 	s := openMem(t, NewMemFS())
 	s.rows.bytesMax = 150
 	ps := tables(t, s, 2)
-	large := func(p *Partition, producer int64, seq int32) *Append {
+	large := func(p *Partition, producer int64, seq int32) *storetype.Append {
 		o := recordbatch.FinishOptions{ProducerID: producer, BaseSequence: seq, Transactional: producer >= 0}
 		a := withEnded(keyed(t, o, 1, keyValue{key: "k", value: strings.Repeat("x", 59)}), -1)
 		a.Partition = p
 		return a
 	}
-	at := []*Append{large(ps[0], -1, 0), large(ps[1], -1, 0)}
-	require.NoError(t, s.Append(at, AppendHooks{}))
+	at := []*storetype.Append{large(ps[0], -1, 0), large(ps[1], -1, 0)}
+	require.NoError(t, s.Append(at, storetype.AppendHooks{}))
 	require.NoError(t, at[0].Err)
 	require.ErrorIs(t, at[1].Err, recordbatch.ErrTooLarge)
-	at = []*Append{large(ps[0], -1, 0), large(ps[1], -1, 0)}
+	at = []*storetype.Append{large(ps[0], -1, 0), large(ps[1], -1, 0)}
 	at[0].With = 1
-	require.NoError(t, s.Append(at, AppendHooks{}))
+	require.NoError(t, s.Append(at, storetype.AppendHooks{}))
 	require.ErrorIs(t, at[0].Err, recordbatch.ErrTooLarge)
 	require.ErrorIs(t, at[1].Err, ErrRefusedWith)
 	appendTo(t, ps[1], large(ps[1], -1, 0))
 	appendTo(t, ps[0], large(ps[0], 7, 0))
 	refused := large(ps[1], 7, 0)
-	require.NoError(t, s.Append([]*Append{refused}, AppendHooks{}))
+	require.NoError(t, s.Append([]*storetype.Append{refused}, storetype.AppendHooks{}))
 	require.ErrorIs(t, refused.Err, recordbatch.ErrTooLarge)
 	require.NoError(t, endTransaction(t, ps[0], 7, -1, true).Err)
 	appendTo(t, ps[1], large(ps[1], 7, 0))
@@ -115,7 +116,7 @@ func TestRowsBuildRetriesWhenTransactionEnds(t *testing.T) {
 	}
 }
 
-func withEnded(a *Append, ended base.Offset) *Append {
+func withEnded(a *storetype.Append, ended base.Offset) *storetype.Append {
 	a.Ended = ended
 	return a
 }

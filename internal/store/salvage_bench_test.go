@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 )
@@ -69,14 +70,14 @@ func fillForSalvage(b *testing.B, dir string, bytes int64) [][]pebble.SSTableInf
 	require.NoError(b, err)
 	value := make([]byte, 4000)
 	for written := int64(0); written < bytes; {
-		var commit []*Append
+		var commit []*storetype.Append
 		for range 1024 {
 			a := sealed(b, -1, -1, -1, 1, fmt.Sprint(written, string(value)))
 			a.Partition, err = s.Partition(base.PartitionID(1 + rand.IntN(64)))
 			require.NoError(b, err)
 			commit, written = append(commit, a), written+int64(len(a.Batch))
 		}
-		require.NoError(b, s.Append(commit, AppendHooks{}))
+		require.NoError(b, s.Append(commit, storetype.AppendHooks{}))
 	}
 	require.NoError(b, errors.Join(s.Flush(), s.Settle()))
 	levels, err := s.db.SSTables()

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/store/integrity"
@@ -119,9 +120,9 @@ func viewOf(t *testing.T, s *Store, id base.PartitionID) (v partitionView, holes
 	require.NoError(t, err)
 	v = partitionView{p.LogStart(), p.HighWatermark(), p.LastStable(), p.SizeBytes(), p.Records(), map[base.Offset]string{}, map[base.Offset][]int64{}}
 	for at := v.Start; at < v.End; {
-		f := Fetch{Committed: at < v.Stable}
+		f := storetype.Fetch{Committed: at < v.Stable}
 		err := p.Read(&f, at, 1)
-		if hole, ok := errors.AsType[*CorruptBatchError](err); ok && len(f.Batches) == 0 {
+		if hole, ok := errors.AsType[*storetype.CorruptBatchError](err); ok && len(f.Batches) == 0 {
 			v.Batches[hole.Offset] = ""
 			holes++
 			at, err = p.NextBatch(hole.Offset)

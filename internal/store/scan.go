@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -40,7 +41,7 @@ func (p *Partition) scanIndex(lo, hi base.Offset, fn func(at base.Offset, e *lay
 			return fmt.Errorf("reading the index entry of offset %d: %w", at, err)
 		}
 		if err := e.Decode(v); err != nil {
-			return &CorruptBatchError{p.id, at, err}
+			return &storetype.CorruptBatchError{Partition: p.id, Offset: at, Cause: err}
 		}
 		if !fn(at, &e) {
 			return nil
@@ -118,14 +119,14 @@ func (p *Partition) scanStored(lo, hi base.Offset, fn func(b storedBatch) (bool,
 			found = index.Next()
 		}
 		if !found || keys.EntryOffset(index.Key()) != at {
-			return &CorruptBatchError{p.id, at, errors.Join(errors.New("batch has no index entry"), index.Error())}
+			return &storetype.CorruptBatchError{Partition: p.id, Offset: at, Cause: errors.Join(errors.New("batch has no index entry"), index.Error())}
 		}
 		iv, err := index.ValueAndErr()
 		if err == nil {
 			err = e.Decode(iv)
 		}
 		if err != nil {
-			return &CorruptBatchError{p.id, at, err}
+			return &storetype.CorruptBatchError{Partition: p.id, Offset: at, Cause: err}
 		}
 		if b.remote {
 			b.header = (recordbatch.Header{BaseOffset: at, LastOffsetDelta: e.LastOffsetDelta})
@@ -196,7 +197,7 @@ func (p *Partition) EpochAt(offset base.Offset) (epoch base.LeaderEpoch, err err
 	}
 	var e layout.IndexEntry
 	if err := e.Decode(it.Value()); err != nil {
-		return -1, &CorruptBatchError{p.id, keys.EntryOffset(it.Key()), err}
+		return -1, &storetype.CorruptBatchError{Partition: p.id, Offset: keys.EntryOffset(it.Key()), Cause: err}
 	}
 	return e.Epoch, nil
 }
@@ -235,7 +236,7 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 	key := keys.Entry(keys.KindIndex, p.id, 0)
 	decode := func() bool {
 		if err := e.Decode(it.Value()); err != nil {
-			bad = &CorruptBatchError{p.id, keys.EntryOffset(it.Key()), err}
+			bad = &storetype.CorruptBatchError{Partition: p.id, Offset: keys.EntryOffset(it.Key()), Cause: err}
 		}
 		return bad == nil
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -26,7 +27,7 @@ func scrubFor(t *testing.T, fs FS, readOnly bool, o ScrubOptions, d time.Duratio
 	t.Helper()
 	// ReadOnly keeps Pebble from reading anything by itself.
 	s, err := Open(Options{Dir: "log", FS: fs, ApartBytes: 2000, Clock: base.SystemClock{}, ReadOnly: readOnly})
-	if readOnly && errors.Is(err, ErrCorrupt) { // the settings
+	if readOnly && errors.Is(err, storetype.ErrCorrupt) { // the settings
 		return []Damage{{Err: err}}, 0
 	}
 	require.NoError(t, err)

@@ -5,12 +5,13 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // errSharesLost is returned where the absence of a share group's state would otherwise look like a group without jobs.
-var errSharesLost = fmt.Errorf("%w: the state of queues was lost with a damaged file; %s", ErrCorrupt, salvageRemedy)
+var errSharesLost = fmt.Errorf("%w: the state of queues was lost with a damaged file; %s", storetype.ErrCorrupt, salvageRemedy)
 
 // loadLostShares reads and reports the partitions in which a salvage has removed the state of share groups.
 func (s *Store) loadLostShares() error {
@@ -19,7 +20,7 @@ func (s *Store) loadLostShares() error {
 		return err
 	}
 	if err := json.Unmarshal(v, &s.lostShares); err != nil {
-		return fmt.Errorf("%w: setting %q: %w", ErrCorrupt, layout.LostSharesSetting, err)
+		return fmt.Errorf("%w: setting %q: %w", storetype.ErrCorrupt, layout.LostSharesSetting, err)
 	}
 	d := Damage{Err: errSharesLost}
 	for _, r := range s.lostShares {

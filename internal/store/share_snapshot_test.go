@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -56,7 +57,7 @@ func TestShareSnapshotPages(t *testing.T) {
 	first, last := shareContents(t, from, 1, "a"), shareContents(t, from, 2, "a")
 	id, shares, err := from.PinShares([]base.PartitionID{1, 9, 2})
 	require.NoError(t, err)
-	require.Equal(t, []PinnedShare{{Group: []byte("a"), Floor: 7}, {Group: []byte("b")}, {Partition: 2, Group: []byte("a")}}, shares)
+	require.Equal(t, []storetype.PinnedShare{{Group: []byte("a"), Floor: 7}, {Group: []byte("b")}, {Partition: 2, Group: []byte("a")}}, shares)
 	resetShare(t, from, 1, "a", 8, 5)
 
 	for _, size := range []int{1, 17, 18, 19, 100, 1 << 20} {
@@ -70,7 +71,7 @@ func TestShareSnapshotPages(t *testing.T) {
 			damaged := bytes.Clone(page)
 			damaged[len(damaged)/2] ^= 1
 			_, err = c.Add(damaged)
-			require.ErrorIs(t, err, ErrCorrupt)
+			require.ErrorIs(t, err, storetype.ErrCorrupt)
 			done, err = c.Add(page)
 			require.NoError(t, err)
 		}
@@ -80,7 +81,7 @@ func TestShareSnapshotPages(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, groups, 1)
 	}
-	for _, bad := range []SharePosition{{Share: -1}, {Share: 3}, {Skip: -1}, {Skip: 1000}, {Key: []byte{0xff, 1}}} {
+	for _, bad := range []storetype.SharePosition{{Share: -1}, {Share: 3}, {Skip: -1}, {Skip: 1000}, {Key: []byte{0xff, 1}}} {
 		_, err := from.ReadShares(id, bad, 100)
 		require.ErrorIs(t, err, errSharePosition)
 	}
@@ -100,7 +101,7 @@ func TestShareSnapshotEnds(t *testing.T) {
 		return id
 	}
 	read := func(id string) error {
-		_, err := s.ReadShares(id, SharePosition{}, 100)
+		_, err := s.ReadShares(id, storetype.SharePosition{}, 100)
 		return err
 	}
 	used, idle, released := pin(), pin(), pin()

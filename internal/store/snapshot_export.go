@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/binfmt"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 )
@@ -51,7 +52,7 @@ func (v *View) read(fn func() error) (err error) {
 	}
 	defer v.s.endRead()
 	defer func() {
-		if errors.Is(err, ErrCorrupt) || pebble.IsCorruptionError(err) {
+		if errors.Is(err, storetype.ErrCorrupt) || pebble.IsCorruptionError(err) {
 			v.s.shardDamaged(v.sh.id, err)
 		}
 	}()

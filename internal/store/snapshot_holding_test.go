@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 )
@@ -266,7 +267,7 @@ func TestTransferReplacesForeignPrefix(t *testing.T) {
 			return r
 		},
 		"corrupt": func(r, receiver *replica) *replica {
-			receiver.s.shardDamaged(16, ErrCorrupt)
+			receiver.s.shardDamaged(16, storetype.ErrCorrupt)
 			r.fill(7, 10, 20)
 			return r
 		},

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -96,7 +97,7 @@ func filledShard(t testing.TB, s *Store) *replica {
 	for i := range int32(6) {
 		// Each batch has two records, so every second sequence is rejected.
 		_, _, err := r.append(7, sealed(t, 5, 0, i, r.now, fmt.Sprint("seven", i), strings.Repeat("x", 9000)))
-		require.Equal(t, i%2 == 1, errors.Is(err, ErrOutOfOrderSequence), "%v", err)
+		require.Equal(t, i%2 == 1, errors.Is(err, storetype.ErrOutOfOrderSequence), "%v", err)
 		_, _, err = r.append(7, sealed(t, 6, 0, 2*i, r.now, fmt.Sprint("seven", i), strings.Repeat("x", 70_000*int(i%2))))
 		require.NoError(t, err)
 		r.mustAppend(8, fmt.Sprint("eight", i))
@@ -144,9 +145,9 @@ func TestExportImport(t *testing.T) {
 	require.ErrorIs(t, v.ExportShard(failingWriter{full}, nil, nil), full)
 	require.NoError(t, v.Close())
 	require.NoError(t, v.Close())
-	require.ErrorIs(t, v.ExportShard(io.Discard, nil, nil), ErrClosed)
+	require.ErrorIs(t, v.ExportShard(io.Discard, nil, nil), storetype.ErrClosed)
 	_, err = v.Hash(nil)
-	require.ErrorIs(t, err, ErrClosed)
+	require.ErrorIs(t, err, storetype.ErrClosed)
 
 	// Import into an empty store, and over other data.
 	for _, before := range []func(s *Store){
@@ -215,7 +216,7 @@ func TestExportImport(t *testing.T) {
 		require.ErrorIs(t, err, ErrAppliedRegressed)
 		newReplica(t, s, 16).mustAppend(8, "unharmed")
 		_, err = importShard(s, 17, bytes.NewReader(stream.Bytes()), nil, nil)
-		require.ErrorIs(t, err, ErrCorrupt, "of another shard")
+		require.ErrorIs(t, err, storetype.ErrCorrupt, "of another shard")
 	}
 }
 
@@ -340,11 +341,11 @@ func TestInterruptedInstall(t *testing.T) {
 		})
 		within(t, "installing", func() { err = s.InstallShard(16, applied) })
 		if err != nil {
-			require.ErrorIs(t, err, ErrFailed, "after %d writes", n)
+			require.ErrorIs(t, err, storetype.ErrFailed, "after %d writes", n)
 			if newReplica(t, s, 16).applied() == 0 {
-				require.ErrorIs(t, p.Read(&Fetch{}, 0, 1), ErrShardImporting)
+				require.ErrorIs(t, p.Read(&storetype.Fetch{}, 0, 1), storetype.ErrShardImporting)
 				_, _, err = p.OffsetForTime(0, 0)
-				require.ErrorIs(t, err, ErrShardImporting)
+				require.ErrorIs(t, err, storetype.ErrShardImporting)
 			}
 		}
 		within(t, "closing", func() { _ = s.Close() })
@@ -355,9 +356,9 @@ func TestInterruptedInstall(t *testing.T) {
 		switch at {
 		case 0:
 			_, err = s.BeginApply(16)
-			require.ErrorIs(t, err, ErrShardImporting)
+			require.ErrorIs(t, err, storetype.ErrShardImporting)
 			_, err = s.View(16)
-			require.ErrorIs(t, err, ErrShardImporting)
+			require.ErrorIs(t, err, storetype.ErrShardImporting)
 			_, err = s.Replicated(7)
 			require.Error(t, err)
 		case 2:
@@ -393,7 +394,7 @@ func TestImportDetectsCorruption(t *testing.T) {
 		bad := bytes.Clone(stream)
 		bad[i] ^= 1 << (i % 8)
 		_, err := importShard(s, 16, bytes.NewReader(bad), nil, nil)
-		if !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrNewerFormat) && !errors.Is(err, io.ErrUnexpectedEOF) {
+		if !errors.Is(err, storetype.ErrCorrupt) && !errors.Is(err, storetype.ErrNewerFormat) && !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Fatalf("byte %d: %v", i, err)
 		}
 	}

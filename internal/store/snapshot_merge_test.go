@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -43,7 +44,7 @@ func TestChangeAfterFailedInstall(t *testing.T) {
 	require.NoError(t, s.fs.Rename(table+".away", table))
 	require.NoError(t, s.InstallShard(16, applied))
 	requireSameShard(t, r.s, s, false)
-	require.ErrorIs(t, changed, ErrShardImporting)
+	require.ErrorIs(t, changed, storetype.ErrShardImporting)
 }
 
 // Corruption that only the install finds marks the replica, and the next transfer replaces all of it.
@@ -80,9 +81,9 @@ func TestInstallOverCorruptIndex(t *testing.T) {
 			require.NoError(t, x.to.InstallShard(16, applied))
 			damaged, err := x.to.DamagedShards()
 			require.NoError(t, err)
-			require.ErrorIs(t, damaged[16], ErrCorrupt)
+			require.ErrorIs(t, damaged[16], storetype.ErrCorrupt)
 			if p, err := x.to.Replicated(c.id); c.unreadable {
-				require.ErrorIs(t, err, ErrCorrupt)
+				require.ErrorIs(t, err, storetype.ErrCorrupt)
 			} else {
 				require.NoError(t, err)
 				require.Equal(t, base.Offset(15), p.HighWatermark())
@@ -175,7 +176,7 @@ func TestInstallMarksCorruptReplicaDurably(t *testing.T) {
 	}
 	s, err := restart()
 	require.NotEqual(t, r.partition(7).SizeBytes(), newReplica(t, s, 16).partition(7).SizeBytes())
-	require.ErrorIs(t, err, ErrCorrupt)
+	require.ErrorIs(t, err, storetype.ErrCorrupt)
 
 	require.NoError(t, errors.Join(s.RemoveReplica(16, 1), s.RemoveShard(16), s.SetBootstrap(16, 2, []byte("b"))))
 	_, err = restart()
@@ -272,7 +273,7 @@ func TestInstallCompletesInterruptedInstallFirst(t *testing.T) {
 		}
 		return nil
 	})
-	require.ErrorIs(t, s.InstallShard(16, first), ErrFailed)
+	require.ErrorIs(t, s.InstallShard(16, first), storetype.ErrFailed)
 	_ = s.Close()
 	s = openMem(t, disk.CrashClone(vfs.CrashCloneCfg{}))
 	require.Zero(t, newReplica(t, s, 16).applied())

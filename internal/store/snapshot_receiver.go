@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -135,7 +136,7 @@ func (r *ShardReceiver) load(replica base.ReplicaID) error {
 func (r *ShardReceiver) loadInstalled() (intact bool, err error) {
 	r.held = holdings{partitions: make(map[base.PartitionID]holding)}
 	v, err := r.s.View(r.sh.id)
-	if errors.Is(err, ErrShardImporting) {
+	if errors.Is(err, storetype.ErrShardImporting) {
 		return false, nil
 	}
 	if err != nil {
@@ -208,7 +209,7 @@ func (r *ShardReceiver) stage(f *frameReader) (Staged, error) {
 // checkHeld returns an error if r.held may no longer describe the shard.
 func (r *ShardReceiver) checkHeld() error {
 	if r.segments != nil && r.sh.imports.Load() != r.imports {
-		return ErrShardImporting
+		return storetype.ErrShardImporting
 	}
 	return nil
 }

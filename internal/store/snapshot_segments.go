@@ -19,6 +19,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/binfmt"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/volume"
 )
@@ -113,7 +114,7 @@ func (s *Store) readSegments(id base.ShardID) (_ *segments, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	if err := all.replay(bufio.NewReader(file)); !errors.Is(err, ErrCorrupt) && !errors.Is(err, io.ErrUnexpectedEOF) {
+	if err := all.replay(bufio.NewReader(file)); !errors.Is(err, storetype.ErrCorrupt) && !errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil, err
 	}
 	for _, x := range all.sorted() {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -69,7 +70,7 @@ func TestUnwantedSegmentsAreDeleted(t *testing.T) {
 				require.NoError(t, errors.Join(x.to.RemoveReplica(16, 1), x.to.RemoveShard(16)))
 			}
 			_, err := x.stage()
-			require.ErrorIs(t, err, ErrShardImporting)
+			require.ErrorIs(t, err, storetype.ErrShardImporting)
 		}, 0},
 		"another replica takes its place": {func(_ *replica, x *shardTransfer) {
 			x.replica = 2

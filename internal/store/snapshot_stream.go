@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/binfmt"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // A shard's snapshot is sent as a stream of frames:
@@ -151,7 +152,7 @@ func (f *frameReader) begin() error {
 		return err
 	}
 	if string(b[:len(streamMagic)]) != streamMagic {
-		return fmt.Errorf("%w: stream is not a shard snapshot", ErrCorrupt)
+		return fmt.Errorf("%w: stream is not a shard snapshot", storetype.ErrCorrupt)
 	}
 	switch v := b[len(streamMagic)]; v {
 	case streamVersion:
@@ -159,7 +160,7 @@ func (f *frameReader) begin() error {
 	case streamVersionTransactions, streamVersionShares:
 		f.last, f.shares = frameRows, v == streamVersionShares
 	default:
-		return fmt.Errorf("%w: stream has version %d, but this build supports up to %d", ErrNewerFormat, v, streamVersionShares)
+		return fmt.Errorf("%w: stream has version %d, but this build supports up to %d", storetype.ErrNewerFormat, v, streamVersionShares)
 	}
 	return nil
 }
@@ -198,7 +199,7 @@ func (f *frameReader) frame() (kind byte, body []byte, err error) {
 }
 
 func (f *frameReader) corrupt(format string, args ...any) error {
-	return fmt.Errorf("%w: at byte %d of the stream: %s", ErrCorrupt, f.read, fmt.Sprintf(format, args...))
+	return fmt.Errorf("%w: at byte %d of the stream: %s", storetype.ErrCorrupt, f.read, fmt.Sprintf(format, args...))
 }
 
 // streamPartition is the frame that starts a partition.

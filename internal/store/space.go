@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/volume"
@@ -38,7 +39,7 @@ func replicatedCost(p *Partition, batch []byte) int {
 	if p != nil && p.rows.Load() == nil {
 		return entryKeyBytes + cost(batch, nil)
 	}
-	return entryKeyBytes + cost(batch, decodeRows(&Append{Batch: batch}, nil))
+	return entryKeyBytes + cost(batch, decodeRows(&storetype.Append{Batch: batch}, nil))
 }
 
 // ReplicatedStepCost returns the cost of a queue's step of the given size, which is stored in the Raft log and as keys.
@@ -46,7 +47,7 @@ func ReplicatedStepCost(bytes int) int { return 2 * bytes }
 
 // ProposalCost returns the cost of batches that a leader is about to propose. To save their decompression, it
 // returns only their size if this store has plenty of space and othersLow is false.
-func (s *Store) ProposalCost(batches []*Append, othersLow bool) (bytes int) {
+func (s *Store) ProposalCost(batches []*storetype.Append, othersLow bool) (bytes int) {
 	measure := othersLow || s.volume.Low()
 	for _, a := range batches {
 		if measure {
@@ -69,8 +70,8 @@ func (s *Store) AdmitTombstones(bytes int) error {
 }
 
 // OnlyDelete reports whether batches have only tombstones, for partitions in which they free space.
-func OnlyDelete(batches []*Append) bool {
-	return !slices.ContainsFunc(batches, func(a *Append) bool { return !onlyDeletes(PartitionOf(a.Partition), a.Batch) })
+func OnlyDelete(batches []*storetype.Append) bool {
+	return !slices.ContainsFunc(batches, func(a *storetype.Append) bool { return !onlyDeletes(PartitionOf(a.Partition), a.Batch) })
 }
 
 func onlyDeletes(p *Partition, batch []byte) bool {
@@ -170,7 +171,7 @@ func (s *Store) Room() *Room {
 }
 
 // Lacks returns why records or tombstones of the given cost do not fit, or nil. A nil r has plenty of space.
-func (r *Room) Lacks(bytes int, tombstones bool) *DiskFullError {
+func (r *Room) Lacks(bytes int, tombstones bool) *storetype.DiskFullError {
 	if r == nil {
 		return nil
 	}
@@ -181,7 +182,7 @@ func (r *Room) Lacks(bytes int, tombstones bool) *DiskFullError {
 	if missing <= 0 {
 		return nil
 	}
-	return &DiskFullError{Dir: r.Dir, FreeBytes: r.Free, NeededBytes: r.Free + missing}
+	return &storetype.DiskFullError{Dir: r.Dir, FreeBytes: r.Free, NeededBytes: r.Free + missing}
 }
 
 // Take subtracts the space that stays in use after a write of the given cost.
@@ -191,7 +192,7 @@ func (r *Room) Take(bytes int) {
 }
 
 // DiskFull returns why records are rejected, or nil, and a channel that is closed when that changes.
-func (s *Store) DiskFull() (full *DiskFullError, changed <-chan struct{}) {
+func (s *Store) DiskFull() (full *storetype.DiskFullError, changed <-chan struct{}) {
 	if s.volume.Stale() && s.beginRead() == nil {
 		defer s.endRead()
 		s.volume.TryProbe()
@@ -216,7 +217,7 @@ func (s *Store) VolumeBytes() (free, total int64) {
 func (s *Store) SpareBytes() int64 { return max(0, s.volume.Usage().Spare/2) }
 
 // admitSpace rejects an atomic group if the volume has no space for its records.
-func (s *Store) admitSpace(group []*Append) bool {
+func (s *Store) admitSpace(group []*storetype.Append) bool {
 	bytes := 0
 	for _, a := range group {
 		if a.Records {
@@ -227,7 +228,7 @@ func (s *Store) admitSpace(group []*Append) bool {
 		return true
 	}
 	err := s.AdmitRecords(bytes)
-	if err != nil && !slices.ContainsFunc(group, func(a *Append) bool { return a.Records && !onlyDeletes(PartitionOf(a.Partition), a.Batch) }) {
+	if err != nil && !slices.ContainsFunc(group, func(a *storetype.Append) bool { return a.Records && !onlyDeletes(PartitionOf(a.Partition), a.Batch) }) {
 		err = s.AdmitTombstones(bytes)
 	}
 	if err != nil {
@@ -251,7 +252,7 @@ func (s *Store) WithReserve(write func() error) error { return s.volume.WithRese
 // shrinkWAL frees the space of the write-ahead log.
 func (s *Store) shrinkWAL() error {
 	err := s.wal.Shrink(s.flush)
-	if err != nil && !errors.Is(err, ErrFailed) {
+	if err != nil && !errors.Is(err, storetype.ErrFailed) {
 		return errors.Join(err, s.diskErr())
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/volume"
@@ -54,10 +55,10 @@ func TestAdmitEntryCountsItsRows(t *testing.T) {
 				require.Less(t, int64(len(large.Payload)), s.SpareBytes(), "only the rows must exceed the space")
 				before := s.volume.Probe().Spare
 				require.NoError(t, s.AdmitEntry(small, 0, committed))
-				require.Equal(t, volume.Space(int64(s.ProposalCost([]*Append{{Partition: p, Batch: small.Payload}}, false))), before-s.volume.Probe().Spare,
+				require.Equal(t, volume.Space(int64(s.ProposalCost([]*storetype.Append{{Partition: p, Batch: small.Payload}}, false))), before-s.volume.Probe().Spare,
 					"the cost is the leader's")
 
-				require.ErrorIs(t, s.AdmitEntry(large, 0, committed), ErrDiskFull)
+				require.ErrorIs(t, s.AdmitEntry(large, 0, committed), storetype.ErrDiskFull)
 				require.True(t, s.Full())
 				time.Sleep(time.Minute)
 				require.Nil(t, s.volume.Probe().Full, "the leader no longer sends the entry")
@@ -85,7 +86,7 @@ func TestAdmitEntryAcceptsMarkerWithoutSpace(t *testing.T) {
 		s, p := tableOnFullDisk(t)
 		for s.AdmitInternal(1) == nil {
 		}
-		require.ErrorIs(t, s.AdmitEntry(entryOfRows(t, p, 1, "-"), 0, false), ErrDiskFull)
+		require.ErrorIs(t, s.AdmitEntry(entryOfRows(t, p, 1, "-"), 0, false), storetype.ErrDiskFull)
 		require.NoError(t, s.AdmitEntry(&LogEntry{Partition: p.ID(), Payload: marker(t, p, 7, 0, commits).Batch}, 0, true))
 	})
 }
@@ -100,9 +101,9 @@ func loadTransaction(t *testing.T, p *Partition, keyBytes, valueBytes int, each 
 		}
 		a := withEnded(keyed(t, recordbatch.FinishOptions{ProducerID: 7, BaseSequence: int32(sequence), Transactional: true}, 1, rows...), -1)
 		a.Partition, a.Records = p, true
-		require.NoError(t, p.store.Append([]*Append{a}, AppendHooks{}))
+		require.NoError(t, p.store.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 		if a.Err != nil {
-			require.ErrorIs(t, a.Err, ErrDiskFull)
+			require.ErrorIs(t, a.Err, storetype.ErrDiskFull)
 			return
 		}
 		sequence += len(rows)
@@ -184,7 +185,7 @@ func TestAdmitEntryLeavesSnapshotSpaceOnlyForCommittedRows(t *testing.T) {
 				break
 			}
 		}
-		require.ErrorIs(t, s.AdmitEntry(rows, size, true), ErrDiskFull, "committed rows")
+		require.ErrorIs(t, s.AdmitEntry(rows, size, true), storetype.ErrDiskFull, "committed rows")
 		require.NoError(t, s.AdmitEntry(tombstones, size, true), "committed tombstones")
 		require.NoError(t, s.AdmitEntry(rows, size, false), "uncommitted rows")
 	})

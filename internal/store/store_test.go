@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
@@ -20,24 +21,24 @@ func openMem(t *testing.T, fs FS) *Store {
 }
 
 // sealed returns a batch of the given values, each with its own timestamp.
-func sealed(t testing.TB, producer int64, epoch int16, seq int32, ts int64, values ...string) *Append {
+func sealed(t testing.TB, producer int64, epoch int16, seq int32, ts int64, values ...string) *storetype.Append {
 	t.Helper()
 	o := recordbatch.FinishOptions{ProducerID: producer, ProducerEpoch: epoch, BaseSequence: seq}
 	return toAppend(t, batchtest.OfValues(t, o, ts, values...))
 }
 
 // toAppend decodes the header of a sealed batch.
-func toAppend(t testing.TB, batch []byte) *Append {
+func toAppend(t testing.TB, batch []byte) *storetype.Append {
 	t.Helper()
 	h, err := recordbatch.ParseHeader(batch)
 	require.NoError(t, err)
-	return &Append{Batch: batch, Header: h}
+	return &storetype.Append{Batch: batch, Header: h}
 }
 
-func appendTo(t testing.TB, p *Partition, a *Append) base.Offset {
+func appendTo(t testing.TB, p *Partition, a *storetype.Append) base.Offset {
 	t.Helper()
 	a.Partition = p
-	require.NoError(t, p.store.Append([]*Append{a}, AppendHooks{}))
+	require.NoError(t, p.store.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 	require.NoError(t, a.Err)
 	return a.BaseOffset
 }
@@ -46,7 +47,7 @@ func appendTo(t testing.TB, p *Partition, a *Append) base.Offset {
 func values(t testing.TB, p *Partition, from base.Offset) []string {
 	t.Helper()
 	var out []string
-	var f Fetch
+	var f storetype.Fetch
 	var it recordbatch.Iterator
 	for {
 		require.NoError(t, p.Read(&f, from, 1<<20))
@@ -79,8 +80,8 @@ func TestAppendReadReopen(t *testing.T) {
 	require.Equal(t, int64(3), p.Records())
 	size := p.SizeBytes()
 	require.NoError(t, s.Close())
-	require.ErrorIs(t, s.Append(nil, AppendHooks{}), ErrClosed)
-	require.ErrorIs(t, p.Read(&Fetch{}, 0, 1), ErrClosed)
+	require.ErrorIs(t, s.Append(nil, storetype.AppendHooks{}), storetype.ErrClosed)
+	require.ErrorIs(t, p.Read(&storetype.Fetch{}, 0, 1), storetype.ErrClosed)
 
 	s = openMem(t, fs)
 	p, err = s.Partition(7)
@@ -111,11 +112,11 @@ func TestTrimMovesTheLogStartAndKeepsOffsets(t *testing.T) {
 	require.NoError(t, p.TrimTo(5)) // in the middle of a batch
 	require.Equal(t, base.Offset(5), p.LogStart())
 	require.Equal(t, int64(16), p.Records(), "the batch that holds offset 5 stays whole")
-	var f Fetch
+	var f storetype.Fetch
 	err = p.Read(&f, 4, 1<<20)
-	var oor *OffsetOutOfRangeError
+	var oor *storetype.OffsetOutOfRangeError
 	require.True(t, errors.As(err, &oor))
-	require.Equal(t, OffsetOutOfRangeError{Partition: 1, Offset: 4, LogStart: 5, HighWatermark: 20}, *oor)
+	require.Equal(t, storetype.OffsetOutOfRangeError{Partition: 1, Offset: 4, LogStart: 5, HighWatermark: 20}, *oor)
 	require.NoError(t, p.TrimTo(20))
 	require.Equal(t, int64(0), p.SizeBytes())
 	require.Error(t, p.TrimTo(21))
@@ -136,10 +137,10 @@ func TestIdempotence(t *testing.T) {
 	for i := range int32(7) {
 		appendTo(t, p, sealed(t, 5, 0, i*2, 0, "a", "b"))
 	}
-	again := func(epoch int16, seq int32) *Append {
+	again := func(epoch int16, seq int32) *storetype.Append {
 		a := sealed(t, 5, epoch, seq, 0, "a", "b")
 		a.Partition = p
-		require.NoError(t, s.Append([]*Append{a}, AppendHooks{}))
+		require.NoError(t, s.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 		return a
 	}
 	check := func() {
@@ -149,9 +150,9 @@ func TestIdempotence(t *testing.T) {
 			require.True(t, a.Duplicate)
 			require.Equal(t, base.Offset(seq), a.BaseOffset)
 		}
-		require.ErrorIs(t, again(0, 2).Err, ErrOutOfOrderSequence, "older than the window")
-		require.ErrorIs(t, again(0, 16).Err, ErrOutOfOrderSequence, "a gap")
-		require.ErrorIs(t, again(1, 14).Err, ErrOutOfOrderSequence, "a new epoch starts at 0")
+		require.ErrorIs(t, again(0, 2).Err, storetype.ErrOutOfOrderSequence, "older than the window")
+		require.ErrorIs(t, again(0, 16).Err, storetype.ErrOutOfOrderSequence, "a gap")
+		require.ErrorIs(t, again(1, 14).Err, storetype.ErrOutOfOrderSequence, "a new epoch starts at 0")
 		require.Equal(t, base.Offset(14), p.HighWatermark())
 	}
 	check()
@@ -161,7 +162,7 @@ func TestIdempotence(t *testing.T) {
 	require.NoError(t, err)
 	check()
 	require.NoError(t, again(1, 0).Err)
-	require.ErrorIs(t, again(0, 14).Err, ErrInvalidProducerEpoch)
+	require.ErrorIs(t, again(0, 14).Err, storetype.ErrInvalidProducerEpoch)
 }
 
 // TestProducerExpiryIgnoresRecordTimestamps checks that a producer's idle time does not depend on
@@ -211,7 +212,7 @@ func TestUpdateIsAtomic(t *testing.T) {
 	}))
 	a := sealed(t, -1, -1, -1, 0, "c")
 	a.Partition = p
-	require.NoError(t, s.Append([]*Append{a}, AppendHooks{}))
-	require.ErrorIs(t, a.Err, ErrPartitionDropped)
-	require.ErrorIs(t, p.Read(&Fetch{}, 0, 100), ErrPartitionDropped)
+	require.NoError(t, s.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
+	require.ErrorIs(t, a.Err, storetype.ErrPartitionDropped)
+	require.ErrorIs(t, p.Read(&storetype.Fetch{}, 0, 100), storetype.ErrPartitionDropped)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // TestTailSharesProposalBuffer reads a replicated partition from the tail cache. A large batch is
@@ -30,7 +31,7 @@ func TestTailSharesProposalBuffer(t *testing.T) {
 	r.mustAppend(7, "behind")
 
 	read := func(from base.Offset) [][]byte {
-		var f Fetch
+		var f storetype.Fetch
 		require.NoError(t, p.Read(&f, from, 1<<20))
 		for i, b := range f.Batches {
 			h, _, err := decodeBatch(b)

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -124,7 +125,7 @@ func TestOpenSurvivesMalformedKeys(t *testing.T) {
 					require.NoError(t, err)
 					b := r.s.db.NewBatch()
 					require.NoError(t, errors.Join(b.Set(key, nil), replayBatch(r, b.Repr()), r.Close()))
-					if s, err := Open(o); !errors.Is(err, ErrCorrupt) {
+					if s, err := Open(o); !errors.Is(err, storetype.ErrCorrupt) {
 						require.NoError(t, err)
 						require.NoError(t, s.Close())
 					}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -22,7 +23,7 @@ const future = int64(250_000_000_000_000)
 
 // spanning returns a batch of two records with an offset gap between them, as after compaction, so
 // that few batches span many blocks.
-func spanning(t testing.TB, span int32, first, last int64) *Append {
+func spanning(t testing.TB, span int32, first, last int64) *storetype.Append {
 	t.Helper()
 	return toAppend(t, batchtest.New(t, nobody, func(b *recordbatch.Builder) error {
 		return errors.Join(

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
@@ -84,7 +85,7 @@ func offsetForSizeByScan(t *testing.T, p *Partition, limit int64) base.Offset {
 
 // appendMany appends n batches of one to three records to a replicated partition, in one Apply.
 func (r *replica) appendMany(p base.PartitionID, n int, then func(a *Apply)) {
-	batches := []*Append{sealed(r.t, -1, -1, -1, 1, "a"), sealed(r.t, -1, -1, -1, 1, "b", "cc"), sealed(r.t, -1, -1, -1, 1, "d", "e", "f")}
+	batches := []*storetype.Append{sealed(r.t, -1, -1, -1, 1, "a"), sealed(r.t, -1, -1, -1, 1, "b", "cc"), sealed(r.t, -1, -1, -1, 1, "d", "e", "f")}
 	entries := make([]LogEntry, n)
 	for i := range entries {
 		r.last++
@@ -175,7 +176,7 @@ func TestTrimInStepsBoundsEachApply(t *testing.T) {
 
 	require.NoError(t, p.change(func(_ *kv.Batch, st *layout.PartitionState) error { st.CompactedTo = 1200; return nil }, nil))
 	_, err = trim(1201)
-	require.ErrorAs(t, err, new(*OffsetOutOfRangeError))
+	require.ErrorAs(t, err, new(*storetype.OffsetOutOfRangeError))
 	require.Equal(t, base.Offset(600), p.LogStart())
 
 	logStart, err := trim(1100)
@@ -186,8 +187,8 @@ func TestTrimInStepsBoundsEachApply(t *testing.T) {
 	require.NoError(t, p.valid())
 
 	calls := 0
-	_, err = p.TrimInSteps(1200, 1, func(base.Offset) (base.Offset, error) { calls++; return 0, ErrClosed })
-	require.ErrorIs(t, err, ErrClosed)
+	_, err = p.TrimInSteps(1200, 1, func(base.Offset) (base.Offset, error) { calls++; return 0, storetype.ErrClosed })
+	require.ErrorIs(t, err, storetype.ErrClosed)
 	require.Equal(t, 1, calls)
 }
 
@@ -196,12 +197,12 @@ func TestTrimInStepsBoundsEachApply(t *testing.T) {
 func TestTrimAfterIncompleteCompaction(t *testing.T) {
 	for _, value := range []string{"", strings.Repeat("grown", 10)} {
 		s, p := openPartition(t, Options{})
-		all := make([]*Append, 2*trimKeysMax)
+		all := make([]*storetype.Append, 2*trimKeysMax)
 		for i := range all {
 			all[i] = sealed(t, -1, -1, -1, 1, "value")
 			all[i].Partition = p
 		}
-		require.NoError(t, s.Append(all, AppendHooks{}))
+		require.NoError(t, s.Append(all, storetype.AppendHooks{}))
 		const at = trimKeysMax + 10
 		batch := sealed(t, -1, -1, -1, 1, value).Batch
 		recordbatch.SetBaseOffset(batch, at)
@@ -228,14 +229,14 @@ func BenchmarkTrimOfManyPartitions(b *testing.B) {
 		b.StopTimer()
 		s, err := Open(Options{Dir: "/leat", FS: NewMemFS()})
 		require.NoError(b, err)
-		all := make([]*Append, n)
+		all := make([]*storetype.Append, n)
 		for i := range all {
 			p, err := s.Partition(base.PartitionID(i + 1))
 			require.NoError(b, err)
 			all[i] = sealed(b, -1, -1, -1, 1000, "a")
 			all[i].Partition = p
 		}
-		require.NoError(b, s.Append(all, AppendHooks{}))
+		require.NoError(b, s.Append(all, storetype.AppendHooks{}))
 		b.StartTimer()
 		for _, a := range all {
 			require.NoError(b, PartitionOf(a.Partition).TrimTo(1))

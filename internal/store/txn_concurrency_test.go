@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -26,8 +27,8 @@ func TestReadCommittedDuringCompaction(t *testing.T) {
 			for i := range want {
 				r := rand.New(rand.NewPCG(uint64(i), 1))
 				writing.Go(func() {
-					try := func(a *Append) {
-						if err := s.Append([]*Append{a}, AppendHooks{}); err != nil || a.Err != nil {
+					try := func(a *storetype.Append) {
+						if err := s.Append([]*storetype.Append{a}, storetype.AppendHooks{}); err != nil || a.Err != nil {
 							t.Error(err, a.Err)
 						}
 					}
@@ -106,7 +107,7 @@ func TestTailReadDetectsRemovedMarkers(t *testing.T) {
 		appendTo(t, p, inTransaction(t, p, 1, 0, 0, keyValue{"a", "aborted", 0}))
 		appendTo(t, p, marker(t, p, 1, 0, aborts))
 		appendTo(t, p, keyed(t, nobody, 10, keyValue{"b", "plain", 0}))
-		f := Fetch{Committed: true, HighWatermark: 3, End: 3}
+		f := storetype.Fetch{Committed: true, HighWatermark: 3, End: 3}
 		found, err := p.readTail(&f, 0, 1<<20)
 		require.NoError(t, err)
 		require.True(t, found)

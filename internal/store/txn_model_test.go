@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
@@ -31,8 +32,8 @@ type txnRequest struct {
 	newEpoch bool
 	epochOf  int32 // coordinator epoch
 	records  []keyValue
-	update   *UpdateConditions // for a replicated partition
-	holds    bool              // conditions only, without a batch
+	update   *storetype.UpdateConditions // for a replicated partition
+	holds    bool                        // conditions only, without a batch
 }
 
 // txnModel is a reference model of a partition with transactions. It keeps every batch ever
@@ -81,11 +82,11 @@ func (m *txnModel) append(a txnRequest) (at base.Offset, dup bool, err error) {
 	if a.kind.IsMarker() {
 		switch {
 		case a.ended != p.ended:
-			return 0, false, ErrTransactionEnded
+			return 0, false, storetype.ErrTransactionEnded
 		case a.epoch < p.epoch || a.newEpoch && a.epoch == p.epoch:
-			return 0, false, ErrInvalidProducerEpoch
+			return 0, false, storetype.ErrInvalidProducerEpoch
 		case a.epochOf < p.coordinatorOf:
-			return 0, false, ErrCoordinatorFenced
+			return 0, false, storetype.ErrCoordinatorFenced
 		}
 		if err := m.table.admit(a, m.start); err != nil {
 			return 0, false, err
@@ -106,15 +107,15 @@ func (m *txnModel) append(a txnRequest) (at base.Offset, dup bool, err error) {
 	}
 	switch {
 	case a.epoch < p.epoch:
-		return 0, false, ErrInvalidProducerEpoch
+		return 0, false, storetype.ErrInvalidProducerEpoch
 	case a.seq != next && p.epoch >= 0:
-		return 0, false, ErrOutOfOrderSequence
+		return 0, false, storetype.ErrOutOfOrderSequence
 	case a.kind == layout.TxnNone && p.first >= 0:
-		return 0, false, ErrInvalidTransactionState
+		return 0, false, storetype.ErrInvalidTransactionState
 	case a.kind == layout.TxnData && a.ended != p.ended:
-		return 0, false, ErrTransactionEnded
+		return 0, false, storetype.ErrTransactionEnded
 	case a.kind == layout.TxnData && p.first >= 0 && a.epoch > p.epoch:
-		return 0, false, ErrInvalidTransactionState
+		return 0, false, storetype.ErrInvalidTransactionState
 	}
 	if err := m.table.admit(a, m.start); err != nil {
 		return 0, false, err
@@ -359,7 +360,7 @@ func (x *txnRun) request(m *txnModel) txnRequest {
 }
 
 // build returns the batch of a request.
-func (q *txnRequest) build(t testing.TB) *Append {
+func (q *txnRequest) build(t testing.TB) *storetype.Append {
 	if q.kind.IsMarker() {
 		return toAppend(t, recordbatch.BuildMarker(recordbatch.Marker{Commit: q.kind == layout.TxnCommit, CoordinatorEpoch: q.epochOf}, q.producer, q.epoch, 5))
 	}
@@ -373,7 +374,7 @@ func (x *txnRun) append() {
 		err error
 	}
 	var want []outcome
-	var appends []*Append
+	var appends []*storetype.Append
 	for range 1 + x.r.IntN(3) {
 		q := x.request(&x.m)
 		x.sent = append(x.sent, q)
@@ -385,7 +386,7 @@ func (x *txnRun) append() {
 		x.say("%+v, %d records: %d %v %v", brief, len(q.records), at, dup, err)
 		want, appends = append(want, outcome{at, dup, err}), append(appends, a)
 	}
-	x.ok(x.s.Append(appends, AppendHooks{}))
+	x.ok(x.s.Append(appends, storetype.AppendHooks{}))
 	for i, a := range appends {
 		if w := want[i]; !errors.Is(a.Err, w.err) || (w.err == nil && (a.Err != nil || a.BaseOffset != w.at || a.Duplicate != w.dup)) {
 			x.ok(fmt.Errorf("append %d: %d %v %v, want %+v", i, a.BaseOffset, a.Duplicate, a.Err, w))

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
@@ -14,7 +15,7 @@ import (
 )
 
 // inTransaction returns a transactional batch whose Ended matches the partition's current state.
-func inTransaction(t testing.TB, p *Partition, producer int64, epoch int16, seq int32, records ...keyValue) *Append {
+func inTransaction(t testing.TB, p *Partition, producer int64, epoch int16, seq int32, records ...keyValue) *storetype.Append {
 	t.Helper()
 	o := recordbatch.FinishOptions{ProducerID: producer, ProducerEpoch: epoch, BaseSequence: seq, Transactional: true}
 	a := keyed(t, o, 10, records...)
@@ -24,7 +25,7 @@ func inTransaction(t testing.TB, p *Partition, producer int64, epoch int16, seq 
 }
 
 // marker returns a transaction marker whose Ended matches the partition's current state.
-func marker(t testing.TB, p *Partition, producer int64, epoch int16, m recordbatch.Marker) *Append {
+func marker(t testing.TB, p *Partition, producer int64, epoch int16, m recordbatch.Marker) *storetype.Append {
 	t.Helper()
 	a := toAppend(t, recordbatch.BuildMarker(m, producer, epoch, 10))
 	a.Partition = p
@@ -40,7 +41,7 @@ var (
 // readCommitted reads like a Kafka consumer with isolation.level=read_committed. It returns the
 // records and the next offset.
 func readCommitted(p *Partition, from base.Offset, maxBytes int) (out []keyValue, next base.Offset, err error) {
-	f := Fetch{Committed: true}
+	f := storetype.Fetch{Committed: true}
 	for {
 		if err := p.Read(&f, from, maxBytes); err != nil {
 			return nil, 0, err
@@ -122,24 +123,24 @@ func TestTransactionsMoveTheLastStableOffset(t *testing.T) {
 
 func TestTransactionRejections(t *testing.T) {
 	s, p := openPartition(t, Options{})
-	try := func(a *Append) error {
+	try := func(a *storetype.Append) error {
 		t.Helper()
 		a.Partition = p
-		require.NoError(t, s.Append([]*Append{a}, AppendHooks{}))
+		require.NoError(t, s.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 		return a.Err
 	}
 	x := keyValue{"k", "v", 0}
 	late := inTransaction(t, p, 1, 0, 1, x)
 	lateMarker := marker(t, p, 1, 0, aborts)
 	require.NoError(t, try(inTransaction(t, p, 1, 0, 0, x)))
-	require.ErrorIs(t, try(sealed(t, 1, 0, 1, 10, "plain")), ErrInvalidTransactionState)
+	require.ErrorIs(t, try(sealed(t, 1, 0, 1, 10, "plain")), storetype.ErrInvalidTransactionState)
 	require.NoError(t, try(marker(t, p, 1, 0, recordbatch.Marker{Commit: true, CoordinatorEpoch: 3})))
 
-	require.ErrorIs(t, try(late), ErrTransactionEnded)
+	require.ErrorIs(t, try(late), storetype.ErrTransactionEnded)
 	err := try(lateMarker)
-	require.ErrorIs(t, err, ErrTransactionEnded)
+	require.ErrorIs(t, err, storetype.ErrTransactionEnded)
 	require.ErrorContains(t, err, "producer 1, epoch 0, last marker at offset 1, expected -1")
-	require.ErrorIs(t, try(marker(t, p, 1, 0, recordbatch.Marker{CoordinatorEpoch: 2})), ErrCoordinatorFenced)
+	require.ErrorIs(t, try(marker(t, p, 1, 0, recordbatch.Marker{CoordinatorEpoch: 2})), storetype.ErrCoordinatorFenced)
 	retry := inTransaction(t, p, 1, 0, 0, x)
 	retry.Ended = -1
 	require.NoError(t, try(retry), "a duplicate gets its original offset, even after its transaction ended")
@@ -148,23 +149,23 @@ func TestTransactionRejections(t *testing.T) {
 	// With transaction.version 2, a marker bumps the epoch.
 	second := marker(t, p, 1, 0, recordbatch.Marker{CoordinatorEpoch: 3})
 	second.NewEpoch = true
-	require.ErrorIs(t, try(second), ErrInvalidProducerEpoch)
+	require.ErrorIs(t, try(second), storetype.ErrInvalidProducerEpoch)
 	require.NoError(t, try(marker(t, p, 1, 1, recordbatch.Marker{CoordinatorEpoch: 3})))
-	require.ErrorIs(t, try(marker(t, p, 1, 0, recordbatch.Marker{CoordinatorEpoch: 3})), ErrInvalidProducerEpoch)
-	require.ErrorIs(t, try(inTransaction(t, p, 1, 0, 1, x)), ErrInvalidProducerEpoch)
-	require.ErrorIs(t, try(inTransaction(t, p, 1, 1, 1, x)), ErrOutOfOrderSequence, "an epoch begins with sequence 0")
+	require.ErrorIs(t, try(marker(t, p, 1, 0, recordbatch.Marker{CoordinatorEpoch: 3})), storetype.ErrInvalidProducerEpoch)
+	require.ErrorIs(t, try(inTransaction(t, p, 1, 0, 1, x)), storetype.ErrInvalidProducerEpoch)
+	require.ErrorIs(t, try(inTransaction(t, p, 1, 1, 1, x)), storetype.ErrOutOfOrderSequence, "an epoch begins with sequence 0")
 	require.NoError(t, try(inTransaction(t, p, 1, 1, 0, x)))
 
 	ahead := inTransaction(t, p, 5, 0, 3, x)
 	ahead.NewEpoch = true
-	require.ErrorIs(t, try(ahead), ErrOutOfOrderSequence, "the batch before was refused")
+	require.ErrorIs(t, try(ahead), storetype.ErrOutOfOrderSequence, "the batch before was refused")
 
 	// Transactional offset commits have no sequences.
-	offsets := func(epoch int16) *Append { return inTransaction(t, p, 2, epoch, recordbatch.NoSequence, x) }
+	offsets := func(epoch int16) *storetype.Append { return inTransaction(t, p, 2, epoch, recordbatch.NoSequence, x) }
 	require.NoError(t, try(offsets(4)))
 	require.NoError(t, try(offsets(4)))
-	require.ErrorIs(t, try(offsets(3)), ErrInvalidProducerEpoch)
-	for _, a := range []*Append{
+	require.ErrorIs(t, try(offsets(3)), storetype.ErrInvalidProducerEpoch)
+	for _, a := range []*storetype.Append{
 		keyed(t, recordbatch.FinishOptions{ProducerID: -1, Transactional: true}, 10, x),
 		keyed(t, recordbatch.FinishOptions{ProducerID: 1, ProducerEpoch: 1, BaseSequence: -1, Transactional: true, Control: true}, 10, x),
 	} {
@@ -276,12 +277,12 @@ func TestReadCommittedWithCorruptAbortedEntry(t *testing.T) {
 	at := appendTo(t, p, marker(t, p, 1, 0, aborts))
 	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Entry(keys.KindAborted, 1, at), []byte("nonsense"), nil))
 	for range 2 { // from memory, and from disk
-		f := Fetch{Committed: true}
-		require.ErrorIs(t, p.Read(&f, 0, 1<<20), ErrCorrupt)
+		f := storetype.Fetch{Committed: true}
+		require.ErrorIs(t, p.Read(&f, 0, 1<<20), storetype.ErrCorrupt)
 		require.Empty(t, f.Batches)
-		require.NoError(t, p.Read(&Fetch{}, 0, 1<<20))
+		require.NoError(t, p.Read(&storetype.Fetch{}, 0, 1<<20))
 		_, err := p.Compact(t.Context(), CompactOptions{})
-		require.ErrorIs(t, err, ErrCorrupt)
+		require.ErrorIs(t, err, storetype.ErrCorrupt)
 		require.Len(t, readAll(t, p, 0), 2)
 		s, p = reopen(t, s, 1)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
@@ -99,14 +100,14 @@ func compactWithBadBlock(t *testing.T, n int64, fault func([]byte) error) bool {
 	synctest.Wait()
 	armed.Store(false)
 	if reads.Load() >= n {
-		require.ErrorIs(t, s.Failure(), ErrCorrupt, "read %d", n)
+		require.ErrorIs(t, s.Failure(), storetype.ErrCorrupt, "read %d", n)
 		require.Equal(t, []string{path.Base(bad.Load().(block).file)}, s.damages.record.Names(), "read %d", n)
 	}
 	// Reads continue if Pebble's collector of statistics has stopped the store before the compaction began.
-	if failed := p.Read(new(Fetch), 5, 1); failed == nil {
+	if failed := p.Read(new(storetype.Fetch), 5, 1); failed == nil {
 		require.Equal(t, 15, storedBatchKeys(t, s, 1), "after read %d and %v", n, err)
 	} else {
-		require.ErrorIs(t, failed, ErrFailed, "read %d", n)
+		require.ErrorIs(t, failed, storetype.ErrFailed, "read %d", n)
 	}
 	require.ErrorIs(t, s.Close(), s.Failure())
 

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
@@ -43,7 +44,7 @@ func TestOpenDoesNotModifyNewerFormat(t *testing.T) {
 	}))
 	require.NoError(t, s.Close())
 	_, err := Open(Options{Dir: "log", FS: fsys})
-	require.ErrorIs(t, err, ErrNewerFormat)
+	require.ErrorIs(t, err, storetype.ErrNewerFormat)
 	require.Equal(t, files, valueFilesOf(t, fsys))
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
@@ -25,12 +26,12 @@ func writeValueFiles(t *testing.T, p *Partition, n int) {
 	t.Helper()
 	value := strings.Repeat("x", int(p.store.values.FileBytes()/smallestValueFile/2))
 	for range n {
-		all := make([]*Append, batchesPerFile)
+		all := make([]*storetype.Append, batchesPerFile)
 		for i := range all {
 			all[i] = sealed(t, -1, -1, -1, 1, value)
 			all[i].Partition = p
 		}
-		require.NoError(t, p.store.Append(all, AppendHooks{}))
+		require.NoError(t, p.store.Append(all, storetype.AppendHooks{}))
 		_, err := p.store.values.Seal()
 		require.NoError(t, err)
 	}
@@ -90,7 +91,7 @@ func TestReclaimDoesNotMoveBatchesAppendedAfterDrop(t *testing.T) {
 		for range batches {
 			a := sealed(t, -1, -1, -1, 1, value)
 			a.Partition = p
-			require.NoError(t, s.Append([]*Append{a}, AppendHooks{}))
+			require.NoError(t, s.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 		}
 	}
 	write(dropped, 10)

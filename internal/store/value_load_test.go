@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -51,7 +52,7 @@ func TestValueLogUnderLoad(t *testing.T) {
 	put := func(p *Partition) error {
 		a := sealed(t, -1, -1, -1, 1, value(p.HighWatermark()))
 		a.Partition = p
-		return errors.Join(s.Append([]*Append{a}, AppendHooks{}), a.Err)
+		return errors.Join(s.Append([]*storetype.Append{a}, storetype.AppendHooks{}), a.Err)
 	}
 	background(func() error { return put(kept) })
 	background(func() error {

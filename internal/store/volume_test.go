@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/diskfs"
@@ -88,7 +89,7 @@ func TestInternalWritesLeaveSpaceForRecovery(t *testing.T) {
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, value))
 		err = s.AdmitInternal(len(value))
 	}
-	require.ErrorIs(t, err, ErrDiskFull)
+	require.ErrorIs(t, err, storetype.ErrDiskFull)
 	disk.Crash(0)
 	require.NoError(t, s.Close())
 
@@ -118,7 +119,7 @@ func TestLowPriorityWritesLeaveSpaceForInternalWrites(t *testing.T) {
 			for err == nil {
 				err = admit(p)
 			}
-			require.ErrorIs(t, err, ErrDiskFull)
+			require.ErrorIs(t, err, storetype.ErrDiskFull)
 			require.NoError(t, step(p, queue.HeadKey()))
 			require.NoError(t, s.Close())
 		})

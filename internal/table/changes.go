@@ -10,8 +10,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table/watch"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
@@ -39,7 +39,7 @@ var ErrBehind = errors.New("leat: watch fell behind compaction or DeleteRecords 
 
 // Changes yields the rows in a key range that follow from, and then each committed change to the range. It retains
 // the bounds of keys. An error ends the iteration; a corrupt batch causes a *watch.ReadError.
-func (t *Table) Changes(ctx context.Context, keys store.KeyRange, from Position) iter.Seq2[Change, error] {
+func (t *Table) Changes(ctx context.Context, keys storetype.KeyRange, from Position) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		f := &changeFeed{t: t, keys: keys, yield: yield}
 		if err := f.run(ctx, from); err != nil && err != errLoopEnded {
@@ -54,7 +54,7 @@ var errLoopEnded = errors.New("leat: loop ended")
 // changeFeed is one iteration of Table.Changes.
 type changeFeed struct {
 	t     *Table
-	keys  store.KeyRange
+	keys  storetype.KeyRange
 	yield func(Change, error) bool
 
 	watcher  *watch.Watcher
@@ -245,7 +245,7 @@ func (f *changeFeed) emit(kind ChangeKind, r engine.Record) error {
 }
 
 // checkPosition returns an error unless Changes can resume at from. It returns the high watermarks.
-func (t *Table) checkPosition(ctx context.Context, parts []*catalog.Partition, keys store.KeyRange, from Position) (ends []base.Offset, err error) {
+func (t *Table) checkPosition(ctx context.Context, parts []*catalog.Partition, keys storetype.KeyRange, from Position) (ends []base.Offset, err error) {
 	switch {
 	case from.topic != t.Topic.ID:
 		return nil, t.positionError("has ID %v, but the position belongs to ID %v: another table, or a deleted one", t.Topic.ID, from.topic)
@@ -298,7 +298,7 @@ func (t *Table) checkPosition(ctx context.Context, parts []*catalog.Partition, k
 // hasMarkerAt reports whether a replica is known to have a transaction marker at an offset. The lack of a record
 // proves nothing: the replica may lag or be rebuilt, and replicas compact independently.
 func (t *Table) hasMarkerAt(ctx context.Context, p *catalog.Partition, offset base.Offset) (bool, error) {
-	var f store.Fetch
+	var f storetype.Fetch
 	if local := p.At.Opened(); local == nil {
 		if err := t.fetchRemote(ctx, p, &f, offset); err != nil {
 			return false, err
@@ -314,7 +314,7 @@ func (t *Table) hasMarkerAt(ctx context.Context, p *catalog.Partition, offset ba
 }
 
 // fetchRemote waits for another process's batch at an offset below the high watermark. f stays empty if that was removed.
-func (t *Table) fetchRemote(ctx context.Context, p *catalog.Partition, f *store.Fetch, offset base.Offset) error {
+func (t *Table) fetchRemote(ctx context.Context, p *catalog.Partition, f *storetype.Fetch, offset base.Offset) error {
 	wake := make(chan struct{}, 1)
 	r, err := p.At.Reader(wake, 1, false)
 	if err != nil {
@@ -324,7 +324,7 @@ func (t *Table) fetchRemote(ctx context.Context, p *catalog.Partition, f *store.
 	for {
 		if !r.AtEnd(offset) {
 			err := r.Read(f, offset, 1)
-			if errors.As(err, new(*store.OffsetOutOfRangeError)) {
+			if errors.As(err, new(*storetype.OffsetOutOfRangeError)) {
 				return nil
 			} else if err != nil || len(f.Batches) > 0 || f.HighWatermark > offset {
 				return p.MapError(err)

@@ -6,8 +6,8 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
@@ -75,7 +75,7 @@ func (t *Table) scanPlacement(ctx context.Context, p *catalog.Partition, scan *p
 		from = scan.next
 	}
 	at, scanned := recordbatch.Placement{Partition: p.Number, Partitions: int32(partitions)}, 0
-	for row, err := range view.Rows(p.At, store.KeyRange{From: from}) {
+	for row, err := range view.Rows(p.At, storetype.KeyRange{From: from}) {
 		switch {
 		case err != nil:
 			return nil, err

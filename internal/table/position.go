@@ -13,8 +13,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // ErrInvalidPosition is matched by the error for a Position that is malformed or does not fit the table.
@@ -63,7 +63,7 @@ func recordChecksum(r *engine.Record) uint32 {
 }
 
 // fingerprint identifies the range in stored positions and must not change.
-func fingerprint(k store.KeyRange) uint64 {
+func fingerprint(k storetype.KeyRange) uint64 {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%x/%x/%t/%t", k.From, k.To, k.To == nil, k.Reverse)
 	return h.Sum64()

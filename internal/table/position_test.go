@@ -11,14 +11,14 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // storedPosition must stay readable, and mean the same, in every later version.
 const storedPosition = "AQEBAgMAAAAAAAAAAAAAAAAAeiKSlEhz38ECAAAArAKRA-TLjucDYWJ1wEzR"
 
 func TestPositionText(t *testing.T) {
-	want := Position{topic: engine.TopicID{1, 2, 3}, keys: fingerprint(store.KeyRange{From: []byte("a"), To: []byte("b")}), scanning: true, lastKey: "ab", base: []cursor{{}, {next: 300}}}
+	want := Position{topic: engine.TopicID{1, 2, 3}, keys: fingerprint(storetype.KeyRange{From: []byte("a"), To: []byte("b")}), scanning: true, lastKey: "ab", base: []cursor{{}, {next: 300}}}
 	want.base[1].see(&engine.Record{Offset: 400, Timestamp: time.UnixMilli(1e12), Key: []byte("ab"), Value: []byte("value")})
 	text, err := want.MarshalText()
 	require.NoError(t, err)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 )
 
@@ -82,7 +82,7 @@ type pagedRows struct {
 	budget *readAhead
 	view   engine.Rows
 	parts  []engine.Partition
-	keys   store.KeyRange
+	keys   storetype.KeyRange
 
 	page      atomic.Pointer[page] // nil if the budget has dropped it
 	pageBytes int                  // the size to ask for next
@@ -141,7 +141,7 @@ func (r *pagedRows) read() *page {
 }
 
 // rest returns the key range from the last row returned on, including that row.
-func (r *pagedRows) rest() store.KeyRange {
+func (r *pagedRows) rest() storetype.KeyRange {
 	rest := r.keys
 	if r.started && rest.Reverse {
 		rest.To = append(bytes.Clone(r.lastKey), 0)

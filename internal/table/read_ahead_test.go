@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // sameKeys is a view in which every partition has the same sorted keys, as if they were misplaced.
@@ -21,14 +21,14 @@ type sameKeys struct {
 // view names the embedded interface, since Rows is also one of its methods.
 type view = engine.Rows
 
-func (v sameKeys) Rows(_ engine.Partition, in store.KeyRange) iter.Seq2[store.Row, error] {
+func (v sameKeys) Rows(_ engine.Partition, in storetype.KeyRange) iter.Seq2[storetype.Row, error] {
 	keys := slices.Clone(v.keys)
 	if in.Reverse {
 		slices.Reverse(keys)
 	}
-	return func(yield func(store.Row, error) bool) {
+	return func(yield func(storetype.Row, error) bool) {
 		for _, key := range keys {
-			if in.Contains([]byte(key)) && !yield(store.Row{Key: []byte(key)}, nil) {
+			if in.Contains([]byte(key)) && !yield(storetype.Row{Key: []byte(key)}, nil) {
 				return
 			}
 		}
@@ -42,7 +42,7 @@ func TestPagedRowsResumeAfterEveryRow(t *testing.T) {
 	} {
 		var budget readAhead
 		rows := &pagedRows{budget: &budget, view: sameKeys{keys: []string{"", "a", "b"}},
-			parts: make([]engine.Partition, 2), keys: store.KeyRange{Reverse: reverse}}
+			parts: make([]engine.Partition, 2), keys: storetype.KeyRange{Reverse: reverse}}
 		var got []string
 		for range len(want) + 1 {
 			r, ok, err := rows.Next()

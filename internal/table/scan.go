@@ -6,17 +6,17 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 )
 
 // Scan iterates over a snapshot of the rows in a key range, whose bounds it retains. An error ends the iteration.
-func (t *Table) Scan(ctx context.Context, keys store.KeyRange, c Consistency) iter.Seq2[engine.Record, error] {
+func (t *Table) Scan(ctx context.Context, keys storetype.KeyRange, c Consistency) iter.Seq2[engine.Record, error] {
 	return t.scan(ctx, keys, c, nil)
 }
 
 // scan is Scan. If budget is not nil, it limits the rows that are read ahead.
-func (t *Table) scan(ctx context.Context, keys store.KeyRange, c Consistency, budget *readAhead) iter.Seq2[engine.Record, error] {
+func (t *Table) scan(ctx context.Context, keys storetype.KeyRange, c Consistency, budget *readAhead) iter.Seq2[engine.Record, error] {
 	return func(yield func(engine.Record, error) bool) {
 		s, err := t.newScan(ctx, keys, c, budget)
 		if err != nil {
@@ -41,7 +41,7 @@ type rowIterator interface {
 	Close()
 }
 
-func (t *Table) newScan(ctx context.Context, keys store.KeyRange, c Consistency, budget *readAhead) (*scan, error) {
+func (t *Table) newScan(ctx context.Context, keys storetype.KeyRange, c Consistency, budget *readAhead) (*scan, error) {
 	gate := t.set.opts.Calls
 	if err := gate.Begin(ctx); err != nil {
 		return nil, err

@@ -7,7 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 )
 
@@ -65,7 +65,7 @@ func (s *Snapshot) Row(key []byte) (r engine.Record, ok bool, err error) {
 // All yields all rows, like Row. An error ends the iteration.
 func (s *Snapshot) All() iter.Seq2[engine.Record, error] {
 	return func(yield func(engine.Record, error) bool) {
-		rows := txbuf.NewRows(s.view, s.parts, store.KeyRange{})
+		rows := txbuf.NewRows(s.view, s.parts, storetype.KeyRange{})
 		defer rows.Close()
 		for {
 			r, ok, err := rows.Next()

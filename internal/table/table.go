@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/engine/offload"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table/expiry"
 	"github.com/leatlog/leat/internal/table/watch"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -146,7 +146,7 @@ func (t *Table) Record(r *txbuf.Row) engine.Record {
 
 // MapError translates the error of a read of several partitions.
 func (t *Table) MapError(err error) error {
-	if errors.Is(err, store.ErrPartitionDropped) {
+	if errors.Is(err, storetype.ErrPartitionDropped) {
 		err = engine.ErrTopicDeleted
 	}
 	return t.Topic.MapError(err)
@@ -171,7 +171,7 @@ func (t *Table) Get(ctx context.Context, key []byte, c Consistency) (r engine.Re
 		return r, false, err
 	}
 	check := t.startExpiryCheck()
-	var row store.Row
+	var row storetype.Row
 	if c == Stale {
 		row, ok, err = p.At.StaleRow(ctx, key)
 	} else {
@@ -208,7 +208,7 @@ func (c *ExpiryCheck) Start(s *Set) {
 }
 
 // Expired reports whether a row of t has expired.
-func (c *ExpiryCheck) Expired(t *Table, r *store.Row) bool {
+func (c *ExpiryCheck) Expired(t *Table, r *storetype.Row) bool {
 	ttl := t.TTL()
 	if ttl == 0 {
 		return false
@@ -226,7 +226,7 @@ func (c *ExpiryCheck) Expired(t *Table, r *store.Row) bool {
 
 // Unconfirmed reports whether a row for which Expired was true has expired only through a step of the clock, or
 // downtime, that is not confirmed yet. Such a row is hidden, but must not be deleted.
-func (c *ExpiryCheck) Unconfirmed(t *Table, r *store.Row) bool {
+func (c *ExpiryCheck) Unconfirmed(t *Table, r *storetype.Row) bool {
 	return r.Timestamp < c.clock.Resumed && c.clock.Skipped(t.TTL().Deadline(r, c.clock.Corrections))
 }
 

@@ -5,7 +5,7 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // updateTag is a leat-specific tagged field of Produce, which other implementations skip. It marks
 // the batch as part of an update by the sending node, which has already added the partition to its
 // transaction. The value is empty or holds the update's conditions on the partition's rows
-// (store.UpdateConditions).
+// (storetype.UpdateConditions).
 const updateTag = 1 << 20
 
 // Update marks a Produce request as part of a node's update.

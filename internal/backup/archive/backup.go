@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -412,7 +413,7 @@ func (b *Backup) confirm(n store.CommitNumber, t time.Time) {
 }
 
 // errPending is why Wait has not returned if no request has failed. The bucket may be slow, or a request may hang.
-var errPending = fmt.Errorf("%w: the upload has not completed yet", store.ErrRemote)
+var errPending = fmt.Errorf("%w: the upload has not completed yet", storetype.ErrRemote)
 
 // Wait returns once every write that was acknowledged before the call is restorable. It keeps waiting while the
 // bucket is unavailable or being repaired, but fails for a lost segment. If ctx ends first, the error also has the current failure.

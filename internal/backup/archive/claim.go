@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/backup/segments"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -75,7 +76,7 @@ func (o *Options) claim(ctx context.Context, s *store.Store, dir string, tiered 
 	}
 	_, err = seal(ctx, o.Bucket, func(head *header) (string, error) {
 		if st.Bucket != id.ID {
-			return "", fmt.Errorf("%w: %w", store.ErrRemote, ErrUnclaimed)
+			return "", fmt.Errorf("%w: %w", storetype.ErrRemote, ErrUnclaimed)
 		}
 		_, _, err := o.succeed(ctx, &st, place, head)
 		return sealFenced, err

@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 const (
@@ -55,9 +55,9 @@ func (b *Backup) Close() error {
 	case b.store.Failure() != nil:
 		return nil
 	case uploaded:
-		return fmt.Errorf("%w: all writes are uploaded, but the backup could not be verified: %w", store.ErrRemote, err)
+		return fmt.Errorf("%w: all writes are uploaded, but the backup could not be verified: %w", storetype.ErrRemote, err)
 	}
-	return fmt.Errorf("%w: the last %v of writes are on disk, but not in the bucket: %w", store.ErrRemote, b.Status().Lag.Round(time.Millisecond), err)
+	return fmt.Errorf("%w: the last %v of writes are on disk, but not in the bucket: %w", storetype.ErrRemote, b.Status().Lag.Round(time.Millisecond), err)
 }
 
 // whileProgressing calls fn with a context that ends when the backup has stalled, or keeps failing.

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
 )
@@ -231,7 +232,7 @@ func (c *copier) object(ctx context.Context, name string) (err error) {
 		return c.to.Create(ctx, name, temp, size)
 	})
 	if errors.Is(err, fs.ErrExist) && attempts == 1 { // otherwise a response was lost
-		return fmt.Errorf("%w: %s appeared in the destination, which another process is writing", store.ErrRemote, name)
+		return fmt.Errorf("%w: %s appeared in the destination, which another process is writing", storetype.ErrRemote, name)
 	} else if err != nil && !errors.Is(err, fs.ErrExist) {
 		return objectError(name, err)
 	}

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/backup/bucket"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
@@ -54,7 +54,7 @@ func (d *download) files(ctx context.Context) error {
 		all.Go(func() error { return d.file(ctx, f) })
 	}
 	err = all.Wait()
-	if errors.Is(err, store.ErrRemote) && isLost(err) {
+	if errors.Is(err, storetype.ErrRemote) && isLost(err) {
 		return fmt.Errorf("%w; put the object back, or restore a time before %s", err, formatTime(d.m.Time))
 	}
 	for dir := range dirs {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -23,12 +24,12 @@ var errNoIdentity = fmt.Errorf("no object %q", identityName)
 var errReused = unusable("it was emptied, and another Log uses it now")
 
 func unusable(format string, args ...any) error {
-	return fmt.Errorf("%w: %w: %w", store.ErrRemote, errUnusable, fmt.Errorf(format, args...))
+	return fmt.Errorf("%w: %w: %w", storetype.ErrRemote, errUnusable, fmt.Errorf(format, args...))
 }
 
 // IsRejection reports whether err means that the bucket or the configuration is wrong, rather than unavailable.
 func IsRejection(err error) bool {
-	return errors.Is(err, errUnusable) || errors.Is(err, ErrFenced) || errors.Is(err, bucket.ErrKey) || errors.Is(err, store.ErrNewerFormat) ||
+	return errors.Is(err, errUnusable) || errors.Is(err, ErrFenced) || errors.Is(err, bucket.ErrKey) || errors.Is(err, storetype.ErrNewerFormat) ||
 		errors.Is(err, errors.ErrUnsupported) || errors.Is(err, bucket.ErrMisconfigured)
 }
 
@@ -38,7 +39,7 @@ func objectError(name string, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, bucket.ErrCorrupt), errors.Is(err, store.ErrBadCommit):
-		return fmt.Errorf("%w: %w: %s: %w", store.ErrRemote, store.ErrCorrupt, name, err)
+		return fmt.Errorf("%w: %w: %s: %w", storetype.ErrRemote, storetype.ErrCorrupt, name, err)
 	}
-	return fmt.Errorf("%w: %s: %w", store.ErrRemote, name, err)
+	return fmt.Errorf("%w: %s: %w", storetype.ErrRemote, name, err)
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/base/clockguard"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // listSnapshots returns the manifests in the bucket, oldest first. Not all of them count.
@@ -67,7 +67,7 @@ func isUnreadable(err error) bool {
 
 // isLost reports whether err is about an object that is missing or corrupt.
 func isLost(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, store.ErrCorrupt)
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, storetype.ErrCorrupt)
 }
 
 // view is a bucket at one moment, for readers.
@@ -125,7 +125,7 @@ func readView(ctx context.Context, b bucket.Bucket) (v *view, err error) {
 	if at != (position{}) {
 		v.head, err = v.readHeader(ctx, at)
 	}
-	for tried := 0; errors.Is(err, store.ErrCorrupt) && v.head.at.Seq > 0 && tried < headsTried; tried++ {
+	for tried := 0; errors.Is(err, storetype.ErrCorrupt) && v.head.at.Seq > 0 && tried < headsTried; tried++ {
 		if v.damaged == nil {
 			v.damaged = err
 		}

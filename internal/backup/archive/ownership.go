@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -66,7 +67,7 @@ func loadState(s *store.Store) (st state, err error) {
 		return st, err
 	}
 	if err := json.Unmarshal(v, &st); err != nil {
-		return st, fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, store.TapSetting, err)
+		return st, fmt.Errorf("%w: setting %q: %w", storetype.ErrCorrupt, store.TapSetting, err)
 	}
 	return st, nil
 }
@@ -135,7 +136,7 @@ func readIdentity(ctx context.Context, b bucket.Bucket) (*identity, error) {
 		}
 	}
 	if err == nil && id.Version > formatVersion {
-		return nil, fmt.Errorf("%w: the bucket has format %d, this version reads up to %d", store.ErrNewerFormat, id.Version, formatVersion)
+		return nil, fmt.Errorf("%w: the bucket has format %d, this version reads up to %d", storetype.ErrNewerFormat, id.Version, formatVersion)
 	}
 	return id, err
 }
@@ -285,7 +286,7 @@ func (o *Options) succeed(ctx context.Context, st *state, place string, head *he
 	case err != nil, own, o.TakeOver:
 	case o.Opening.IsZero() && (head.Seal == "" || head.Seal == sealRestarted):
 		err = fmt.Errorf("%w: this Log opened without the bucket, whose writer %q has not closed and may still be running. %s",
-			store.ErrRemote, head.Name, keptAdvice+lateAdvice)
+			storetype.ErrRemote, head.Name, keptAdvice+lateAdvice)
 	case head.Seal == "":
 		err = o.awaitSilence(ctx, head)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/diskfs"
@@ -145,7 +146,7 @@ func (t *Target) locked(ctx context.Context, others bool, fn func() error) (err 
 	if t.Keys != nil {
 		defer func() { err = errors.Join(err, store.RemoveUnusedKeys(t.FS, t.Dir)) }()
 	}
-	if err = fn(); err != nil && (ctx.Err() != nil || errors.Is(err, ErrFenced) || errors.Is(err, store.ErrRemote) && !isLost(err)) {
+	if err = fn(); err != nil && (ctx.Err() != nil || errors.Is(err, ErrFenced) || errors.Is(err, storetype.ErrRemote) && !isLost(err)) {
 		return err
 	}
 	return errors.Join(err, inuse.Retrying(t.FS).RemoveAll(t.path(unfinishedDir)))
@@ -229,7 +230,7 @@ func (t *Target) restore(ctx context.Context, v *view, at time.Time, s *successo
 	}
 	if volume.IsNoSpace(err) {
 		err = fmt.Errorf("%w: restoring to %s needs %d bytes and the size of %d log objects; enlarge the volume: %w",
-			store.ErrDiskFull, t.Dir, d.progress.TotalBytes, d.progress.TotalLogObjects, err)
+			storetype.ErrDiskFull, t.Dir, d.progress.TotalBytes, d.progress.TotalLogObjects, err)
 	}
 	if err == nil {
 		return t.moveUp()

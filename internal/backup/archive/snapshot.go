@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/inuse"
@@ -23,7 +24,7 @@ const (
 
 var (
 	errOvertaken = errors.New("the log had a gap while the checkpoint was created")
-	errDiskFull  = fmt.Errorf("%w: the checkpoint was given up to free deleted files", store.ErrDiskFull)
+	errDiskFull  = fmt.Errorf("%w: the checkpoint was given up to free deleted files", storetype.ErrDiskFull)
 )
 
 // RemoveCheckpoint removes the checkpoint that a crash has left in the directory of an open store, where it would keep
@@ -141,7 +142,7 @@ func (b *Backup) beginSnapshot(m *manifest, u *upload) (gapSince time.Time) {
 		b.mu.Lock()
 		b.status.Gaps++
 		b.mu.Unlock()
-		err := fmt.Errorf("%w: the backup has a gap: %w", store.ErrRemote, tap.Paused)
+		err := fmt.Errorf("%w: the backup has a gap: %w", storetype.ErrRemote, tap.Paused)
 		b.faults.Repeated(slog.LevelWarn, "gap", err, "the backup log was interrupted; continuing with a snapshot")
 		b.source.OnFailure(err, b.Status().Lag)
 	}

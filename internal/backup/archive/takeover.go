@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 const (
@@ -239,7 +239,7 @@ func (o *Options) logWait(head *header, silence time.Duration) {
 // interrupted returns the error for a wait whose context has ended.
 func interrupted(head *header, silence time.Duration, cause error) error {
 	return fmt.Errorf("%w: waiting for %v of silence from %q, which has not closed: %w. Allow that much time, or, if it has stopped, "+
-		"set RemoteConfig.TakeOver (--bucket-take-over) once", store.ErrRemote, silence.Round(time.Second), head.Name, cause)
+		"set RemoteConfig.TakeOver (--bucket-take-over) once", storetype.ErrRemote, silence.Round(time.Second), head.Name, cause)
 }
 
 // fence seals the log, provided that the restore has all of it.

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/bucket/audit"
 	"github.com/leatlog/leat/internal/backup/segments"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -61,12 +62,12 @@ func allowance(uploadedBytes int64) int64 {
 // auditError converts an error of the Auditor, which may be nil.
 func auditError(err error) error {
 	switch {
-	case err == nil, errors.Is(err, store.ErrRemote), errors.Is(err, ErrFenced):
+	case err == nil, errors.Is(err, storetype.ErrRemote), errors.Is(err, ErrFenced):
 		return err
 	case audit.IsUnreadable(err):
-		return fmt.Errorf("%w: %w: %w", store.ErrRemote, errDamaged, err)
+		return fmt.Errorf("%w: %w: %w", storetype.ErrRemote, errDamaged, err)
 	}
-	return fmt.Errorf("%w: %w", store.ErrRemote, err)
+	return fmt.Errorf("%w: %w", storetype.ErrRemote, err)
 }
 
 // verify checks the objects that a restore of the newest state needs, after the writer's first snapshot. It returns
@@ -122,7 +123,7 @@ func (w *writer) verify(ctx context.Context, tiered segmentSource, download bool
 		advice = "delete the staging directory and back up again"
 	}
 	return fmt.Errorf("%w: %w: %w (unreadable segments found: %d); put the object or its key back, or %s",
-		store.ErrRemote, errSegmentLost, found[len(found)-1], len(found), advice)
+		storetype.ErrRemote, errSegmentLost, found[len(found)-1], len(found), advice)
 }
 
 // unreadableObjects is audit.Auditor.Pass for the files of a snapshot, and the segments.
@@ -292,7 +293,7 @@ func (w *writer) keepIdentity(ctx context.Context) error {
 		return err
 	}
 	if read(ctx, w.Bucket, identityName, bucket.ToEnd, &stored) == nil { // an outage has just ended
-		return fmt.Errorf("%w: reading %q failed temporarily", store.ErrRemote, identityName)
+		return fmt.Errorf("%w: reading %q failed temporarily", storetype.ErrRemote, identityName)
 	}
 	own.lost, own.unreadable = true, true
 	return w.restoreIdentity(ctx, own)

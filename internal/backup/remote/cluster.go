@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/backup/archive"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -48,7 +48,7 @@ func (s *Service) claim(ctx context.Context, writer archive.Options) error {
 	if err == nil && want == "" {
 		err = s.engine.AlterConfigured(ctx, r, func(now map[string]string) (map[string]string, error) {
 			if other := now[bucketConfig]; other != "" && other != id {
-				return nil, fmt.Errorf("%w: another node has another bucket; all nodes need the same bucket and prefix", store.ErrRemote)
+				return nil, fmt.Errorf("%w: another node has another bucket; all nodes need the same bucket and prefix", storetype.ErrRemote)
 			}
 			return map[string]string{bucketConfig: id}, nil
 		})

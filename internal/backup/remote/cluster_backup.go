@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/segments"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -64,7 +65,7 @@ func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Opt
 		}
 		return err
 	}
-	if _, err = backup.Run(ctx, src, o); errors.Is(err, store.ErrRemote) || errors.Is(err, archive.ErrFenced) {
+	if _, err = backup.Run(ctx, src, o); errors.Is(err, storetype.ErrRemote) || errors.Is(err, archive.ErrFenced) {
 		c.uploader = nil // the next Run acquires the bucket again
 	}
 	return out, err

@@ -5,7 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/cluster/clusterinfo"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // checkInterruption finds out whether the directory has had a continuous backup that this Log does not continue, and reports it.
@@ -22,7 +22,7 @@ func (s *Service) checkInterruption() error {
 	}
 	s.backupExpected.Store(true)
 	if why := s.interruption(); why != "" {
-		err := fmt.Errorf("%w: %s", store.ErrRemote, why)
+		err := fmt.Errorf("%w: %s", storetype.ErrRemote, why)
 		s.o.Logger.Error("the continuous backup is interrupted", "err", err)
 		s.o.Calls.Go(func() { s.o.OnFailure(err, 0) })
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/base/statelog"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/layout"
 )
@@ -137,7 +138,7 @@ func (c *Cache) Get(id base.PartitionID, s layout.Segment, position uint32, read
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ctx.Err() != nil {
-		return nil, store.ErrClosed
+		return nil, storetype.ErrClosed
 	}
 	k, now := key{id, s}, time.Now()
 	e := c.entries[k]
@@ -169,7 +170,7 @@ func (c *Cache) Get(id base.PartitionID, s layout.Segment, position uint32, read
 		e.partial = nil // it has no memory
 		c.missLocked(e)
 	}
-	return nil, store.ErrDownloading
+	return nil, storetype.ErrDownloading
 }
 
 // missLocked handles a request for a segment that has no memory.
@@ -344,7 +345,7 @@ func (c *Cache) Metrics() CacheMetrics {
 	return m
 }
 
-// Close cancels the downloads and wakes their readers, which then get store.ErrClosed.
+// Close cancels the downloads and wakes their readers, which then get storetype.ErrClosed.
 func (c *Cache) Close() {
 	c.mu.Lock()
 	c.cancel()

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/base/statelog"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/layout"
 )
@@ -53,7 +54,7 @@ func (f *cacheFixture) getAt(i int, position uint32) ([]byte, error) {
 func (f *cacheFixture) fill(t *testing.T) (last int) {
 	for i := range f.segments {
 		_, err := f.get(i)
-		require.ErrorIs(t, err, store.ErrDownloading)
+		require.ErrorIs(t, err, storetype.ErrDownloading)
 	}
 	last = len(f.segments) - 1
 	require.Equal(t, CacheMetrics{Bytes: int64(last), Waiting: 1}, f.Metrics())
@@ -84,12 +85,12 @@ func TestCacheEvictsUnfinishedSegmentOnlyForBlockedReader(t *testing.T) {
 			_, err := f.getAt(0, position)
 			require.NoError(t, err)
 			_, err = f.get(last)
-			require.ErrorIs(t, err, store.ErrDownloading)
+			require.ErrorIs(t, err, storetype.ErrDownloading)
 		}
 		require.Equal(t, 1, f.Metrics().Waiting)
 		for range blockedMisses - 1 {
 			_, err := f.get(last)
-			require.ErrorIs(t, err, store.ErrDownloading)
+			require.ErrorIs(t, err, storetype.ErrDownloading)
 		}
 		for _, i := range []int{last, 0} {
 			_, err := f.get(i)
@@ -130,7 +131,7 @@ func TestCacheServesReaderBesideOccupants(t *testing.T) {
 				read := func(ctx context.Context, i int, position uint32) error {
 					wake := make(chan struct{}, 1)
 					for ctx.Err() == nil {
-						if _, err := c.Get(1, segments[i], position, func() { base.Signal(wake) }); !errors.Is(err, store.ErrDownloading) {
+						if _, err := c.Get(1, segments[i], position, func() { base.Signal(wake) }); !errors.Is(err, storetype.ErrDownloading) {
 							return err
 						}
 						select {
@@ -174,15 +175,15 @@ func TestCacheRepeatsFailedDownload(t *testing.T) {
 		name := Name(1, f.segments[0])
 		require.NoError(t, f.b.Delete(context.Background(), name))
 		_, err := f.get(0)
-		require.ErrorIs(t, err, store.ErrDownloading)
+		require.ErrorIs(t, err, storetype.ErrDownloading)
 		_, err = f.get(0)
-		require.ErrorIs(t, err, store.ErrRemote)
+		require.ErrorIs(t, err, storetype.ErrRemote)
 		require.ErrorContains(t, err, name)
 
 		require.NoError(t, bucket.Put(t.Context(), f.b, name, []byte{0}))
 		time.Sleep(failureTime)
 		_, err = f.get(0)
-		require.ErrorIs(t, err, store.ErrDownloading)
+		require.ErrorIs(t, err, storetype.ErrDownloading)
 		_, err = f.get(0)
 		require.NoError(t, err)
 		require.Equal(t, CacheMetrics{Bytes: 1, Errors: 1}, f.Metrics())
@@ -196,7 +197,7 @@ func TestCacheWakesWaitingReaderAtClose(t *testing.T) {
 		f.Close()
 		require.Equal(t, before+1, f.woken.Load())
 		_, err := f.get(last)
-		require.ErrorIs(t, err, store.ErrClosed)
+		require.ErrorIs(t, err, storetype.ErrClosed)
 	})
 }
 
@@ -211,7 +212,7 @@ func TestSmallestCachePrefetchesOneSegment(t *testing.T) {
 			require.NoError(t, err)
 			if i == 0 {
 				_, err = c.Get(1, s, 0, func() {})
-				require.ErrorIs(t, err, store.ErrDownloading)
+				require.ErrorIs(t, err, storetype.ErrDownloading)
 			} else {
 				c.Prefetch(1, s)
 			}

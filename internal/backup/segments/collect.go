@@ -13,7 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // deletesAtOnce is the number of concurrent requests of Collector.Collect.
@@ -81,7 +81,7 @@ func Partitions(ctx context.Context, b bucket.Bucket, r Range) (ids []base.Parti
 	for name, err := range bucket.Names(ctx, b, prefix, partitionPrefix(r[0])) {
 		switch id, _, ok := parseName(name); {
 		case err != nil:
-			return nil, fmt.Errorf("%w: %w", store.ErrRemote, err)
+			return nil, fmt.Errorf("%w: %w", storetype.ErrRemote, err)
 		case ok && id >= r[1]:
 			return ids, nil
 		case ok && (len(ids) == 0 || ids[len(ids)-1] != id):
@@ -127,7 +127,7 @@ func (c *Collector) Collect(ctx context.Context, b bucket.Bucket, floors Floors)
 		}
 		for name, err := range bucket.Names(ctx, b, partitionPrefix(id), "") {
 			if err != nil {
-				return fmt.Errorf("%w: %w", store.ErrRemote, errors.Join(all.Wait(), err))
+				return fmt.Errorf("%w: %w", storetype.ErrRemote, errors.Join(all.Wait(), err))
 			}
 			of, end, ok := parseName(name)
 			if ok = ok && of == id; ok && end > floor {
@@ -139,7 +139,7 @@ func (c *Collector) Collect(ctx context.Context, b bucket.Bucket, floors Floors)
 		}
 	}
 	if err := all.Wait(); err != nil {
-		return fmt.Errorf("%w: %w", store.ErrRemote, err)
+		return fmt.Errorf("%w: %w", storetype.ErrRemote, err)
 	}
 	if c.done == nil {
 		c.done = make(Floors)

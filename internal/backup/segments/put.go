@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/layout"
 )
@@ -43,7 +44,7 @@ func SizingPutter(b bucket.Bucket, shared bool, sizes *bucket.PartSize) store.Pu
 			}
 		}
 		if err != nil {
-			err = fmt.Errorf("%w: %s: %w", store.ErrRemote, name, err)
+			err = fmt.Errorf("%w: %s: %w", storetype.ErrRemote, name, err)
 		}
 		return u.segment, err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultbucket"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -52,7 +53,7 @@ func TestPutVerifiesTheStoredSegment(t *testing.T) {
 			}
 			for _, faulty := range []bucket.Bucket{dropping{b, nil}, dropping{b, fs.ErrExist}, truncating{b}} {
 				_, err := put(faulty)
-				require.ErrorIs(t, err, store.ErrRemote)
+				require.ErrorIs(t, err, storetype.ErrRemote)
 			}
 			s, err := put(b)
 			require.NoError(t, err)
@@ -60,7 +61,7 @@ func TestPutVerifiesTheStoredSegment(t *testing.T) {
 			require.Equal(t, 1, objects)
 
 			_, err = put(garbling{dropping{b, nil}})
-			require.ErrorIs(t, err, store.ErrRemote)
+			require.ErrorIs(t, err, storetype.ErrRemote)
 			_, err = Get(t.Context(), b, 1, s, nil)
 			require.NoError(t, err, "bad reads are no reason to delete an object")
 

@@ -25,7 +25,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
@@ -48,7 +48,7 @@ func parseName(name string) (id base.PartitionID, end base.Offset, ok bool) {
 	return id, s.End, err == nil && name == Name(id, s)
 }
 
-// Get downloads and verifies a segment for a Log. Its errors match store.ErrRemote. With an error it may return the
+// Get downloads and verifies a segment for a Log. Its errors match storetype.ErrRemote. With an error it may return the
 // unverified start of the segment, after which a call with that as partial continues.
 func Get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment, partial []byte) ([]byte, error) {
 	return get(ctx, b, id, s, partial, fmt.Sprintf("check the bucket's name and prefix, and put the object back. "+
@@ -95,9 +95,9 @@ func get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Seg
 	data, err := download(ctx, b, name, s, partial)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, bucket.ErrCorrupt):
-		return nil, fmt.Errorf("%w: %s: %w; %s", store.ErrRemote, name, err, lostAdvice)
+		return nil, fmt.Errorf("%w: %s: %w; %s", storetype.ErrRemote, name, err, lostAdvice)
 	case err != nil:
-		return data, fmt.Errorf("%w: %s: %w", store.ErrRemote, name, err)
+		return data, fmt.Errorf("%w: %s: %w", storetype.ErrRemote, name, err)
 	}
 	return data, nil
 }

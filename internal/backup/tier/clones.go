@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/backup/segments"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -113,7 +113,7 @@ func (d *CloneDetector) list(ctx context.Context) (own, unknown []string, err er
 	var tokens []string
 	for name, err := range bucket.Names(ctx, d.Bucket, d.prefix(), "") {
 		if err != nil {
-			return nil, nil, fmt.Errorf("%w: %w", store.ErrRemote, err)
+			return nil, nil, fmt.Errorf("%w: %w", storetype.ErrRemote, err)
 		}
 		if token, ok := strings.CutSuffix(path.Base(name), tokenSuffix); ok {
 			tokens = append(tokens, token)
@@ -156,7 +156,7 @@ func (d *CloneDetector) replace(ctx context.Context, listed []string) error {
 	}
 	err = bucket.Retry(ctx, func() error { return bucket.Put(ctx, d.Bucket, d.prefix()+token+tokenSuffix, []byte(token)) })
 	if err != nil && !errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%w: %w", store.ErrRemote, err)
+		return fmt.Errorf("%w: %w", storetype.ErrRemote, err)
 	}
 	return d.remove(ctx, listed)
 }
@@ -164,7 +164,7 @@ func (d *CloneDetector) replace(ctx context.Context, listed []string) error {
 func (d *CloneDetector) remove(ctx context.Context, tokens []string) error {
 	for _, token := range tokens {
 		if err := bucket.Retry(ctx, func() error { return d.Bucket.Delete(ctx, d.prefix()+token+tokenSuffix) }); err != nil {
-			return fmt.Errorf("%w: %w", store.ErrRemote, err)
+			return fmt.Errorf("%w: %w", storetype.ErrRemote, err)
 		}
 	}
 	return nil

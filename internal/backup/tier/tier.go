@@ -34,6 +34,7 @@ import (
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
@@ -215,7 +216,7 @@ func (p *pass) partition(ctx context.Context, partition *catalog.Partition) erro
 		p.tiered.Add(tiered)
 		err = errors.Join(err, failed)
 	}
-	for _, transient := range []error{engine.ErrNoReplica, engine.ErrTopicDeleted, store.ErrPartitionDropped, store.ErrShardImporting, ErrReadOnly} {
+	for _, transient := range []error{engine.ErrNoReplica, engine.ErrTopicDeleted, storetype.ErrPartitionDropped, storetype.ErrShardImporting, ErrReadOnly} {
 		if errors.Is(err, transient) {
 			return nil
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/replication"
@@ -38,7 +39,7 @@ func New(c *core.Core, health *health.Monitor, disks *health.Disks, admit AdmitF
 
 // AdmitFunc is a leader's check of a batch from a node before it proposes the batch. in is nil until the
 // replica exists, and reads is nil unless the batch is an update of a table.
-type AdmitFunc func(from base.NodeID, in *store.Partition, reads *store.UpdateConditions, batch []byte) error
+type AdmitFunc func(from base.NodeID, in *store.Partition, reads *storetype.UpdateConditions, batch []byte) error
 
 var _ engine.Appender = (*Appender)(nil)
 
@@ -75,7 +76,7 @@ func (ap *Appender) RetainsBatches() bool { return false }
 // Append implements engine.Appender. Batches of one partition stay in order: the leader proposes
 // them sequentially, and forwarded batches share one connection. Batches not acknowledged within
 // appendGroupWait are left to engine.Append.Wait.
-func (ap *Appender) Append(appends []*engine.Append, hooks store.AppendHooks) error {
+func (ap *Appender) Append(appends []*engine.Append, hooks storetype.AppendHooks) error {
 	ctx, cancel := context.WithTimeout(ap.core.Host.Draining(), appendGroupWait)
 	defer cancel()
 	sent := make([]sentAppend, 0, len(appends))
@@ -133,15 +134,15 @@ func (ap *Appender) send(ctx context.Context, s *sentAppend) (err error) {
 }
 
 // ProposeBatch is ProposeAppend for a producer's batch. a.Partition is the local replica, if it exists.
-func (ap *Appender) ProposeBatch(ctx context.Context, shard base.ShardID, to base.PartitionID, epoch base.LeaderEpoch, a *store.Append) (*replication.PendingAppend, error) {
-	return ap.propose(ctx, shard, epoch, []*store.Append{a}, a.Update.KeyBytes(), func() (*replication.PendingAppend, error) {
+func (ap *Appender) ProposeBatch(ctx context.Context, shard base.ShardID, to base.PartitionID, epoch base.LeaderEpoch, a *storetype.Append) (*replication.PendingAppend, error) {
+	return ap.propose(ctx, shard, epoch, []*storetype.Append{a}, a.Update.KeyBytes(), func() (*replication.PendingAppend, error) {
 		return ap.core.ProposeAppend(shard, replication.AppendCommand{Partition: to, Epoch: epoch, Batch: a.Batch, Ended: a.Ended, NewEpoch: a.NewEpoch, Update: a.Update})
 	})
 }
 
 // ProposeCommit is ProposeBatch for a one-phase commit. batches are those of its parts that have users' records.
 // Only an abort is proposed after ctx has ended.
-func (ap *Appender) ProposeCommit(ctx context.Context, at routing.Leadership, c *store.ShardCommit, batches []*store.Append) (*replication.PendingAppend, error) {
+func (ap *Appender) ProposeCommit(ctx context.Context, at routing.Leadership, c *storetype.ShardCommit, batches []*storetype.Append) (*replication.PendingAppend, error) {
 	keyBytes := 0
 	for _, part := range c.Parts {
 		keyBytes += part.Conditions.KeyBytes()
@@ -156,17 +157,17 @@ func (ap *Appender) ProposeCommit(ctx context.Context, at routing.Leadership, c 
 
 // propose checks that batches and the keys of their conditions fit on the disks, and calls send. With LogAppendTime, a
 // partition's timestamps never decrease. The timestamp is part of the command, so applying it reads no clock.
-func (ap *Appender) propose(ctx context.Context, shard base.ShardID, epoch base.LeaderEpoch, batches []*store.Append, keyBytes int, send func() (*replication.PendingAppend, error)) (*replication.PendingAppend, error) {
+func (ap *Appender) propose(ctx context.Context, shard base.ShardID, epoch base.LeaderEpoch, batches []*storetype.Append, keyBytes int, send func() (*replication.PendingAppend, error)) (*replication.PendingAppend, error) {
 	if err := ap.disks.AdmitRecords(shard, batches, keyBytes); err != nil {
 		return nil, err
 	}
-	var stamped []*store.Append
+	var stamped []*storetype.Append
 	for _, a := range batches {
 		if a.Header.TimestampType() == recordbatch.LogAppendTime && store.PartitionOf(a.Partition) != nil {
 			stamped = append(stamped, a)
 		}
 	}
-	slices.SortFunc(stamped, func(a, b *store.Append) int { return cmp.Compare(a.Partition.ID(), b.Partition.ID()) }) // the lock order
+	slices.SortFunc(stamped, func(a, b *storetype.Append) int { return cmp.Compare(a.Partition.ID(), b.Partition.ID()) }) // the lock order
 	for _, a := range stamped {
 		p := store.PartitionOf(a.Partition)
 		p.Times.Lock()
@@ -212,7 +213,7 @@ func (ap *Appender) loadLastTime(ctx context.Context, shard base.ShardID, epoch 
 }
 
 // Await waits for a proposed batch and stores the result in a.
-func Await(ctx context.Context, p *replication.PendingAppend, a *store.Append) error {
+func Await(ctx context.Context, p *replication.PendingAppend, a *storetype.Append) error {
 	r, err := p.Wait(ctx)
 	a.BaseOffset, a.Duplicate = r.Offset, r.Duplicate
 	if err == nil && a.Duplicate && store.PartitionOf(a.Partition) != nil {
@@ -253,7 +254,7 @@ func (ap *Appender) appendError(s *sentAppend, err error) error {
 	if errors.Is(err, store.ErrUnknownPartition) {
 		// The leader has not created the partition yet, or has dropped it.
 		if to.Topic.Deleted() {
-			return store.ErrPartitionDropped
+			return storetype.ErrPartitionDropped
 		}
 		return &engine.LeaderError{Topic: to.Topic.Name, Partition: to.Number, Rule: "is being created", Err: err}
 	}
@@ -263,11 +264,11 @@ func (ap *Appender) appendError(s *sentAppend, err error) error {
 	ap.core.NoteLeaderError(s.at, err)
 	switch { // same errors as with a local leader
 	case errors.Is(err, kerr.OutOfOrderSequenceNumber):
-		return fmt.Errorf("%w: %w", store.ErrOutOfOrderSequence, err)
+		return fmt.Errorf("%w: %w", storetype.ErrOutOfOrderSequence, err)
 	case errors.Is(err, kerr.InvalidTimestamp):
 		return engine.LeaderTimestampError(to.Topic.Name, s.at.Node, err)
 	case errors.Is(err, kerr.InvalidProducerEpoch):
-		return fmt.Errorf("%w: %w", store.ErrInvalidProducerEpoch, err)
+		return fmt.Errorf("%w: %w", storetype.ErrInvalidProducerEpoch, err)
 	}
 	if replication.Retriable(err) || engine.IsRetriable(err) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return &engine.LeaderError{Topic: to.Topic.Name, Partition: to.Number, Rule: fmt.Sprintf("got no acknowledgement from node %d", s.at.Node), Err: err}
@@ -275,19 +276,19 @@ func (ap *Appender) appendError(s *sentAppend, err error) error {
 	return err
 }
 
-// remoteDiskFull returns the *store.DiskFullError behind a leader's Produce response, or nil.
+// remoteDiskFull returns the *storetype.DiskFullError behind a leader's Produce response, or nil.
 // Kafka's protocol has one code for all disk errors, so the message is parsed.
 func remoteDiskFull(err error) error {
 	response, ok := errors.AsType[*peer.Error](err)
 	if !ok || response.Code != kerr.KafkaStorageError.Code {
 		return nil
 	}
-	_, text, ok := strings.Cut(response.Message, store.ErrDiskFull.Error()+": ")
+	_, text, ok := strings.Cut(response.Message, storetype.ErrDiskFull.Error()+": ")
 	at := strings.LastIndex(text, " on node ")
 	if !ok || at < 0 {
 		return nil
 	}
-	full := &store.DiskFullError{Dir: text[:at]}
+	full := &storetype.DiskFullError{Dir: text[:at]}
 	if _, err := fmt.Sscanf(text[at:], " on node %d has %d bytes free and needs %d", &full.Node, &full.FreeBytes, &full.NeededBytes); err != nil {
 		return nil
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/updates"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
@@ -145,7 +146,7 @@ func (br *Broker) Resting(engine.Partition) (kafka.Resting, bool) { return kafka
 
 // AppendHere stores batches in partitions that this node leads. It does not retain the batches: a
 // proposal is a copy.
-func (br *Broker) AppendHere(ctx context.Context, batches []*kafka.Append, timeout time.Duration, hooks store.AppendHooks) error {
+func (br *Broker) AppendHere(ctx context.Context, batches []*kafka.Append, timeout time.Duration, hooks storetype.AppendHooks) error {
 	ctx, cancel := context.WithTimeout(ctx, min(max(timeout, time.Millisecond), br.core.AppendTimeout()))
 	defer cancel()
 	type sent struct {

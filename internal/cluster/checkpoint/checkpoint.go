@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/queues"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
@@ -200,7 +201,7 @@ func (s source) ask(ctx context.Context, topics []*backup.Topic) error {
 }
 
 func gone(err error) bool {
-	return errors.Is(err, backup.ErrGone) || errors.Is(err, engine.ErrTopicDeleted) || errors.Is(err, store.ErrPartitionDropped)
+	return errors.Is(err, backup.ErrGone) || errors.Is(err, engine.ErrTopicDeleted) || errors.Is(err, storetype.ErrPartitionDropped)
 }
 
 // Fetch implements backup.Source.
@@ -247,9 +248,9 @@ const checkpointReadBytes = 512 << 10
 // readFrom reads from an offset, or from the log start offset if that has moved past it.
 func readFrom(ctx context.Context, r *store.Partition, from base.Offset, maxBytes int, in *backup.Memory) ([][]byte, error) {
 	for {
-		f := store.Fetch{Alloc: in.Alloc}
+		f := storetype.Fetch{Alloc: in.Alloc}
 		err := r.ReadWait(ctx, &f, max(from, r.LogStart()), min(maxBytes, checkpointReadBytes))
-		beyond, outOfRange := errors.AsType[*store.OffsetOutOfRangeError](err)
+		beyond, outOfRange := errors.AsType[*storetype.OffsetOutOfRangeError](err)
 		if outOfRange && beyond.Offset < beyond.LogStart {
 			continue // retention has advanced the log start offset since the line above read it
 		}
@@ -282,7 +283,7 @@ func (s source) Hold(ctx context.Context, on bool) error {
 
 func (cp *Checkpointer) serveExport(ctx context.Context, req share.ExportRequest) (share.ExportResponse, error) {
 	resp, err := cp.queues.ExportShares(ctx, req)
-	if err != nil && !errors.Is(err, store.ErrCorrupt) {
+	if err != nil && !errors.Is(err, storetype.ErrCorrupt) {
 		err = &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return resp, err
@@ -305,5 +306,5 @@ func isTransientExportError(err error) bool {
 	if remote, ok := errors.AsType[*replication.RemoteError](err); ok {
 		return remote.Code == rpc.CodeRetry
 	}
-	return rpc.IsTransient(err) && !rpc.IsPermanentRejection(err) && !errors.Is(err, store.ErrCorrupt)
+	return rpc.IsTransient(err) && !rpc.IsPermanentRejection(err) && !errors.Is(err, storetype.ErrCorrupt)
 }

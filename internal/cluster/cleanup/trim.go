@@ -10,35 +10,35 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/replication"
 )
 
 // Trim advances the log start offset through the leader. The removed data is counted on the local
 // replica.
-func (cl *Cleaner) Trim(ctx context.Context, p *core.Partition, to base.Offset) (store.TrimStats, error) {
+func (cl *Cleaner) Trim(ctx context.Context, p *core.Partition, to base.Offset) (storetype.TrimStats, error) {
 	return cl.trim(ctx, p, to, true)
 }
 
 // Expire implements engine.Maintenance. Another leader would take the trim for DeleteRecords, and
 // also finish the delayed jobs of queues.
-func (cl *Cleaner) Expire(ctx context.Context, p engine.Partition, to base.Offset) (store.TrimStats, error) {
+func (cl *Cleaner) Expire(ctx context.Context, p engine.Partition, to base.Offset) (storetype.TrimStats, error) {
 	return cl.trim(ctx, core.PartitionOf(p), to, !cl.core.HasVersion(core.QueuesVersion))
 }
 
 // trim is Trim. Without forward, it fails if another node leads.
-func (cl *Cleaner) trim(ctx context.Context, p *core.Partition, to base.Offset, forward bool) (stats store.TrimStats, err error) {
+func (cl *Cleaner) trim(ctx context.Context, p *core.Partition, to base.Offset, forward bool) (stats storetype.TrimStats, err error) {
 	if local := p.Here(); local != nil {
 		stats, err = local.StoredBelow(to)
 		if err != nil {
-			return store.TrimStats{}, err
+			return storetype.TrimStats{}, err
 		}
 	}
 	ctx, cancel := cl.core.RequestContext(ctx, core.Request{Timeout: core.MetadataTimeout})
 	defer cancel()
 	stats.From, _, err = p.Bounds(ctx)
 	if err != nil {
-		return store.TrimStats{}, err
+		return storetype.TrimStats{}, err
 	}
 	moved := false
 	err = p.ReachLeader(ctx, core.Request{}, func(ctx context.Context, at routing.Leadership) (err error) {
@@ -61,7 +61,7 @@ func (cl *Cleaner) trim(ctx context.Context, p *core.Partition, to base.Offset, 
 		if boundsErr != nil {
 			return stats, errors.Join(err, boundsErr)
 		}
-		err = &store.OffsetOutOfRangeError{Partition: p.ID(), Offset: to, LogStart: low, HighWatermark: hw}
+		err = &storetype.OffsetOutOfRangeError{Partition: p.ID(), Offset: to, LogStart: low, HighWatermark: hw}
 	}
 	return stats, err
 }

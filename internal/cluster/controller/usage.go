@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/placement"
 	"github.com/leatlog/leat/internal/cluster/rpc"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -194,7 +194,7 @@ func (sv *Surveyor) Measure(shards []base.ShardID) raftmeta.UsageReport {
 		case err == nil:
 			report.Bytes[id] = n
 			sv.core.Faults.End(unmeasured(id))
-		case !errors.Is(err, store.ErrShardImporting) && sv.core.Ctx.Err() == nil:
+		case !errors.Is(err, storetype.ErrShardImporting) && sv.core.Ctx.Err() == nil:
 			sv.core.Faults.Begin(slog.LevelWarn, unmeasured(id), "", err, "cannot measure the size of a replica", "shard", id)
 		}
 	}

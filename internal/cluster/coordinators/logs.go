@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -239,9 +239,9 @@ func (o *groupLog) proposeWith(ctx context.Context, with Payload, records []coor
 func awaitOffsets(ctx context.Context, sent *replication.PendingAppend) (first base.Offset, rejected, err error) {
 	r, err := sent.Wait(ctx)
 	switch {
-	case errors.Is(err, store.ErrInvalidProducerEpoch):
+	case errors.Is(err, storetype.ErrInvalidProducerEpoch):
 		return r.Offset, errors.Join(coordinator.ErrProducerEpoch, err), nil
-	case errors.Is(err, store.ErrTransactionEnded):
+	case errors.Is(err, storetype.ErrTransactionEnded):
 		return r.Offset, errors.Join(coordinator.ErrTransactionEnded, err), nil
 	}
 	return r.Offset, nil, err

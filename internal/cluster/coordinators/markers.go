@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -201,7 +202,7 @@ type marker struct {
 	err     *error // receives the result
 	part    *core.Partition
 	replica *store.Partition
-	ended   base.Offset // the producer's previous marker, as proposed; see store.Append.Ended
+	ended   base.Offset // the producer's previous marker, as proposed; see storetype.Append.Ended
 	pending *replication.PendingAppend
 }
 
@@ -273,7 +274,7 @@ func (w *markerWriter) submitMarker(at routing.Leadership, m *marker) error {
 func (w *markerWriter) awaitMarker(ctx context.Context, at routing.Leadership, m *marker) error {
 	r, err := m.pending.Wait(ctx)
 	_, ended := m.replica.Transaction(m.of.Producer.ID)
-	producerExpired := errors.Is(err, store.ErrTransactionEnded) && ended < 0 && m.ended >= 0
+	producerExpired := errors.Is(err, storetype.ErrTransactionEnded) && ended < 0 && m.ended >= 0
 	if producerExpired {
 		// No other marker came first: the partition forgot the idle producer as it applied this one. The
 		// transaction has no records here, but its holds and row locks wait for the marker.
@@ -293,17 +294,17 @@ func (w *markerWriter) awaitMarker(ctx context.Context, at routing.Leadership, m
 			groups.EndTransaction(m.in.Partition, m.of.Producer.ID, m.of.Commit, r.Offset)
 		}
 		return nil
-	case errors.Is(err, store.ErrInvalidProducerEpoch), errors.Is(err, store.ErrTransactionEnded):
+	case errors.Is(err, storetype.ErrInvalidProducerEpoch), errors.Is(err, storetype.ErrTransactionEnded):
 		// The marker is a duplicate. The request that wrote the first may have timed out before it could notify
 		// the group coordinator, whose offsets would then stay pending.
 		if groups != nil {
 			notifyLastMarker(groups, m)
 		}
-		if errors.Is(err, store.ErrTransactionEnded) {
+		if errors.Is(err, storetype.ErrTransactionEnded) {
 			return nil // another request wrote the same marker
 		}
 		return engine.MarkerError(err)
-	case errors.Is(err, store.ErrCoordinatorFenced):
+	case errors.Is(err, storetype.ErrCoordinatorFenced):
 		return engine.MarkerError(err)
 	}
 	return w.core.KafkaError(m.part.Shard, err)
@@ -315,7 +316,7 @@ func notifyLastMarker(groups *coordinator.Coordinator, m *marker) {
 	if ended < 0 {
 		return
 	}
-	var f store.Fetch
+	var f storetype.Fetch
 	err := m.replica.Read(&f, ended, 1)
 	if err == nil && len(f.Batches) > 0 {
 		h, err := recordbatch.ParseHeader(f.Batches[0])

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -150,9 +151,9 @@ func (c *Core) CollectMetrics(m *engine.ClusterMetrics) {
 // MetaShard returns the metadata Raft group, or nil before it has started.
 func (c *Core) MetaShard() *replication.MetaShard { return c.meta.Load() }
 
-// mapStoreError maps store.ErrClosed to engine.ErrClosed.
+// mapStoreError maps storetype.ErrClosed to engine.ErrClosed.
 func mapStoreError(err error) error {
-	if errors.Is(err, store.ErrClosed) {
+	if errors.Is(err, storetype.ErrClosed) {
 		return engine.ErrClosed
 	}
 	return err

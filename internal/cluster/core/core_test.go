@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -49,7 +49,7 @@ func TestAskControllerRetriesAfterQuorumLoss(t *testing.T) {
 		require.ErrorAs(t, other.ToCallError(err), &e)
 		return &replication.RemoteError{Addr: "two", Code: e.Code, Message: e.Message}
 	}
-	for _, cause := range []error{replication.ErrTimeout, replication.ErrDropped, replication.ErrBusy, replication.ErrClosed, store.ErrFailed, &replication.NotLeaderError{Shard: raftmeta.MetadataShard}} {
+	for _, cause := range []error{replication.ErrTimeout, replication.ErrDropped, replication.ErrBusy, replication.ErrClosed, storetype.ErrFailed, &replication.NotLeaderError{Shard: raftmeta.MetadataShard}} {
 		calls := 0
 		require.NoError(t, c.AskController(t.Context(), func(string) error {
 			if calls++; calls < 3 {

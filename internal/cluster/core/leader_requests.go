@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -116,7 +116,7 @@ func (p *Partition) CallError(err error) error {
 	case err == nil:
 		return nil
 	case errors.As(err, &remote) && remote.Code == rpc.CodeChanged:
-		return fmt.Errorf("topic %q partition %d: %w", p.Topic.Name, p.Number, store.ErrRowChanged)
+		return fmt.Errorf("topic %q partition %d: %w", p.Topic.Name, p.Number, storetype.ErrRowChanged)
 	case remote != nil && remote.Code != rpc.CodeRetry, rpc.IsPermanentRejection(err), errors.Is(err, replication.ErrTooLarge):
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
@@ -157,9 +158,9 @@ func (c *Core) KafkaError(shard base.ShardID, err error) error {
 		return c.NotLeader(shard) // not created yet, or just dropped
 	case errors.Is(err, replication.ErrBusy), errors.Is(err, replication.ErrTimeout):
 		return context.DeadlineExceeded
-	case errors.Is(err, store.ErrRowChanged): // the node running the update recognizes this code
+	case errors.Is(err, storetype.ErrRowChanged): // the node running the update recognizes this code
 		return &kafka.Error{Code: kafka.TransactionAbortable, Text: err.Error()}
-	case errors.Is(err, store.ErrTransactionEnded), errors.Is(err, store.ErrNoTransactions):
+	case errors.Is(err, storetype.ErrTransactionEnded), errors.Is(err, store.ErrNoTransactions):
 		// The local replica was behind when it was checked. The producer resends the batch, and
 		// learns then if its transaction has really ended.
 		return &kafka.Error{Code: kafka.NotEnoughReplicas, Text: err.Error()}

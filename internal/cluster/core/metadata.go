@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -104,7 +104,7 @@ func (c *Core) RefreshMetadata(ctx context.Context) {
 }
 
 // OrClosed replaces err with engine.ErrClosed if the Log is closing, or with an error matching
-// store.ErrFailed if the node has failed.
+// storetype.ErrFailed if the node has failed.
 func (c *Core) OrClosed(err error) error {
 	switch {
 	case c.Changing.Err() != nil:
@@ -266,7 +266,7 @@ func (c *Core) proposeAt(ctx context.Context, addr string, body []byte) (raftmet
 
 // ToRemoteError is ToCallError for a call to the local node.
 func (c *Core) ToRemoteError(err error) error {
-	if errors.Is(err, replication.ErrClosed) || errors.Is(err, store.ErrFailed) {
+	if errors.Is(err, replication.ErrClosed) || errors.Is(err, storetype.ErrFailed) {
 		return err // not retriable
 	}
 	var e *replication.CallError

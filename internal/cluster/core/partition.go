@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
@@ -282,7 +283,7 @@ func (p *Partition) Current(ctx context.Context) *store.Partition {
 
 // IsReplicaUnavailable reports whether err comes from a replica that is being replaced.
 func IsReplicaUnavailable(err error) bool {
-	return errors.Is(err, store.ErrShardImporting) || errors.Is(err, store.ErrNoRows) || errors.Is(err, store.ErrPartitionDropped)
+	return errors.Is(err, storetype.ErrShardImporting) || errors.Is(err, storetype.ErrNoRows) || errors.Is(err, storetype.ErrPartitionDropped)
 }
 
 // ID implements engine.Partition.

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -87,7 +87,7 @@ func (c *Core) ToCallError(err error) error {
 		return &replication.CallError{Code: rpc.CodeNotLeader, Message: addr}
 	}
 	// A leader whose disk has failed will be replaced.
-	if replication.Retriable(err) || errors.Is(err, replication.ErrClosed) || errors.Is(err, store.ErrFailed) {
+	if replication.Retriable(err) || errors.Is(err, replication.ErrClosed) || errors.Is(err, storetype.ErrFailed) {
 		return &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return err

@@ -10,7 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/routing"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -109,8 +109,8 @@ func (c *Core) ProposeAppend(shard base.ShardID, cmd replication.AppendCommand) 
 }
 
 // ProposeCommit is ProposeAppend for a one-phase commit.
-func (c *Core) ProposeCommit(at routing.Leadership, commit *store.ShardCommit) (*replication.PendingAppend, error) {
-	return c.ProposeAppend(at.Shard, replication.AppendCommand{Epoch: at.Epoch(), Update: &store.UpdateConditions{Whole: commit}})
+func (c *Core) ProposeCommit(at routing.Leadership, commit *storetype.ShardCommit) (*replication.PendingAppend, error) {
+	return c.ProposeAppend(at.Shard, replication.AppendCommand{Epoch: at.Epoch(), Update: &storetype.UpdateConditions{Whole: commit}})
 }
 
 // CountShards counts the data shards with a replica on node, including replicas being added or

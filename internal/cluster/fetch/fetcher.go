@@ -17,8 +17,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 const (
@@ -62,7 +62,7 @@ type fetchState struct {
 
 	has     bool // a chunk or an error is ready
 	batches [][]byte
-	aborted []store.AbortedTransaction
+	aborted []storetype.AbortedTransaction
 	bytes   int
 	skip    base.Offset // next offset if there are no batches
 	err     error
@@ -204,7 +204,7 @@ func (x *Fetcher) forget(r *reader) {
 }
 
 // take returns r's chunk in f and prefetches the next.
-func (x *Fetcher) take(r *reader, f *store.Fetch, from base.Offset) error {
+func (x *Fetcher) take(r *reader, f *storetype.Fetch, from base.Offset) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	f.Batches, f.Bytes, f.Aborted = f.Batches[:0], 0, nil
@@ -462,7 +462,7 @@ func (x *Fetcher) handleResponse(f *flight, got []peer.Fetched, err error) (outO
 
 // abortedIn returns the aborted transactions in a fetch response. Each ends at its producer's next
 // abort marker, or after the last batch.
-func abortedIn(f *peer.Fetched) (list []store.AbortedTransaction) {
+func abortedIn(f *peer.Fetched) (list []storetype.AbortedTransaction) {
 	if len(f.Aborted) == 0 {
 		return nil
 	}
@@ -483,13 +483,13 @@ func abortedIn(f *peer.Fetched) (list []store.AbortedTransaction) {
 			continue
 		}
 		if m, err := recordbatch.ParseMarker(b); err == nil && !m.Commit {
-			list = append(list, store.AbortedTransaction{ProducerID: h.ProducerID, First: firsts[0], Marker: h.BaseOffset})
+			list = append(list, storetype.AbortedTransaction{ProducerID: h.ProducerID, First: firsts[0], Marker: h.BaseOffset})
 			open[h.ProducerID] = firsts[1:]
 		}
 	}
 	for producer, firsts := range open {
 		if len(firsts) > 0 {
-			list = append(list, store.AbortedTransaction{ProducerID: producer, First: firsts[0], Marker: math.MaxInt64})
+			list = append(list, storetype.AbortedTransaction{ProducerID: producer, First: firsts[0], Marker: math.MaxInt64})
 		}
 	}
 	return list
@@ -560,7 +560,7 @@ func (x *Fetcher) verify(f *flight, r *reader) {
 	s.flight = nil
 	if err == nil && (at < low || at > end) {
 		s.has = true
-		s.err = &store.OffsetOutOfRangeError{Partition: r.part.ID(), Offset: at, LogStart: low, HighWatermark: end}
+		s.err = &storetype.OffsetOutOfRangeError{Partition: r.part.ID(), Offset: at, LogStart: low, HighWatermark: end}
 		r.wakeConsumer()
 		return
 	}

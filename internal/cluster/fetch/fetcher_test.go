@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core/coretest"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
@@ -44,7 +44,7 @@ func newFetchFixture(t *testing.T, at base.Offset) *fetchFixture {
 // take returns how many batches a reader gets, and its next offset.
 func (l *fetchFixture) take(t *testing.T, r *reader, from base.Offset) (batches int, next base.Offset) {
 	t.Helper()
-	var f store.Fetch
+	var f storetype.Fetch
 	require.NoError(t, l.x.take(r, &f, from))
 	return len(f.Batches), f.HighWatermark
 }
@@ -159,8 +159,8 @@ func TestAbortedInFetched(t *testing.T) {
 	data(2)       // 16, aborted after the fetched range
 	f.Aborted = []peer.Aborted{{ProducerID: 2, First: 16}, {ProducerID: 1, First: 5}}
 
-	read := store.Fetch{Aborted: abortedIn(&f)}
-	require.Equal(t, []store.AbortedTransaction{{ProducerID: 1, First: 5, Marker: 12}, {ProducerID: 2, First: 16, Marker: math.MaxInt64}}, read.Aborted)
+	read := storetype.Fetch{Aborted: abortedIn(&f)}
+	require.Equal(t, []storetype.AbortedTransaction{{ProducerID: 1, First: 5, Marker: 12}, {ProducerID: 2, First: 16, Marker: math.MaxInt64}}, read.Aborted)
 	var aborted []base.Offset
 	for _, b := range f.Batches {
 		h, err := recordbatch.ParseHeader(b)

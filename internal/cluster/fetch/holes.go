@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/peer"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -37,7 +37,7 @@ func (x *Fetcher) holders(p *core.Partition, except []base.NodeID) (nodes []base
 }
 
 // readFailed handles damage in a read of the local replica.
-func (r *reader) readFailed(f *store.Fetch, from base.Offset, err error) error {
+func (r *reader) readFailed(f *storetype.Fetch, from base.Offset, err error) error {
 	if failure := r.fetcher.core.StoreFailure(); failure != nil { // the damage is no hole
 		f.Batches, f.Bytes = f.Batches[:0], 0
 		return failure
@@ -83,13 +83,13 @@ func (x *Fetcher) nodeForLocked(r *reader) base.NodeID {
 func (x *Fetcher) giveUpLocked(r *reader) {
 	s := &r.remote
 	s.queued, s.holes = false, nil
-	s.has, s.err = true, &store.CorruptBatchError{Partition: r.part.ID(), Offset: s.at, Cause: errNoCopy}
+	s.has, s.err = true, &storetype.CorruptBatchError{Partition: r.part.ID(), Offset: s.at, Cause: errNoCopy}
 	r.wakeConsumer()
 }
 
 // ReadHole completes a read of the local replica that has failed at from, with the batches of another replica. f has the
 // bounds of the failed read. ReadHole blocks while it asks each live node once, and reports whether one had the batch.
-func (x *Fetcher) ReadHole(ctx context.Context, p *core.Partition, f *store.Fetch, from base.Offset, maxBytes int) bool {
+func (x *Fetcher) ReadHole(ctx context.Context, p *core.Partition, f *storetype.Fetch, from base.Offset, maxBytes int) bool {
 	req := peer.FetchRequest{MinBytes: 1, MaxBytes: max(1, maxBytes), ReadCommitted: f.Committed,
 		Partitions: []peer.FetchPartition{{PartitionRef: p.Ref(), Offset: from, LeaderEpoch: -1}}}
 	end := f.HighWatermark

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -170,7 +171,7 @@ func (r *reader) ask(at base.Offset) {
 }
 
 // Read implements engine.Reader. A failed node returns the records that it has, and then its failure.
-func (r *reader) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
+func (r *reader) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error {
 	err := r.read(f, from, maxBytes)
 	if err == nil && len(f.Batches) == 0 && r.failed() {
 		return r.fetcher.core.ReplicationError()
@@ -178,7 +179,7 @@ func (r *reader) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
 	return err
 }
 
-func (r *reader) read(f *store.Fetch, from base.Offset, maxBytes int) error {
+func (r *reader) read(f *storetype.Fetch, from base.Offset, maxBytes int) error {
 	r.leaveHole(from)
 	p, _ := r.local()
 	if p == nil {
@@ -190,15 +191,15 @@ func (r *reader) read(f *store.Fetch, from base.Offset, maxBytes int) error {
 	}
 	err := p.Read(f, from, maxBytes)
 	r.tombstonesFrom.Store(int64(p.TombstonesFrom()))
-	if errors.Is(err, store.ErrCorrupt) {
+	if errors.Is(err, storetype.ErrCorrupt) {
 		return r.readFailed(f, from, err)
 	}
-	if errors.Is(err, store.ErrShardImporting) || errors.Is(err, store.ErrPartitionDropped) && r.part.Here() != p {
+	if errors.Is(err, storetype.ErrShardImporting) || errors.Is(err, storetype.ErrPartitionDropped) && r.part.Here() != p {
 		// The replica is being replaced by a Raft snapshot, or has just left this node.
 		f.Batches, f.Bytes, f.HighWatermark, f.LastStable = f.Batches[:0], 0, from, from
 		return nil
 	}
-	var oor *store.OffsetOutOfRangeError
+	var oor *storetype.OffsetOutOfRangeError
 	if !errors.As(err, &oor) {
 		return err
 	}

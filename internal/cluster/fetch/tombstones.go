@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // tombstonesRequest asks a node for store.Partition.TombstonesFrom of its replicas, which compact
@@ -26,7 +26,7 @@ type tombstonesReply struct {
 func (x *Fetcher) askTombstones(f *flight, got []peer.Fetched) (map[base.PartitionID]base.Offset, error) {
 	var req tombstonesRequest
 	for p, i := range f.index {
-		if p.Topic.Rules().Compacts && engine.HasGap(&store.Fetch{Batches: got[i].Batches}, f.parts[i].Offset) {
+		if p.Topic.Rules().Compacts && engine.HasGap(&storetype.Fetch{Batches: got[i].Batches}, f.parts[i].Offset) {
 			req.Partitions = append(req.Partitions, p.ID())
 		}
 	}

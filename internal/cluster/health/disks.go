@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
@@ -155,7 +156,7 @@ func (d *Disks) fullNodes() (nodes []base.NodeID) {
 	return nodes
 }
 
-// fullError returns a *store.DiskFullError if node's disk is full, according to the local store or
+// fullError returns a *storetype.DiskFullError if node's disk is full, according to the local store or
 // the node's report.
 func (d *Disks) fullError(node base.NodeID) error {
 	if node == d.core.Self {
@@ -163,7 +164,7 @@ func (d *Disks) fullError(node base.NodeID) error {
 			return d.onThisNode(full)
 		}
 	} else if r := d.diskReportOf(node); r.Full {
-		return &store.DiskFullError{Node: uint64(node), Dir: r.Dir, FreeBytes: r.FreeBytes, NeededBytes: r.NeededBytes}
+		return &storetype.DiskFullError{Node: uint64(node), Dir: r.Dir, FreeBytes: r.FreeBytes, NeededBytes: r.NeededBytes}
 	}
 	return nil
 }
@@ -209,7 +210,7 @@ func (d *Disks) stalled(node base.NodeID) bool {
 // Alerts describes the full disks in the cluster.
 func (d *Disks) Alerts(img *raftmeta.Image) (alerts []string) {
 	for b := range img.Brokers() {
-		if full, ok := errors.AsType[*store.DiskFullError](d.fullError(b.ID)); ok {
+		if full, ok := errors.AsType[*storetype.DiskFullError](d.fullError(b.ID)); ok {
 			// Without the free bytes, so that the alerts of all nodes are equal and clients can merge them.
 			alerts = append(alerts, fmt.Sprintf("disk full: %s on node %d; delete topics or records, or enlarge the volume", full.Dir, b.ID))
 		}
@@ -217,9 +218,9 @@ func (d *Disks) Alerts(img *raftmeta.Image) (alerts []string) {
 	return alerts
 }
 
-// onThisNode adds the node's id to a *store.DiskFullError.
+// onThisNode adds the node's id to a *storetype.DiskFullError.
 func (d *Disks) onThisNode(err error) error {
-	if full, ok := errors.AsType[*store.DiskFullError](err); ok {
+	if full, ok := errors.AsType[*storetype.DiskFullError](err); ok {
 		named := *full
 		named.Node = uint64(d.core.Self)
 		return &named
@@ -235,8 +236,8 @@ func (d *Disks) quorumHasSpace(shard base.ShardID) bool {
 }
 
 // AdmitRecords returns an error if a shard that this node leads cannot store producers' batches, and otherBytes beside
-// them: a *store.DiskFullError, or a retriable error while the leadership moves to a node with space.
-func (d *Disks) AdmitRecords(shard base.ShardID, batches []*store.Append, otherBytes int) error {
+// them: a *storetype.DiskFullError, or a retriable error while the leadership moves to a node with space.
+func (d *Disks) AdmitRecords(shard base.ShardID, batches []*storetype.Append, otherBytes int) error {
 	if len(batches) == 0 {
 		return nil
 	}
@@ -328,7 +329,7 @@ func (d *Disks) lacksMajority(img *raftmeta.Image, voters []base.NodeID, bytes i
 		r, b := d.diskReportOf(node), img.Broker(node)
 		switch lacks := r.Room.Lacks(bytes, tombstones); {
 		case r.Full && !tombstones:
-			err = &store.DiskFullError{Node: uint64(node), Dir: r.Dir, FreeBytes: r.FreeBytes, NeededBytes: r.NeededBytes}
+			err = &storetype.DiskFullError{Node: uint64(node), Dir: r.Dir, FreeBytes: r.FreeBytes, NeededBytes: r.NeededBytes}
 		case lacks != nil:
 			lacks.Node, err = uint64(node), lacks
 		case b != nil && b.Live():

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -69,13 +70,13 @@ type Config struct {
 	SeedsError error
 }
 
-// Parse decodes the value of Setting. It returns store.ErrCorrupt or store.ErrNewerFormat.
+// Parse decodes the value of Setting. It returns storetype.ErrCorrupt or storetype.ErrNewerFormat.
 func Parse(v []byte) (id Identity, err error) {
 	if err := json.Unmarshal(v, &id); err != nil {
-		return id, fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, Setting, err)
+		return id, fmt.Errorf("%w: setting %q: %w", storetype.ErrCorrupt, Setting, err)
 	}
 	if id.Version > VersionForced {
-		return id, fmt.Errorf("%w: setting %q has version %d, this version reads up to %d", store.ErrNewerFormat, Setting, id.Version, VersionForced)
+		return id, fmt.Errorf("%w: setting %q has version %d, this version reads up to %d", storetype.ErrNewerFormat, Setting, id.Version, VersionForced)
 	}
 	return id, nil
 }
@@ -100,7 +101,7 @@ func Load(s *store.Store, dir string, cfg Config) (id Identity, err error) {
 			}
 			switch {
 			case len(id.Directory) != len(raftmeta.Directory{}) || id.ClusterID != "" && id.Replica == 0:
-				return fmt.Errorf("%w: setting %q is incomplete", store.ErrCorrupt, Setting)
+				return fmt.Errorf("%w: setting %q is incomplete", storetype.ErrCorrupt, Setting)
 			case cfg.Renew && Renews(id.NodeID, cfg.NodeID):
 				return &RenewedError{id.NodeID}
 			case id.NodeID != cfg.NodeID:

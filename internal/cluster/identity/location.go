@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -42,7 +43,7 @@ func LoadLocations(s *store.Store) (Locations, error) {
 		return all, err
 	}
 	if err := json.Unmarshal(v, &all); err != nil {
-		return nil, fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, LocationsSetting, err)
+		return nil, fmt.Errorf("%w: setting %q: %w", storetype.ErrCorrupt, LocationsSetting, err)
 	}
 	return all, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -36,13 +37,13 @@ type replaceReply struct {
 	Rebuild string `json:"rebuild,omitempty"`
 }
 
-// checkMetaFiles returns store.ErrCorrupt if the snapshot or the log of a metadata replica is unreadable, or if a
+// checkMetaFiles returns storetype.ErrCorrupt if the snapshot or the log of a metadata replica is unreadable, or if a
 // salvage has marked the replica as lost. Other errors are no reason to replace it, and starting the replica reports them.
 func (j *Joiner) checkMetaFiles(id base.ReplicaID) error {
 	c := j.core
 	replica := store.LogReplica{Shard: raftmeta.MetadataShard, Replica: id}
 	err := replication.ReadMeta(c.Store, replica, c.Config.RaftFS, filepath.Join(c.Dir, identity.RaftDirectory), discardMachine{})
-	if errors.Is(err, store.ErrCorrupt) {
+	if errors.Is(err, storetype.ErrCorrupt) {
 		return err
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/placement"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -201,7 +202,7 @@ func (j *Joiner) bootstrapWith(ctx context.Context) (done bool, err error) {
 	}
 	cmd, err := raftmeta.DecodeCommand(body)
 	if err != nil {
-		return false, fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, foundingSetting, err)
+		return false, fmt.Errorf("%w: setting %q: %w", storetype.ErrCorrupt, foundingSetting, err)
 	}
 	_, _, err = j.core.ChangeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
 		if img.ClusterID() != "" {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -29,7 +30,7 @@ func (j *Joiner) loadPeers() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err := json.Unmarshal(v, &j.known); err != nil {
-		return fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, identity.PeersSetting, err)
+		return fmt.Errorf("%w: setting %q: %w", storetype.ErrCorrupt, identity.PeersSetting, err)
 	}
 	return nil
 }

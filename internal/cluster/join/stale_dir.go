@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -91,7 +92,7 @@ func (t *ageTable) load() error {
 		return err
 	}
 	if err := json.Unmarshal(v, &t.by); err != nil {
-		return fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, agesSetting, err)
+		return fmt.Errorf("%w: setting %q: %w", storetype.ErrCorrupt, agesSetting, err)
 	}
 	t.observeOwn(t.Known(t.core.Self)) // may be the age of the directory that this one replaced
 	return nil

@@ -1,4 +1,4 @@
-// Package onephase commits an update whose partitions share a shard as one Raft entry, a store.ShardCommit.
+// Package onephase commits an update whose partitions share a shard as one Raft entry, a storetype.ShardCommit.
 //
 // The Sender on the caller's node passes the commit to the shard's Leader, in one RPC if that is another node.
 // The Leader stores a hold for the jobs that the update acknowledges, has the group coordinator add the

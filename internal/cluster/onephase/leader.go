@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/replication"
@@ -80,7 +81,7 @@ type proposal struct {
 	*request
 	from    base.NodeID
 	at      routing.Leadership
-	batches []*store.Append // those of the request's commit
+	batches []*storetype.Append // those of the request's commit
 }
 
 // run has the log decide the commit, unless it can reject the request without doing so.
@@ -102,7 +103,7 @@ func (p *proposal) run(ctx context.Context) reply {
 	needsAbort := r.progress == notProposed && (p.resent || len(c.Holds) > 0)
 	if needsAbort {
 		rejected := r.err
-		r = p.submit(ctx, &store.ShardCommit{Slot: c.Slot, Sequence: c.Sequence, Abort: true, Holds: c.Holds}, nil)
+		r = p.submit(ctx, &storetype.ShardCommit{Slot: c.Slot, Sequence: c.Sequence, Abort: true, Holds: c.Holds}, nil)
 		if r.progress != undecided {
 			r.err = rejected
 		} else if !p.resent { // the abort need not succeed for the commit to fail
@@ -149,14 +150,14 @@ func (p *proposal) prepare(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		p.commit.Holds = append(p.commit.Holds, store.CommitHold{Partition: in.ID(), Group: string(a.Group), ID: id})
+		p.commit.Holds = append(p.commit.Holds, storetype.CommitHold{Partition: in.ID(), Group: string(a.Group), ID: id})
 	}
 	return nil
 }
 
 // addBatch adds a batch to p.batches. One with LogAppendTime gets the time of this node.
 func (p *proposal) addBatch(in *store.Partition, batch []byte) (err error) {
-	a := &store.Append{Partition: in, Batch: batch}
+	a := &storetype.Append{Partition: in, Batch: batch}
 	ahead, stamped := p.AheadMax[in.ID()]
 	a.Header, err = recordbatch.ParseHeader(batch)
 	if err == nil && stamped {
@@ -172,7 +173,7 @@ func (p *proposal) addBatch(in *store.Partition, batch []byte) (err error) {
 }
 
 // checkTimestamps checks another node's batch against this node's clock, as a Produce request does.
-func (p *proposal) checkTimestamps(a *store.Append) error {
+func (p *proposal) checkTimestamps(a *storetype.Append) error {
 	ref, _ := p.core.Machine.Image().PartitionIn(p.shard, a.Partition.ID())
 	t := p.core.TopicByID(ref.Topic)
 	if t == nil {
@@ -194,7 +195,7 @@ func (p *proposal) checkTimestamps(a *store.Append) error {
 }
 
 // submit proposes a commit and waits for its receipt.
-func (p *proposal) submit(ctx context.Context, c *store.ShardCommit, batches []*store.Append) reply {
+func (p *proposal) submit(ctx context.Context, c *storetype.ShardCommit, batches []*storetype.Append) reply {
 	pending, err := p.appender.ProposeCommit(ctx, p.at, c, batches)
 	if err != nil {
 		return reply{err: err}
@@ -204,7 +205,7 @@ func (p *proposal) submit(ctx context.Context, c *store.ShardCommit, batches []*
 }
 
 // await waits for the receipt of a proposed commit. repeated reports that an earlier copy has decided it.
-func (p *proposal) await(ctx context.Context, pending *replication.PendingAppend, c *store.ShardCommit) (r reply, repeated bool) {
+func (p *proposal) await(ctx context.Context, pending *replication.PendingAppend, c *storetype.ShardCommit) (r reply, repeated bool) {
 	result, err := pending.Wait(ctx)
 	switch {
 	case errors.Is(err, replication.ErrNotLeader): // applied, but with a fenced epoch

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/coordinators"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/replication"
 )
@@ -23,7 +24,7 @@ type offsetsPayload struct {
 	mu        sync.Mutex
 	abandoned bool // the commit must no longer be proposed
 	pending   *replication.PendingAppend
-	whole     store.ShardCommit // the commit with the offsets
+	whole     storetype.ShardCommit // the commit with the offsets
 	result    reply
 }
 
@@ -62,7 +63,7 @@ func (o *offsetsPayload) Propose(ctx context.Context, at routing.Leadership, in 
 	}
 	o.whole = *o.commit
 	if offsets != nil {
-		o.whole.Parts = append(o.whole.Parts, store.CommitPart{Partition: in, Batch: offsets})
+		o.whole.Parts = append(o.whole.Parts, storetype.CommitPart{Partition: in, Batch: offsets})
 	}
 	o.pending, err = o.appender.ProposeCommit(ctx, at, &o.whole, o.batches)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
@@ -40,7 +41,7 @@ type Update struct {
 	// Batches have their conditions in Update. A successful commit sets their offsets and timestamps.
 	Batches []*engine.Append
 	// Reads has the conditions of the partitions without a batch.
-	Reads map[*core.Partition]*store.UpdateConditions
+	Reads map[*core.Partition]*storetype.UpdateConditions
 	Acks  []engine.Acks
 	// Offsets may be nil. Otherwise OffsetsIn is the group's partition of __consumer_offsets.
 	Offsets   *coordinator.CommitRequest
@@ -112,7 +113,7 @@ func (s *Sender) Commit(ctx context.Context, u *Update) error {
 	}
 	req := u.request(in.Shard)
 	// A broker epoch is an index of the metadata log, which only a recovery can shorten.
-	req.commit.Slot, req.commit.Sequence = store.Slot{Node: s.core.Self, Number: number}, store.Sequence{uint64(s.generation()), s.core.Epoch(), s.last.Add(1)}
+	req.commit.Slot, req.commit.Sequence = storetype.Slot{Node: s.core.Self, Number: number}, storetype.Sequence{uint64(s.generation()), s.core.Epoch(), s.last.Add(1)}
 	before := s.core.Machine.Image()
 	r, err := s.decide(ctx, in, req, before)
 	if err != nil {
@@ -207,9 +208,9 @@ func checkTopics(partitions []*core.Partition) error {
 
 // request returns the update's request, without a slot. The batches are its first parts.
 func (u *Update) request(shard base.ShardID) *request {
-	req := &request{shard: shard, commit: &store.ShardCommit{Parts: make([]store.CommitPart, 0, len(u.Batches)+len(u.Reads))}}
+	req := &request{shard: shard, commit: &storetype.ShardCommit{Parts: make([]storetype.CommitPart, 0, len(u.Batches)+len(u.Reads))}}
 	for _, a := range u.Batches {
-		req.commit.Parts = append(req.commit.Parts, store.CommitPart{Partition: a.To.ID(), Batch: a.Batch, Conditions: a.Update})
+		req.commit.Parts = append(req.commit.Parts, storetype.CommitPart{Partition: a.To.ID(), Batch: a.Batch, Conditions: a.Update})
 		if a.Header.TimestampType() == recordbatch.LogAppendTime {
 			if req.AheadMax == nil {
 				req.AheadMax = make(map[base.PartitionID]int64)
@@ -218,7 +219,7 @@ func (u *Update) request(shard base.ShardID) *request {
 		}
 	}
 	for p, conditions := range u.Reads {
-		req.commit.Parts = append(req.commit.Parts, store.CommitPart{Partition: p.ID(), Conditions: conditions})
+		req.commit.Parts = append(req.commit.Parts, storetype.CommitPart{Partition: p.ID(), Conditions: conditions})
 	}
 	for _, a := range u.Acks {
 		p := core.PartitionOf(a.In)
@@ -243,7 +244,7 @@ func (u *Update) finish(r reply, partitions []*core.Partition) error {
 		}
 		return nil
 	case store.Conflicted:
-		return store.ErrRowChanged
+		return storetype.ErrRowChanged
 	case store.Invalid:
 		return fmt.Errorf("%w: topic %q partition %d, or another of the update in shard %d, rejected its batch or its reads",
 			recordbatch.ErrInvalidRecord, partitions[0].Topic.Name, partitions[0].Number, partitions[0].Shard)
@@ -330,9 +331,9 @@ type abort struct {
 
 // abandon has the log decide a commit whose caller leaves, by sending an abort in the background until there is
 // a receipt. It then releases the commit's slot.
-func (s *Sender) abandon(in *core.Partition, c *store.ShardCommit, release func()) *abort {
+func (s *Sender) abandon(in *core.Partition, c *storetype.ShardCommit, release func()) *abort {
 	a := &abort{done: make(chan struct{})}
-	req := &request{shard: in.Shard, resent: true, commit: &store.ShardCommit{Slot: c.Slot, Sequence: c.Sequence, Abort: true}}
+	req := &request{shard: in.Shard, resent: true, commit: &storetype.ShardCommit{Slot: c.Slot, Sequence: c.Sequence, Abort: true}}
 	end := s.core.Abandoned.Add(in.Shard)
 	s.leader.tasks.Go(func() {
 		defer func() {

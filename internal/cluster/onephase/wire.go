@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
@@ -24,7 +25,7 @@ type request struct {
 	// resent is set if a copy of the commit may already be in the log.
 	resent bool
 	extras
-	commit *store.ShardCommit
+	commit *storetype.ShardCommit
 }
 
 // extras is what the leader needs besides the commit. The field names of the types of packages queue and
@@ -32,7 +33,7 @@ type request struct {
 type extras struct {
 	Acks    []wireAcks   `json:"acks,omitempty"`
 	Offsets *wireOffsets `json:"offsets,omitempty"`
-	// AheadMax has store.Append.AheadMax for the batches with LogAppendTime.
+	// AheadMax has storetype.Append.AheadMax for the batches with LogAppendTime.
 	AheadMax map[base.PartitionID]int64 `json:"ahead_max,omitempty"`
 }
 
@@ -115,14 +116,14 @@ type wireError struct {
 	rpc.Error
 	Changed  bool                       `json:"changed,omitempty"`
 	Declined bool                       `json:"declined,omitempty"`
-	DiskFull *store.DiskFullError       `json:"disk_full,omitempty"`
+	DiskFull *storetype.DiskFullError   `json:"disk_full,omitempty"`
 	Invalid  *engine.InvalidRecordError `json:"invalid,omitempty"`
 }
 
 // isRejection reports whether a leader's error is about the update. Any other is about the leader, and
 // another attempt may avoid it.
 func isRejection(err error) bool {
-	for _, known := range []error{store.ErrRowChanged, ErrDeclined, store.ErrDiskFull, store.ErrCorrupt, engine.ErrInvalidRecord,
+	for _, known := range []error{storetype.ErrRowChanged, ErrDeclined, storetype.ErrDiskFull, storetype.ErrCorrupt, engine.ErrInvalidRecord,
 		queue.ErrNotAcquired, queue.ErrHeld, queue.ErrInvalidAck, share.ErrNoState} {
 		if errors.Is(err, known) {
 			return true
@@ -140,8 +141,8 @@ func (r *reply) encode() []byte {
 	if r.err == nil {
 		return b
 	}
-	w := wireError{Error: *rpc.EncodeError(r.err), Changed: errors.Is(r.err, store.ErrRowChanged), Declined: errors.Is(r.err, ErrDeclined)}
-	w.DiskFull, _ = errors.AsType[*store.DiskFullError](r.err)
+	w := wireError{Error: *rpc.EncodeError(r.err), Changed: errors.Is(r.err, storetype.ErrRowChanged), Declined: errors.Is(r.err, ErrDeclined)}
+	w.DiskFull, _ = errors.AsType[*storetype.DiskFullError](r.err)
 	w.Invalid, _ = errors.AsType[*engine.InvalidRecordError](r.err)
 	text, _ := json.Marshal(w) // cannot fail for strings and integers
 	return append(b, text...)
@@ -162,7 +163,7 @@ func decodeReply(b []byte) (r reply, err error) {
 	case json.Unmarshal(text, &w) != nil:
 		return reply{}, errReply
 	case w.Changed:
-		r.err = store.ErrRowChanged
+		r.err = storetype.ErrRowChanged
 	case w.Declined:
 		r.err = ErrDeclined
 	case w.DiskFull != nil:

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
@@ -167,7 +168,7 @@ func (h *shareHost) translate(p *core.Partition, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, store.ErrCorrupt):
+	case errors.Is(err, storetype.ErrCorrupt):
 		if s := h.core.Machine.Image().Shard(p.Shard); s != nil && len(s.Replicas) > 1 {
 			// The replica will be replaced. Wrapping err would stop the workers.
 			return &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "is corrupt on its leader: " + err.Error()}
@@ -225,7 +226,7 @@ func (b *shareBackend) abortUnowned(ctx context.Context) error {
 	if err != nil || len(holds) == 0 {
 		return err
 	}
-	pending, err := b.host.core.ProposeCommit(b.at, &store.ShardCommit{Abort: true, Holds: holds})
+	pending, err := b.host.core.ProposeCommit(b.at, &storetype.ShardCommit{Abort: true, Holds: holds})
 	if err == nil {
 		_, err = pending.Wait(ctx)
 	}
@@ -280,7 +281,7 @@ func (b *shareBackend) leading() (*replication.DataShard, error) {
 func (b *shareBackend) checkHold(id int64) error {
 	value, err := b.Get(queue.HoldKey(id))
 	if err == nil && value == nil {
-		err = fmt.Errorf("%w: the transaction has ended in topic %q partition %d", store.ErrInvalidProducerEpoch, b.p.Topic.Name, b.p.Number)
+		err = fmt.Errorf("%w: the transaction has ended in topic %q partition %d", storetype.ErrInvalidProducerEpoch, b.p.Topic.Name, b.p.Number)
 	}
 	return err
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -95,13 +95,13 @@ func (q *Router) DropJob(ctx context.Context, group string, job queueapi.JobID) 
 }
 
 // ShareGroups implements engine.Queues.
-func (q *Router) ShareGroups(ctx context.Context, p engine.Partition) (groups []store.ShareGroup, err error) {
+func (q *Router) ShareGroups(ctx context.Context, p engine.Partition) (groups []storetype.ShareGroup, err error) {
 	if !q.core.HasVersion(core.QueuesVersion) {
 		return nil, nil
 	}
 	reply, err := shareLeader{router: q, p: core.PartitionOf(p)}.call(ctx, shareRequest{Op: listGroups})
 	for _, g := range reply.Groups {
-		groups = append(groups, store.ShareGroup{Name: string(g.Name), Floor: g.Floor})
+		groups = append(groups, storetype.ShareGroup{Name: string(g.Name), Floor: g.Floor})
 	}
 	return groups, err
 }
@@ -180,7 +180,7 @@ func (l shareLeader) exchangeInHalves(ctx context.Context, r share.Request) (sha
 }
 
 // Hold implements share.Leader. The partition must be part of the owner's transaction. If that has
-// ended, Hold returns store.ErrInvalidProducerEpoch.
+// ended, Hold returns storetype.ErrInvalidProducerEpoch.
 func (l shareLeader) Hold(ctx context.Context, m queue.Member, owner queue.Owner, acks []queue.Ack) (int64, error) {
 	reply, err := l.call(ctx, shareRequest{Op: hold, Request: queue.Request{Member: m}, Acks: acks, Owner: owner})
 	return reply.Hold, err

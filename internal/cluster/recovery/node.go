@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -34,7 +35,7 @@ func OpenNode(s *store.Store, fs *replication.FS, dir string) (*Node, error) {
 		err = replication.ReadMeta(s, store.LogReplica{Shard: raftmeta.MetadataShard, Replica: id.Replica}, fs, filepath.Join(dir, identity.RaftDirectory), machine)
 	}
 	switch err = errors.Join(err, machine.Err()); {
-	case errors.Is(err, store.ErrCorrupt):
+	case errors.Is(err, storetype.ErrCorrupt):
 		return nil, fmt.Errorf("the node's copy of the cluster metadata is damaged: %w. If the cluster has other nodes, start this node so that "+
 			"it gets their copy, then stop it and repeat the salvage. Otherwise restore a backup", err)
 	case err != nil:

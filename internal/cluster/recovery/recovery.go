@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/raftmeta"
@@ -42,7 +43,7 @@ func Pending[C raftmeta.Command](s *store.Store, setting string) (none C, err er
 	cmd, err := raftmeta.DecodeCommand(body)
 	pending, ok := cmd.(C)
 	if err != nil || !ok {
-		return none, errors.Join(fmt.Errorf("%w: setting %q", store.ErrCorrupt, setting), err)
+		return none, errors.Join(fmt.Errorf("%w: setting %q", storetype.ErrCorrupt, setting), err)
 	}
 	return pending, nil
 }

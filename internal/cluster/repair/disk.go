@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -83,7 +84,7 @@ func (w *diskWatch) load(setting string, into any) error {
 		return err
 	}
 	if err := json.Unmarshal(v, into); err != nil {
-		return fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, setting, err)
+		return fmt.Errorf("%w: setting %q: %w", storetype.ErrCorrupt, setting, err)
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/join"
 	"github.com/leatlog/leat/internal/cluster/repair"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
@@ -318,7 +319,7 @@ func (mgr *Manager) removeData(shard base.ShardID, replica base.ReplicaID) error
 // removePartitions deletes what remains of a shard after its Raft log.
 func (mgr *Manager) removePartitions(shard base.ShardID) error {
 	err := mgr.core.Store.RemoveShard(shard)
-	if err == nil || errors.Is(err, store.ErrCorrupt) {
+	if err == nil || errors.Is(err, storetype.ErrCorrupt) {
 		mgr.unremoved.set(shard, err)
 	}
 	return err

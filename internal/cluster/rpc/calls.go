@@ -8,7 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -91,5 +91,5 @@ func IsWrongPeer(err error) bool {
 
 // IsTransient reports whether err is a node or network error that a retry may fix.
 func IsTransient(err error) bool {
-	return !errors.Is(err, engine.ErrClosed) && !errors.Is(err, replication.ErrClosed) && !errors.Is(err, store.ErrFailed) && !errors.Is(err, replication.ErrTooLarge)
+	return !errors.Is(err, engine.ErrClosed) && !errors.Is(err, replication.ErrClosed) && !errors.Is(err, storetype.ErrFailed) && !errors.Is(err, replication.ErrTooLarge)
 }

@@ -4,9 +4,9 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // Error is an error from another node. Kind is a key of wireErrors, or "".
@@ -22,8 +22,8 @@ var wireErrors = map[string]error{
 	"invalid-ack":     queue.ErrInvalidAck,
 	"not-acquired":    queue.ErrNotAcquired,
 	"held":            queue.ErrHeld,
-	"producer-epoch":  store.ErrInvalidProducerEpoch,
-	"corrupt":         store.ErrCorrupt,
+	"producer-epoch":  storetype.ErrInvalidProducerEpoch,
+	"corrupt":         storetype.ErrCorrupt,
 	"group-not-found": coordinator.ErrGroupNotFound,
 	"group-max-size":  coordinator.ErrGroupMaxSize,
 	"non-empty-group": coordinator.ErrNonEmptyGroup,

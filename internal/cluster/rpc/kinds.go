@@ -56,7 +56,7 @@ const (
 	// CodeRejected is a permanent rejection of KindJoin or KindRebuild. Nodes recognize it by this
 	// number, which must have no other meaning for those two calls.
 	CodeRejected uint16 = 2
-	// CodeChanged is store.ErrRowChanged, from KindLock and KindValidate.
+	// CodeChanged is storetype.ErrRowChanged, from KindLock and KindValidate.
 	CodeChanged uint16 = 3
 	// CodeRemoved is the response to KindHeartbeat from a removed node.
 	CodeRemoved uint16 = 4

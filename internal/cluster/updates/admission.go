@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/tx/turn"
 )
@@ -37,7 +38,7 @@ func NewAdmission(c *core.Core) *Admission {
 }
 
 // errTurnHeld rejects an update that would overtake another node's turn.
-var errTurnHeld = fmt.Errorf("%w: another node has the turn for the row", store.ErrRowChanged)
+var errTurnHeld = fmt.Errorf("%w: another node has the turn for the row", storetype.ErrRowChanged)
 
 // serveTurn does not confirm that this node leads: the turns of a former leader only have no effect.
 func (ad *Admission) serveTurn(ctx context.Context, req turnRequest) (turnReply, error) {
@@ -103,7 +104,7 @@ func (ad *Admission) endStaleTurns() {
 
 // checkTurn returns errTurnHeld if an update from a node touches a row for which another node has the
 // turn. batch is nil if the update only reads.
-func (ad *Admission) checkTurn(from base.NodeID, in base.PartitionID, reads *store.UpdateConditions, batch []byte) error {
+func (ad *Admission) checkTurn(from base.NodeID, in base.PartitionID, reads *storetype.UpdateConditions, batch []byte) error {
 	if ad.turns.Empty() {
 		return nil
 	}
@@ -134,15 +135,15 @@ func (ad *Admission) AdmitTransaction(from base.NodeID) error {
 
 // AdmitUpdate is the leader's check of a node's update before it proposes it. in is nil until the replica
 // exists, and reads is nil unless the batch is an update of a table.
-func (ad *Admission) AdmitUpdate(from base.NodeID, in *store.Partition, reads *store.UpdateConditions, batch []byte) error {
+func (ad *Admission) AdmitUpdate(from base.NodeID, in *store.Partition, reads *storetype.UpdateConditions, batch []byte) error {
 	if in == nil || reads == nil {
 		return nil
 	}
 	// Apply accepts a row that was trimmed, as if the update had come first. But a lagging replica shows
 	// the row even to an update that begins after DeleteRecords has returned.
 	start := in.LogStart()
-	if slices.ContainsFunc(reads.Rows, func(r store.RowCondition) bool { return r.Offset >= 0 && r.Offset < start }) {
-		return store.ErrRowChanged
+	if slices.ContainsFunc(reads.Rows, func(r storetype.RowCondition) bool { return r.Offset >= 0 && r.Offset < start }) {
+		return storetype.ErrRowChanged
 	}
 	return ad.checkTurn(from, in.ID(), reads, batch)
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -119,7 +120,7 @@ func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen 
 		err = cm.tryCommit(trying, batches, seen, offsets)
 		release()
 		release = func() {}
-		blindWriteBlocked := errors.Is(err, store.ErrRowChanged) && !seen.CallerRetries && !seen.HasReads()
+		blindWriteBlocked := errors.Is(err, storetype.ErrRowChanged) && !seen.CallerRetries && !seen.HasReads()
 		if blindWriteBlocked {
 			// Another transaction has locked a row. Nothing was read, so the same batches stay valid, and the caller's
 			// function need not run again. The next attempt holds the turn for the rows.
@@ -205,7 +206,7 @@ func (cm *Committer) commitInOnePhase(ctx context.Context, u onephase.Update, un
 		// One entry has no separate validation, so the expected last record becomes a condition of the commit.
 		batchHasCondition := slices.ContainsFunc(u.Batches, func(a *engine.Append) bool { return a.To == p.Handle() })
 		if !batchHasCondition {
-			with := *cmp.Or(u.Reads[p], new(store.UpdateConditions))
+			with := *cmp.Or(u.Reads[p], new(storetype.UpdateConditions))
 			with.Last, u.Reads[p] = v.Last, &with
 		}
 	}
@@ -229,7 +230,7 @@ func (cm *Committer) awaitOnePhase(ctx context.Context, batches []*engine.Append
 }
 
 // commitInTransaction commits an update as a Kafka transaction.
-func (cm *Committer) commitInTransaction(ctx context.Context, batches []*engine.Append, only map[*core.Partition]*store.UpdateConditions, unlocked validations, acks []engine.Acks, offsets *coordinator.CommitRequest) error {
+func (cm *Committer) commitInTransaction(ctx context.Context, batches []*engine.Append, only map[*core.Partition]*storetype.UpdateConditions, unlocked validations, acks []engine.Acks, offsets *coordinator.CommitRequest) error {
 	to, err := cm.partitionsOf(ctx, batches, only, acks, offsets)
 	if err != nil {
 		return err
@@ -282,18 +283,18 @@ func (cm *Committer) commitInTransaction(ctx context.Context, batches []*engine.
 // ConditionsOf attaches to each batch the update's read set in that partition. It returns the read
 // sets to lock in the partitions that were only read, and the reads that take no locks. Unless the
 // leaders can validate its key ranges, a partition that was scanned is locked as a whole.
-func (cm *Committer) ConditionsOf(batches []*engine.Append, seen engine.Seen) (only map[*core.Partition]*store.UpdateConditions, unlocked validations) {
-	only, unlocked = make(map[*core.Partition]*store.UpdateConditions), make(validations)
-	of := func(in engine.Partition) *store.UpdateConditions {
+func (cm *Committer) ConditionsOf(batches []*engine.Append, seen engine.Seen) (only map[*core.Partition]*storetype.UpdateConditions, unlocked validations) {
+	only, unlocked = make(map[*core.Partition]*storetype.UpdateConditions), make(validations)
+	of := func(in engine.Partition) *storetype.UpdateConditions {
 		p := core.PartitionOf(in)
 		if only[p] == nil {
-			only[p] = new(store.UpdateConditions)
+			only[p] = new(storetype.UpdateConditions)
 		}
 		return only[p]
 	}
 	for _, r := range seen.Rows {
 		u := of(r.In)
-		u.Rows = append(u.Rows, store.RowCondition{Key: r.Key, Offset: r.Offset})
+		u.Rows = append(u.Rows, storetype.RowCondition{Key: r.Key, Offset: r.Offset})
 	}
 	for _, r := range seen.Ranges {
 		if fitsValidation(r.Keys) {
@@ -321,7 +322,7 @@ func (cm *Committer) ConditionsOf(batches []*engine.Append, seen engine.Seen) (o
 		to := core.PartitionOf(a.To)
 		a.Update = only[to]
 		if a.Update == nil && to.Topic.Rules().Table {
-			a.Update = new(store.UpdateConditions) // so that the written rows are locked
+			a.Update = new(storetype.UpdateConditions) // so that the written rows are locked
 		}
 		delete(only, to)
 	}
@@ -338,14 +339,14 @@ func isTransientUpdateError(err error) bool {
 
 // isFenced reports whether a partition rejected the producer because its transaction has ended.
 func isFenced(err error) bool {
-	return errors.Is(err, store.ErrInvalidProducerEpoch) || errors.Is(err, store.ErrInvalidTransactionState) ||
+	return errors.Is(err, storetype.ErrInvalidProducerEpoch) || errors.Is(err, storetype.ErrInvalidTransactionState) ||
 		errors.Is(err, kerr.InvalidTxnState) || errors.Is(err, kerr.TransactionAbortable) || errors.Is(err, kerr.InvalidProducerEpoch) ||
 		errors.Is(err, coordinator.ErrProducerEpoch) || errors.Is(err, coordinator.ErrTransactionEnded)
 }
 
 // partitionsOf returns the partitions in an Update's transaction. One with both records and
 // acknowledgements is repeated; see coordinators.AdmitRequest.
-func (cm *Committer) partitionsOf(ctx context.Context, batches []*engine.Append, only map[*core.Partition]*store.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) ([]*core.Partition, error) {
+func (cm *Committer) partitionsOf(ctx context.Context, batches []*engine.Append, only map[*core.Partition]*storetype.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) ([]*core.Partition, error) {
 	to := slices.Collect(maps.Keys(only))
 	for _, a := range batches {
 		to = append(to, core.PartitionOf(a.To))
@@ -384,7 +385,7 @@ func (cm *Committer) reachIfHung(ctx context.Context, to []*core.Partition, unlo
 
 // storeAll writes an Update's batches, locks, holds and offsets within its transaction. It returns the
 // first permanent error, or else a transient one.
-func (cm *Committer) storeAll(ctx context.Context, u *updater, p txn.Producer, batches []*engine.Append, only map[*core.Partition]*store.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) (err error) {
+func (cm *Committer) storeAll(ctx context.Context, u *updater, p txn.Producer, batches []*engine.Append, only map[*core.Partition]*storetype.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, u.timeout)
 	defer cancel()
 	errs := make([]error, 1+len(batches)+len(only)+len(acks))
@@ -456,10 +457,10 @@ func (cm *Committer) tryBatch(ctx context.Context, at routing.Leadership, id str
 		err := cm.appender.AppendTransactional(ctx, at, id, a)
 		switch {
 		case errors.Is(err, kerr.TransactionAbortable): // how another node reports a conflict
-			return fmt.Errorf("%w: %v", store.ErrRowChanged, err) // %v, so that the error is not retriable
-		case errors.Is(err, store.ErrPartitionDropped):
+			return fmt.Errorf("%w: %v", storetype.ErrRowChanged, err) // %v, so that the error is not retriable
+		case errors.Is(err, storetype.ErrPartitionDropped):
 			return engine.WithTopic(to.Topic.Name, engine.ErrTopicDeleted)
-		case !errors.Is(err, store.ErrTransactionEnded):
+		case !errors.Is(err, storetype.ErrTransactionEnded):
 			return err
 		}
 		// The marker of the producer's previous transaction was applied after Ended was read above.

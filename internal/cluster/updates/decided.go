@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -22,7 +23,7 @@ import (
 const decidedWaitMax = time.Second
 
 // current is Partition.Current for reads of keys in partitions of one shard, which must also see decided commits.
-func (tb *Tables) current(ctx context.Context, keys store.KeyRange, parts ...*core.Partition) *store.Partition {
+func (tb *Tables) current(ctx context.Context, keys storetype.KeyRange, parts ...*core.Partition) *store.Partition {
 	stored := parts[0].Current(ctx)
 	if stored == nil {
 		return nil
@@ -44,7 +45,7 @@ type pendingWrites struct {
 }
 
 // findPending returns the local replicas that have pending writes to keys.
-func (tb *Tables) findPending(keys store.KeyRange, parts []*core.Partition) (found []pendingWrites, _ error) {
+func (tb *Tables) findPending(keys storetype.KeyRange, parts []*core.Partition) (found []pendingWrites, _ error) {
 	for _, p := range parts {
 		stored := p.Here()
 		if stored == nil {
@@ -57,7 +58,7 @@ func (tb *Tables) findPending(keys store.KeyRange, parts []*core.Partition) (fou
 		v := tb.core.Store.RowView()
 		newest, err := v.Newest(stored)
 		if err == nil {
-			activity, err = v.Activity(stored, []store.KeyRange{keys}, newest)
+			activity, err = v.Activity(stored, []storetype.KeyRange{keys}, newest)
 		}
 		if err := errors.Join(err, v.Close()); err != nil {
 			return nil, err
@@ -71,7 +72,7 @@ func (tb *Tables) findPending(keys store.KeyRange, parts []*core.Partition) (fou
 
 // awaitDecided waits for the markers of the committed transactions that have pending writes to keys. It must follow a read
 // barrier. If it has found any pending write, the caller needs another barrier.
-func (tb *Tables) awaitDecided(ctx context.Context, keys store.KeyRange, parts ...*core.Partition) (found bool, _ error) {
+func (tb *Tables) awaitDecided(ctx context.Context, keys storetype.KeyRange, parts ...*core.Partition) (found bool, _ error) {
 	pending, err := tb.findPending(keys, parts)
 	if len(pending) == 0 {
 		return false, err

@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/replication"
 )
@@ -36,7 +37,7 @@ func (cm *Committer) lock(ctx context.Context, p *core.Partition, req lockReques
 func (cm *Committer) lockHere(ctx context.Context, p *core.Partition, req lockRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, cm.core.AppendTimeout())
 	defer cancel()
-	conditions, err := store.DecodeUpdateConditions(req.Conditions)
+	conditions, err := storetype.DecodeUpdateConditions(req.Conditions)
 	if err != nil {
 		return err
 	}
@@ -56,7 +57,7 @@ func (cm *Committer) lockHere(ctx context.Context, p *core.Partition, req lockRe
 	if err == nil {
 		_, err = pending.Wait(ctx)
 	}
-	if errors.Is(err, store.ErrTransactionEnded) || replication.Retriable(err) || errors.Is(err, store.ErrUnknownPartition) {
+	if errors.Is(err, storetype.ErrTransactionEnded) || replication.Retriable(err) || errors.Is(err, store.ErrUnknownPartition) {
 		return &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "did not lock the rows in time", Err: err}
 	}
 	return err

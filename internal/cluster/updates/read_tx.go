@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/replication"
@@ -61,7 +62,7 @@ type partitionReads struct {
 	in     *core.Partition
 	local  *store.Partition // the replica that was read; nil for the leader
 	newest base.Offset      // the last offset at the first look
-	ranges []store.KeyRange
+	ranges []storetype.KeyRange
 	bytes  int
 }
 
@@ -113,9 +114,9 @@ func (t *readTx) prepare(reads map[*core.Partition]*partitionReads) error {
 	if err == nil && len(t.rows.newest) > 0 {
 		// Rows that come from a leader are read while the function runs, and validated afterwards. A quiet moment now says nothing
 		// about that time, so the writers must wait.
-		err = store.ErrRowChanged
+		err = storetype.ErrRowChanged
 	}
-	for tries := 0; errors.Is(err, store.ErrRowChanged) && tries < probesMax; tries++ {
+	for tries := 0; errors.Is(err, storetype.ErrRowChanged) && tries < probesMax; tries++ {
 		if tries == 0 {
 			t.release, err = t.waiter.TakeTurn()
 		} else {
@@ -125,7 +126,7 @@ func (t *readTx) prepare(reads map[*core.Partition]*partitionReads) error {
 			err = t.probe(reads)
 		}
 	}
-	if errors.Is(err, store.ErrRowChanged) {
+	if errors.Is(err, storetype.ErrRowChanged) {
 		t.endTurn()
 		return t.reset()
 	}
@@ -135,7 +136,7 @@ func (t *readTx) prepare(reads map[*core.Partition]*partitionReads) error {
 	return err
 }
 
-// probe takes new looks, and returns store.ErrRowChanged unless the reads would be valid in them.
+// probe takes new looks, and returns storetype.ErrRowChanged unless the reads would be valid in them.
 func (t *readTx) probe(reads map[*core.Partition]*partitionReads) error {
 	if err := t.reset(); err != nil {
 		return err
@@ -182,11 +183,11 @@ func (tb *Tables) confirmRows(ctx context.Context, seen engine.Seen) (decided bo
 			return true, err
 		}
 		if exists != (read.Offset >= 0) || exists && row.Offset != read.Offset {
-			return true, store.ErrRowChanged
+			return true, storetype.ErrRowChanged
 		}
 	}
 	err = t.Validate()
-	return !errors.Is(err, store.ErrRowChanged), err
+	return !errors.Is(err, storetype.ErrRowChanged), err
 }
 
 // singleRow returns the reads if they are of one row, and otherwise nil.
@@ -202,7 +203,7 @@ func singleRow(reads map[*core.Partition]*partitionReads) *partitionReads {
 // keyAfter returns the lowest key above key.
 func keyAfter(key []byte) []byte { return append(slices.Clip(key), 0) }
 
-// check returns store.ErrRowChanged if a second look finds a change or a pending write among the reads.
+// check returns storetype.ErrRowChanged if a second look finds a change or a pending write among the reads.
 func (t *readTx) check(reads map[*core.Partition]*partitionReads) error {
 	second := t.rows
 	oneLocalSnapshot := len(t.rows.views) <= 1 && len(t.rows.newest) == 0
@@ -223,7 +224,7 @@ func (t *readTx) check(reads map[*core.Partition]*partitionReads) error {
 			return err
 		}
 		if a.Changed || a.Pending >= 0 {
-			return fmt.Errorf("topic %q partition %d: %w", p.Topic.Name, p.Number, store.ErrRowChanged)
+			return fmt.Errorf("topic %q partition %d: %w", p.Topic.Name, p.Number, storetype.ErrRowChanged)
 		}
 	}
 	return nil
@@ -270,7 +271,7 @@ func (t *readTx) look(r *partitionReads) (err error) {
 
 // note adds a range to the read set. It returns the partition's reads and the index of the range, or -1
 // if the whole partition counts as read.
-func (t *readTx) note(in engine.Partition, keys store.KeyRange) (*partitionReads, int, error) {
+func (t *readTx) note(in engine.Partition, keys storetype.KeyRange) (*partitionReads, int, error) {
 	p := core.PartitionOf(in)
 	r := t.reads[p]
 	if r == nil {
@@ -282,7 +283,7 @@ func (t *readTx) note(in engine.Partition, keys store.KeyRange) (*partitionReads
 	}
 	r.bytes += rangeOverheadBytes + len(keys.From) + len(keys.To)
 	if r.bytes > readSetBytesMax {
-		r.ranges = append(r.ranges[:0], store.KeyRange{})
+		r.ranges = append(r.ranges[:0], storetype.KeyRange{})
 		return r, -1, nil
 	}
 	r.ranges = append(r.ranges, keys)
@@ -290,20 +291,20 @@ func (t *readTx) note(in engine.Partition, keys store.KeyRange) (*partitionReads
 }
 
 // Row implements engine.Rows.
-func (t *readTx) Row(in engine.Partition, key []byte) (store.Row, bool, error) {
+func (t *readTx) Row(in engine.Partition, key []byte) (storetype.Row, bool, error) {
 	to := keyAfter(key)
-	if _, _, err := t.note(in, store.KeyRange{From: to[:len(key)], To: to}); err != nil {
-		return store.Row{}, false, err
+	if _, _, err := t.note(in, storetype.KeyRange{From: to[:len(key)], To: to}); err != nil {
+		return storetype.Row{}, false, err
 	}
 	return t.rows.Row(in, key)
 }
 
 // Rows implements engine.Rows. If the iteration ends early, only the keys up to its last row count as read.
-func (t *readTx) Rows(in engine.Partition, keys store.KeyRange) iter.Seq2[store.Row, error] {
-	return func(yield func(store.Row, error) bool) {
+func (t *readTx) Rows(in engine.Partition, keys storetype.KeyRange) iter.Seq2[storetype.Row, error] {
+	return func(yield func(storetype.Row, error) bool) {
 		r, i, err := t.note(in, keys)
 		if err != nil {
-			yield(store.Row{}, err)
+			yield(storetype.Row{}, err)
 			return
 		}
 		var last []byte // the caller may modify the row's key
@@ -322,7 +323,7 @@ func (t *readTx) Rows(in engine.Partition, keys store.KeyRange) iter.Seq2[store.
 
 // ReadAll implements engine.ValidatedRows.
 func (t *readTx) ReadAll(in engine.Partition) error {
-	_, _, err := t.note(in, store.KeyRange{})
+	_, _, err := t.note(in, storetype.KeyRange{})
 	return err
 }
 
@@ -396,9 +397,9 @@ func (tb *Tables) activityHere(p *core.Partition, req activityRequest) (_ activi
 	if stored == nil {
 		return activityReply{}, tb.core.NotLeader(p.Shard)
 	}
-	ranges := make([]store.KeyRange, len(req.Ranges))
+	ranges := make([]storetype.KeyRange, len(req.Ranges))
 	for i, k := range req.Ranges {
-		ranges[i] = store.KeyRange{From: k[0], To: k[1]}
+		ranges[i] = storetype.KeyRange{From: k[0], To: k[1]}
 	}
 	t := tb.core.Store.RowView()
 	a, err := t.Activity(stored, ranges, req.Since)
@@ -411,7 +412,7 @@ func (tb *Tables) serveActivity(ctx context.Context, req activityRequest) (activ
 		return activityReply{}, err
 	}
 	reply, err := tb.activityHere(p, req)
-	if errors.Is(err, kafka.ErrNotLeader) || core.IsReplicaUnavailable(err) && !errors.Is(err, store.ErrNoRows) {
+	if errors.Is(err, kafka.ErrNotLeader) || core.IsReplicaUnavailable(err) && !errors.Is(err, storetype.ErrNoRows) {
 		err = &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return reply, err

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -115,11 +116,11 @@ func (r *rows) scansLocally(p *core.Partition) bool {
 			parts = append(parts, other)
 		}
 	}
-	return r.tables.current(r.ctx, store.KeyRange{}, parts...) != nil
+	return r.tables.current(r.ctx, storetype.KeyRange{}, parts...) != nil
 }
 
 // Row implements engine.Rows.
-func (r *rows) Row(in engine.Partition, key []byte) (store.Row, bool, error) {
+func (r *rows) Row(in engine.Partition, key []byte) (storetype.Row, bool, error) {
 	p := core.PartitionOf(in)
 	if v, stored := r.viewFor(p); v != nil {
 		row, ok, err := v.Row(stored, key)
@@ -152,12 +153,12 @@ func (r *rows) Newest(in engine.Partition) (base.Offset, error) {
 
 // Rows implements engine.Rows. Remote rows arrive in pages, which may be from different points in
 // time. If Newest was called first, the commit detects that.
-func (r *rows) Rows(in engine.Partition, keys store.KeyRange) iter.Seq2[store.Row, error] {
+func (r *rows) Rows(in engine.Partition, keys storetype.KeyRange) iter.Seq2[storetype.Row, error] {
 	p := core.PartitionOf(in)
-	return func(yield func(store.Row, error) bool) {
+	return func(yield func(storetype.Row, error) bool) {
 		if v, stored := r.viewFor(p); v != nil {
 			for row, err := range v.Rows(stored, keys) {
-				if errors.Is(err, store.ErrPartitionDropped) && !p.Topic.Deleted() { // as a cause, it would mean a deleted topic
+				if errors.Is(err, storetype.ErrPartitionDropped) && !p.Topic.Deleted() { // as a cause, it would mean a deleted topic
 					err = &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "was moved off this node during the read: read again"}
 				} else if err != nil && core.IsReplicaUnavailable(err) {
 					err = &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "was rebuilt on this node during the read: read again", Err: err}
@@ -173,12 +174,12 @@ func (r *rows) Rows(in engine.Partition, keys store.KeyRange) iter.Seq2[store.Ro
 }
 
 // pagedRows iterates over the rows in a key range, calling fetch for each page.
-func pagedRows(keys store.KeyRange, fetch func(rowsRequest) (rowsReply, error)) iter.Seq2[store.Row, error] {
-	return func(yield func(store.Row, error) bool) {
+func pagedRows(keys storetype.KeyRange, fetch func(rowsRequest) (rowsReply, error)) iter.Seq2[storetype.Row, error] {
+	return func(yield func(storetype.Row, error) bool) {
 		for req := (rowsRequest{From: keys.From, To: keys.To, Reverse: keys.Reverse, Most: rowsPage}); ; {
 			page, err := fetch(req)
 			if err != nil {
-				yield(store.Row{}, err)
+				yield(storetype.Row{}, err)
 				return
 			}
 			for i := range page.Rows {
@@ -217,17 +218,17 @@ func (r *rows) Close() (err error) {
 }
 
 // Row is engine.Partition.Row for p.
-func (tb *Tables) Row(ctx context.Context, p *core.Partition, key []byte) (store.Row, bool, error) {
-	return tb.row(ctx, p, tb.current(ctx, store.KeyRange{From: key, To: keyAfter(key)}, p), key, true)
+func (tb *Tables) Row(ctx context.Context, p *core.Partition, key []byte) (storetype.Row, bool, error) {
+	return tb.row(ctx, p, tb.current(ctx, storetype.KeyRange{From: key, To: keyAfter(key)}, p), key, true)
 }
 
 // StaleRow is engine.Partition.StaleRow for p.
-func (tb *Tables) StaleRow(ctx context.Context, p *core.Partition, key []byte) (store.Row, bool, error) {
+func (tb *Tables) StaleRow(ctx context.Context, p *core.Partition, key []byte) (storetype.Row, bool, error) {
 	return tb.row(ctx, p, p.Recent(ctx, &tb.tasks), key, false)
 }
 
 // row reads a row from the local replica, or from the leader if stored is nil or is being replaced.
-func (tb *Tables) row(ctx context.Context, p *core.Partition, stored *store.Partition, key []byte, decided bool) (store.Row, bool, error) {
+func (tb *Tables) row(ctx context.Context, p *core.Partition, stored *store.Partition, key []byte, decided bool) (storetype.Row, bool, error) {
 	if stored != nil {
 		row, ok, err := stored.Row(key)
 		if err == nil || !core.IsReplicaUnavailable(err) {
@@ -279,7 +280,7 @@ type wireHeader struct {
 	Value []byte `json:"value"`
 }
 
-func newWireRow(r *store.Row) wireRow {
+func newWireRow(r *storetype.Row) wireRow {
 	far := wireRow{Key: r.Key, Value: r.Value, Offset: r.Offset, Timestamp: r.Timestamp}
 	for _, h := range r.Headers {
 		far.Headers = append(far.Headers, wireHeader{[]byte(h.Key), h.Value})
@@ -287,18 +288,18 @@ func newWireRow(r *store.Row) wireRow {
 	return far
 }
 
-func (r *wireRow) row() store.Row {
-	row := store.Row{Key: r.Key, Value: r.Value, Offset: r.Offset, Timestamp: r.Timestamp}
+func (r *wireRow) row() storetype.Row {
+	row := storetype.Row{Key: r.Key, Value: r.Value, Offset: r.Offset, Timestamp: r.Timestamp}
 	for _, h := range r.Headers {
 		row.Headers = append(row.Headers, recordbatch.RecordHeader{Key: string(h.Key), Value: h.Value})
 	}
 	return row
 }
 
-func (tb *Tables) rowOfLeader(ctx context.Context, p *core.Partition, key []byte, decided bool) (store.Row, bool, error) {
+func (tb *Tables) rowOfLeader(ctx context.Context, p *core.Partition, key []byte, decided bool) (storetype.Row, bool, error) {
 	page, err := tb.pageOfLeader(ctx, p, rowsRequest{From: key, To: keyAfter(key), Most: 1, Decided: decided})
 	if err != nil || len(page.Rows) == 0 {
-		return store.Row{Offset: -1}, false, err
+		return storetype.Row{Offset: -1}, false, err
 	}
 	return page.Rows[0].row(), true, nil
 }
@@ -321,7 +322,7 @@ func (tb *Tables) pageOfLeader(ctx context.Context, p *core.Partition, req rowsR
 // page reads one page of rows from the local replica, which leads and has passed a read barrier.
 func (tb *Tables) page(ctx context.Context, p *core.Partition, req rowsRequest) (page rowsReply, err error) {
 	if req.Decided {
-		found, err := tb.awaitDecided(ctx, store.KeyRange{From: req.From, To: req.To}, p)
+		found, err := tb.awaitDecided(ctx, storetype.KeyRange{From: req.From, To: req.To}, p)
 		if err != nil {
 			return page, err
 		}
@@ -343,7 +344,7 @@ func (tb *Tables) page(ctx context.Context, p *core.Partition, req rowsRequest) 
 	}
 	page.Reverse = req.Reverse
 	bytes := 0
-	for row, err := range v.Rows(stored, store.KeyRange{From: req.From, To: req.To, Reverse: req.Reverse}) {
+	for row, err := range v.Rows(stored, storetype.KeyRange{From: req.From, To: req.To, Reverse: req.Reverse}) {
 		if err != nil {
 			return page, err
 		}
@@ -382,7 +383,7 @@ func (tb *Tables) serveRows(ctx context.Context, req rowsRequest) (rowsReply, er
 		return rowsReply{}, err
 	}
 	page, err := tb.page(ctx, p, req)
-	if engine.IsRetriable(err) || errors.Is(err, engine.ErrClosed) || errors.Is(err, kafka.ErrNotLeader) || core.IsReplicaUnavailable(err) && !errors.Is(err, store.ErrNoRows) {
+	if engine.IsRetriable(err) || errors.Is(err, engine.ErrClosed) || errors.Is(err, kafka.ErrNotLeader) || core.IsReplicaUnavailable(err) && !errors.Is(err, storetype.ErrNoRows) {
 		err = &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return page, err

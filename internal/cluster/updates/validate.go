@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/replication"
@@ -35,7 +36,7 @@ type validations map[*core.Partition]store.Validation
 const ValidationBytesMax = 1 << 20
 
 // fitsValidation reports whether ranges are narrower than their partition, and small enough to send.
-func fitsValidation(ranges []store.KeyRange) bool {
+func fitsValidation(ranges []storetype.KeyRange) bool {
 	bytes := 0
 	for _, k := range ranges {
 		bytes += len(k.From) + len(k.To)
@@ -43,7 +44,7 @@ func fitsValidation(ranges []store.KeyRange) bool {
 	return len(ranges) > 0 && bytes <= ValidationBytesMax
 }
 
-// checkLocally returns store.ErrRowChanged if a local replica already shows that validateAll will fail, which
+// checkLocally returns storetype.ErrRowChanged if a local replica already shows that validateAll will fail, which
 // saves writing records that would be aborted.
 func (all validations) checkLocally() error {
 	for p, v := range all {
@@ -52,8 +53,8 @@ func (all validations) checkLocally() error {
 		if !newerThanRead {
 			continue
 		}
-		if err := stored.Validate(store.Validation{Producer: -1, Ranges: v.Ranges}); errors.Is(err, store.ErrRowChanged) {
-			return store.ErrRowChanged
+		if err := stored.Validate(store.Validation{Producer: -1, Ranges: v.Ranges}); errors.Is(err, storetype.ErrRowChanged) {
+			return storetype.ErrRowChanged
 		} // validateAll reports any other error that the leader has too
 	}
 	return nil
@@ -122,7 +123,7 @@ func (tb *Tables) validateHere(ctx context.Context, p *core.Partition, v store.V
 			return tb.unlessReplaced(p, err)
 		}
 		if locked.Producer() < v.Producer || ctx.Err() != nil {
-			return store.ErrRowChanged
+			return storetype.ErrRowChanged
 		}
 		locked.Wait(ctx)
 	}
@@ -130,7 +131,7 @@ func (tb *Tables) validateHere(ctx context.Context, p *core.Partition, v store.V
 
 // unlessReplaced returns err, or a retriable error if the local replica is being replaced.
 func (tb *Tables) unlessReplaced(p *core.Partition, err error) error {
-	if errors.Is(err, store.ErrShardImporting) || errors.Is(err, store.ErrPartitionDropped) {
+	if errors.Is(err, storetype.ErrShardImporting) || errors.Is(err, storetype.ErrPartitionDropped) {
 		return tb.core.NotLeader(p.Shard)
 	}
 	return err
@@ -147,16 +148,16 @@ func (tb *Tables) serveValidate(ctx context.Context, req validateRequest) (struc
 // conditionCallError gives an error the code that Partition.CallError expects.
 func conditionCallError(err error) error {
 	switch {
-	case errors.Is(err, store.ErrRowChanged):
+	case errors.Is(err, storetype.ErrRowChanged):
 		return &replication.CallError{Code: rpc.CodeChanged, Message: err.Error()}
-	case engine.IsRetriable(err), errors.Is(err, kafka.ErrNotLeader), errors.Is(err, store.ErrClosed):
+	case engine.IsRetriable(err), errors.Is(err, kafka.ErrNotLeader), errors.Is(err, storetype.ErrClosed):
 		return &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return err
 }
 
 // LastRecord implements engine.Rows.
-func (r *rows) LastRecord(in engine.Partition, expected base.Offset) (last store.LastRecord, err error) {
+func (r *rows) LastRecord(in engine.Partition, expected base.Offset) (last storetype.LastRecord, err error) {
 	p := core.PartitionOf(in)
 	if v, stored := r.viewFor(p); v != nil {
 		last, err := v.LastRecord(stored)
@@ -172,13 +173,13 @@ func (r *rows) LastRecord(in engine.Partition, expected base.Offset) (last store
 		last, err = r.tables.lastRecordHere(p)
 		return err
 	}, func(ctx context.Context, node base.NodeID) error {
-		last, err = rpc.Ask[store.LastRecord](ctx, r.tables.core.Transport, r.tables.core.RaftAddr(node), rpc.KindLastRecord, partitionRequest{p.Topic.ID, p.Number})
+		last, err = rpc.Ask[storetype.LastRecord](ctx, r.tables.core.Transport, r.tables.core.RaftAddr(node), rpc.KindLastRecord, partitionRequest{p.Topic.ID, p.Number})
 		return p.CallError(err)
 	})
 	return last, err
 }
 
-func (tb *Tables) lastRecordHere(p *core.Partition) (last store.LastRecord, err error) {
+func (tb *Tables) lastRecordHere(p *core.Partition) (last storetype.LastRecord, err error) {
 	stored := p.Here()
 	if stored == nil {
 		return last, tb.core.NotLeader(p.Shard)
@@ -188,7 +189,7 @@ func (tb *Tables) lastRecordHere(p *core.Partition) (last store.LastRecord, err 
 	return last, errors.Join(tb.unlessReplaced(p, err), v.Close())
 }
 
-func (tb *Tables) serveLastRecord(ctx context.Context, req partitionRequest) (last store.LastRecord, err error) {
+func (tb *Tables) serveLastRecord(ctx context.Context, req partitionRequest) (last storetype.LastRecord, err error) {
 	p, err := tb.ledHere(ctx, req.Topic, req.Partition)
 	if err == nil {
 		last, err = tb.lastRecordHere(p)

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // RetainsBatches implements engine.Appender.
@@ -20,7 +20,7 @@ func (c *Client) RetainsBatches() bool { return false }
 
 // Append implements engine.Appender. The end of a session is a retriable error, and the producer's sequence numbers then
 // prevent duplicates.
-func (c *Client) Append(list []*engine.Append, hooks store.AppendHooks) error {
+func (c *Client) Append(list []*engine.Append, hooks storetype.AppendHooks) error {
 	err := c.awaitConnection(c.ctx, time.Second) // the producer decides how long to retry
 	// A request is limited to this session, so that it does not wait for the next one either.
 	epoch := c.link.Epoch()

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/offload"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 type none = protocol.None
@@ -56,7 +56,7 @@ var errNodeFailed = fmt.Errorf("%w: %w", engine.ErrUnavailable, engine.ErrOutcom
 // hideNodeFailure replaces the storage failure of a node that is about to send the client to another one. It must not end
 // Process or Work, nor fail a producer's records.
 func (c *Client) hideNodeFailure(err error) error {
-	if s := c.server.Load(); errors.Is(err, store.ErrFailed) && s != nil && s.Clustered && len(c.o.Addrs) > 1 {
+	if s := c.server.Load(); errors.Is(err, storetype.ErrFailed) && s != nil && s.Clustered && len(c.o.Addrs) > 1 {
 		return fmt.Errorf("%w: %v", errNodeFailed, err)
 	}
 	return err

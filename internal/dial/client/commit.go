@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/offload"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/tx/turn"
 )
 
@@ -166,7 +166,7 @@ func commitRequest(batches []*engine.Append, seen *engine.Seen) (q protocol.Comm
 		use(a.To)
 	}
 	for _, r := range seen.Rows {
-		q.Rows = append(q.Rows, at(use(r.In), store.RowCondition{Key: r.Key, Offset: r.Offset}))
+		q.Rows = append(q.Rows, at(use(r.In), storetype.RowCondition{Key: r.Key, Offset: r.Offset}))
 	}
 	for _, r := range seen.Ranges {
 		q.Ranges = append(q.Ranges, at(use(r.In), r.RangeCondition))

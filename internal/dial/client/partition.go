@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -110,8 +111,8 @@ func (p *partition) OffsetForTime(ctx context.Context, ms int64) (base.Offset, t
 }
 
 // Trim is a step of the server's maintenance; see Client.DeleteRecords.
-func (p *partition) Trim(context.Context, base.Offset) (store.TrimStats, error) {
-	return store.TrimStats{}, engine.ErrDialed
+func (p *partition) Trim(context.Context, base.Offset) (storetype.TrimStats, error) {
+	return storetype.TrimStats{}, engine.ErrDialed
 }
 
 func (p *partition) Info(ctx context.Context) (engine.Info, error) {
@@ -140,21 +141,21 @@ func neverLower(ctx context.Context, infos map[*partition]*engine.Info) {
 	}
 }
 
-func (p *partition) Row(ctx context.Context, key []byte) (store.Row, bool, error) {
+func (p *partition) Row(ctx context.Context, key []byte) (storetype.Row, bool, error) {
 	return p.get(ctx, protocol.Get, key)
 }
 
-func (p *partition) StaleRow(ctx context.Context, key []byte) (store.Row, bool, error) {
+func (p *partition) StaleRow(ctx context.Context, key []byte) (storetype.Row, bool, error) {
 	return p.get(ctx, protocol.GetStale, key)
 }
 
-func (p *partition) get(ctx context.Context, op protocol.Op[protocol.At[[]byte], *store.Row], key []byte) (store.Row, bool, error) {
+func (p *partition) get(ctx context.Context, op protocol.Op[protocol.At[[]byte], *storetype.Row], key []byte) (storetype.Row, bool, error) {
 	r, err := callAt(ctx, p, op, key)
 	if err == nil {
 		err = p.c.catchUp(ctx)
 	}
 	if r == nil || err != nil {
-		return store.Row{Offset: base.NoOffset}, false, err
+		return storetype.Row{Offset: base.NoOffset}, false, err
 	}
 	return *r, true, err
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // resultsMax is the number of a reader's results: one is being consumed, while the next one waits.
@@ -64,7 +64,7 @@ func (r *reader) seekLocked(at base.Offset) bool {
 	return true
 }
 
-func (r *reader) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
+func (r *reader) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error {
 	r.f.mu.Lock()
 	defer r.f.mu.Unlock()
 	f.Batches, f.Aborted, f.Bytes, f.LogStart, f.HighWatermark, f.LastStable = f.Batches[:0], nil, 0, r.LogStart(), from, from
@@ -80,7 +80,7 @@ func (r *reader) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
 		return got.Err
 	}
 	if from < f.LogStart { // the records were deleted after their fetch
-		return &store.OffsetOutOfRangeError{Offset: from, LogStart: f.LogStart, HighWatermark: r.HighWatermark()}
+		return &storetype.OffsetOutOfRangeError{Offset: from, LogStart: f.LogStart, HighWatermark: r.HighWatermark()}
 	}
 	f.Aborted, f.HighWatermark, f.LastStable = got.Aborted, got.Next, got.Next
 	for _, b := range got.Batches {

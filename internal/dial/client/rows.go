@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // rows is a view on the server, which the first read opens. If the session ends, the reads continue in a new view, and the
@@ -124,22 +124,22 @@ func (v *rows) read(in engine.Partition, q protocol.ReadRequest) (r protocol.Rea
 	}
 }
 
-func (v *rows) Row(p engine.Partition, key []byte) (store.Row, bool, error) {
-	r, err := v.read(p, protocol.ReadRequest{Kind: protocol.ReadRow, Keys: store.KeyRange{From: key}})
+func (v *rows) Row(p engine.Partition, key []byte) (storetype.Row, bool, error) {
+	r, err := v.read(p, protocol.ReadRequest{Kind: protocol.ReadRow, Keys: storetype.KeyRange{From: key}})
 	if len(r.Rows) == 0 {
-		return store.Row{Offset: base.NoOffset}, false, err
+		return storetype.Row{Offset: base.NoOffset}, false, err
 	}
 	return r.Rows[0], true, err
 }
 
 // Rows starts with a small page, because many scans end after a few rows. It yields copies, so that a retained row
 // does not keep its whole page in memory.
-func (v *rows) Rows(p engine.Partition, keys store.KeyRange) iter.Seq2[store.Row, error] {
-	return func(yield func(store.Row, error) bool) {
+func (v *rows) Rows(p engine.Partition, keys storetype.KeyRange) iter.Seq2[storetype.Row, error] {
+	return func(yield func(storetype.Row, error) bool) {
 		for q := (protocol.ReadRequest{Kind: protocol.ReadRows, Keys: keys, RowsMax: 64}); ; q.RowsMax = min(8*q.RowsMax, 4096) {
 			r, err := v.read(p, q)
 			if err != nil {
-				yield(store.Row{}, err)
+				yield(storetype.Row{}, err)
 				return
 			}
 			if n := len(r.Rows); n > 0 && keys.Reverse {
@@ -147,7 +147,7 @@ func (v *rows) Rows(p engine.Partition, keys store.KeyRange) iter.Seq2[store.Row
 			} else if n > 0 {
 				q.Keys.From = append(slices.Clone(r.Rows[n-1].Key), 0)
 			}
-			if slices.ContainsFunc(r.Rows, func(row store.Row) bool { return !yield(row.Clone(), nil) }) || !r.More {
+			if slices.ContainsFunc(r.Rows, func(row storetype.Row) bool { return !yield(row.Clone(), nil) }) || !r.More {
 				return
 			}
 		}
@@ -167,7 +167,7 @@ func (v *rows) ReadAll(p engine.Partition) error {
 	return err
 }
 
-func (v *rows) LastRecord(p engine.Partition, expected base.Offset) (store.LastRecord, error) {
+func (v *rows) LastRecord(p engine.Partition, expected base.Offset) (storetype.LastRecord, error) {
 	r, err := v.read(p, protocol.ReadRequest{Kind: protocol.ReadLast, Expected: expected})
 	return r.Last, err
 }

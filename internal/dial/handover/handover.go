@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -77,7 +77,7 @@ type Transport interface {
 type Frame struct {
 	Bytes []byte
 	// Memory contains Bytes, and may be nil. Releasing it is optional, and allows its reuse.
-	Memory *store.Memory
+	Memory *storetype.Memory
 	// Held is what the caller of Read must release from Transport.Requests. It is 0 for a small frame.
 	Held int64
 }
@@ -114,9 +114,9 @@ type Guard interface {
 	Charge(quota access.QuotaKey, amount float64)
 
 	// Prepare validates a batch as Produce does, and converts it to its stored form.
-	Prepare(ctx context.Context, topic [16]byte, partition int32, rows RowChecker, batch []byte) (store.Append, error)
+	Prepare(ctx context.Context, topic [16]byte, partition int32, rows RowChecker, batch []byte) (storetype.Append, error)
 	// DecompressedBytes returns the size of the records in a result of Prepare.
-	DecompressedBytes(ctx context.Context, a *store.Append) (int, error)
+	DecompressedBytes(ctx context.Context, a *storetype.Append) (int, error)
 }
 
 // RowChecker is recordbatch.Limits.Rows.

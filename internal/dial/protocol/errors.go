@@ -9,11 +9,11 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/jobadmin"
 	"github.com/leatlog/leat/internal/queue/schedule"
 	"github.com/leatlog/leat/internal/queue/share"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -43,9 +43,9 @@ var sentinels = map[string]error{
 	"not-enough-replicas": engine.ErrNotEnoughReplicas, "invalid-config": engine.ErrInvalidConfig,
 	"invalid-name": engine.ErrInvalidName, "invalid-record": engine.ErrInvalidRecord, "too-large": produce.ErrRecordTooLarge,
 
-	"row-changed": store.ErrRowChanged, "no-rows": store.ErrNoRows, "view-old": store.ErrRowViewOld,
-	"failed": store.ErrFailed, "corrupt": store.ErrCorrupt, "disk-full": store.ErrDiskFull, "bucket": store.ErrRemote,
-	"dropped": store.ErrPartitionDropped, "sequence": store.ErrOutOfOrderSequence, "producer-epoch": store.ErrInvalidProducerEpoch,
+	"row-changed": storetype.ErrRowChanged, "no-rows": storetype.ErrNoRows, "view-old": storetype.ErrRowViewOld,
+	"failed": storetype.ErrFailed, "corrupt": storetype.ErrCorrupt, "disk-full": storetype.ErrDiskFull, "bucket": storetype.ErrRemote,
+	"dropped": storetype.ErrPartitionDropped, "sequence": storetype.ErrOutOfOrderSequence, "producer-epoch": storetype.ErrInvalidProducerEpoch,
 
 	"no-share-state": share.ErrNoState, "invalid-ack": queue.ErrInvalidAck, "not-acquired": queue.ErrNotAcquired, "held": queue.ErrHeld,
 	"job-state": jobadmin.ErrJobState, "unknown-schedule": schedule.ErrUnknownSchedule,
@@ -69,9 +69,9 @@ type typedErrors struct {
 	Replicas     *engine.NotEnoughReplicasError
 	Record       *engine.InvalidRecordError
 	Size         *produce.RecordTooLargeError
-	StoredRange  *store.OffsetOutOfRangeError
-	Corrupt      *store.CorruptBatchError
-	DiskFull     *store.DiskFullError
+	StoredRange  *storetype.OffsetOutOfRangeError
+	Corrupt      *storetype.CorruptBatchError
+	DiskFull     *storetype.DiskFullError
 	Group        *coordinator.GroupError
 	Offset       *coordinator.OffsetError
 	GroupRequest *coordinator.RequestError
@@ -106,7 +106,7 @@ func (c *coder) error(p *error) {
 
 // IsClosed reports whether an error of the server is due to the end of its Log.
 func IsClosed(err error) bool {
-	return errors.Is(err, engine.ErrClosed) || errors.Is(err, store.ErrClosed) || errors.Is(err, coordinator.ErrClosed) || errors.Is(err, engine.ErrNodeRemoved)
+	return errors.Is(err, engine.ErrClosed) || errors.Is(err, storetype.ErrClosed) || errors.Is(err, coordinator.ErrClosed) || errors.Is(err, engine.ErrNodeRemoved)
 }
 
 func describe(err error) (_ remoteError, names []string) {

@@ -6,9 +6,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -142,7 +142,7 @@ type (
 		Offsets
 		From, Next     base.Offset // with a corrupt batch, Next follows that
 		Batches        []Batch
-		Aborted        []store.AbortedTransaction
+		Aborted        []storetype.AbortedTransaction
 		TombstonesFrom base.Offset
 		Err            error
 	}
@@ -178,15 +178,15 @@ type (
 		Current  bool
 		Kind     ReadKind
 		In       Ref
-		Keys     store.KeyRange
+		Keys     storetype.KeyRange
 		RowsMax  int
 		Expected base.Offset
 	}
 	// ReadReply has durable rows, or the offsets.
 	ReadReply struct {
-		Rows []store.Row
+		Rows []storetype.Row
 		More bool
-		Last store.LastRecord
+		Last storetype.LastRecord
 	}
 	// TurnRequest corresponds to turn.Request, and Span to turn.Span.
 	TurnRequest struct {
@@ -202,9 +202,9 @@ type (
 	// CommitRequest has the arguments of engine.Committer.Commit or, if Merged is not 0, of CommitMerged.
 	CommitRequest struct {
 		Batches       []At[Batch]
-		Rows          []At[store.RowCondition]
-		Ranges        []At[store.RangeCondition]
-		Lasts         []At[store.LastRecord]
+		Rows          []At[storetype.RowCondition]
+		Ranges        []At[storetype.RangeCondition]
+		Lasts         []At[storetype.LastRecord]
 		Acks          []At[Acks]
 		Offsets       *coordinator.CommitRequest
 		CallerRetries bool

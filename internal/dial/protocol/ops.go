@@ -5,9 +5,9 @@ import (
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/queue/share"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -92,7 +92,7 @@ const (
 
 // The operations on tables and transactions.
 const (
-	Get Op[At[[]byte], *store.Row] = 30 | Query | Reads
+	Get Op[At[[]byte], *storetype.Row] = 30 | Query | Reads
 	// Read keeps a new view, unless it names one.
 	Read Op[ReadRequest, ReadReply] = 31 | Query | Reads
 	// Validate ends an attempt of a read-only transaction; its request is the view.
@@ -101,8 +101,8 @@ const (
 	TakeTurn Op[TurnRequest, bool]       = 33 | Polling
 	Commit   Op[CommitRequest, []Stored] = 34 | Writes
 	// GetStale and ReadStale are Get and Read for leat.Table.AllowStale.
-	GetStale  Op[At[[]byte], *store.Row] = 35 | Query | Reads
-	ReadStale Op[ReadRequest, ReadReply] = 36 | Query | Reads
+	GetStale  Op[At[[]byte], *storetype.Row] = 35 | Query | Reads
+	ReadStale Op[ReadRequest, ReadReply]     = 36 | Query | Reads
 )
 
 // The operations on consumer groups.

@@ -14,9 +14,9 @@ import (
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/offload"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/tx/turn"
@@ -43,8 +43,8 @@ func (s *Server) handleTransactions() {
 }
 
 // getWith returns a handler that looks up one row.
-func getWith(get func(engine.Partition, context.Context, []byte) (store.Row, bool, error)) func(*call, *catalog.Partition, []byte) (*store.Row, error) {
-	return func(c *call, p *catalog.Partition, key []byte) (*store.Row, error) {
+func getWith(get func(engine.Partition, context.Context, []byte) (storetype.Row, bool, error)) func(*call, *catalog.Partition, []byte) (*storetype.Row, error) {
+	return func(c *call, p *catalog.Partition, key []byte) (*storetype.Row, error) {
 		row, ok, err := get(p.At, c.Ctx, key)
 		if !ok {
 			return nil, err
@@ -207,7 +207,7 @@ func (c *call) readable(tx *transaction, u use) (engine.Partition, error) {
 		return nil, err
 	}
 	if (u.role == "row" || u.role == "range") && !p.Topic.Config().Table {
-		return nil, p.MapError(store.ErrNoRows)
+		return nil, p.MapError(storetype.ErrNoRows)
 	}
 	if _, err := p.Local(); err != nil && !errors.Is(err, engine.ErrNoReplica) { // the engine expects it to be open
 		return nil, err
@@ -230,7 +230,7 @@ func (c *call) addReads(tx *transaction, q *protocol.CommitRequest) error {
 		if err != nil {
 			return err
 		}
-		r.Arg.Keys = store.MergeKeyRanges(r.Arg.Keys)
+		r.Arg.Keys = storetype.MergeKeyRanges(r.Arg.Keys)
 		tx.seen.Ranges, lowest = append(tx.seen.Ranges, engine.RangeSeen{In: in, RangeCondition: r.Arg}), min(lowest, r.Arg.Newest, r.Arg.Newest+1)
 	}
 	for _, r := range q.Lasts {

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
@@ -188,17 +188,17 @@ func (f *feed) read(limit int) (list []protocol.Fetched) {
 
 // readInto reads once, and returns the bytes.
 func (f *feed) readInto(result *protocol.Fetched, r *reader, maxBytes int) int {
-	got := store.Fetch{Committed: r.Committed}
+	got := storetype.Fetch{Committed: r.Committed}
 	err := r.at.Read(&got, r.From, maxBytes)
 	result.TombstonesFrom = r.at.TombstonesFrom()
-	switch bad, corrupt := errors.AsType[*store.CorruptBatchError](err); {
+	switch bad, corrupt := errors.AsType[*storetype.CorruptBatchError](err); {
 	case len(got.Batches) > 0: // the next read has the error
 		for _, b := range got.Batches {
 			result.Batches = append(result.Batches, b)
 		}
 		h, err := recordbatch.ParseHeader(got.Batches[len(got.Batches)-1])
 		result.Aborted, result.Next, result.Err = got.Aborted, h.NextOffset(), err
-	case errors.Is(err, store.ErrDownloading): // the reader signals later
+	case errors.Is(err, storetype.ErrDownloading): // the reader signals later
 	case corrupt:
 		result.Next, result.Err = r.at.NextBatch(bad.Offset)
 		if result.Err == nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/produce"
 )
@@ -116,7 +116,7 @@ func (c *call) append(q *protocol.AppendRequest) ([]protocol.Stored, error) {
 		}
 	}
 	if len(valid) > 0 {
-		if err := c.Engine.Append(valid, store.AppendHooks{Enqueued: c.PassLane}); err != nil {
+		if err := c.Engine.Append(valid, storetype.AppendHooks{Enqueued: c.PassLane}); err != nil {
 			return nil, err
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
@@ -53,12 +53,12 @@ func (c *call) readBatch(r engine.Reader, wake <-chan struct{}, at base.Offset) 
 			if err := c.Reserve(verifyBytes); err != nil {
 				return nil, err
 			}
-			var got store.Fetch
+			var got storetype.Fetch
 			err := r.Read(&got, at, 1)
-			switch _, deleted := errors.AsType[*store.OffsetOutOfRangeError](err); {
+			switch _, deleted := errors.AsType[*storetype.OffsetOutOfRangeError](err); {
 			case len(got.Batches) > 0:
 				return got.Batches[0], nil
-			case deleted, errors.Is(err, store.ErrDownloading), err == nil && got.HighWatermark > at:
+			case deleted, errors.Is(err, storetype.ErrDownloading), err == nil && got.HighWatermark > at:
 				return nil, nil
 			}
 			if err := cmp.Or(err, c.Reserve(0)); err != nil {

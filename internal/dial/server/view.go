@@ -7,8 +7,8 @@ import (
 
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/tx/turn"
 )
@@ -110,7 +110,7 @@ func (c *call) read(q *protocol.ReadRequest, stale bool) (r protocol.ReadReply, 
 		row, ok, failed := v.rows.Row(p.At, q.Keys.From)
 		err = failed
 		if ok {
-			r.Rows = []store.Row{row}
+			r.Rows = []storetype.Row{row}
 		}
 	case protocol.ReadRows:
 		if err = c.Reserve(pageBytes); err == nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/diskfs"
@@ -69,7 +70,7 @@ func Run(ctx context.Context, o Options) (skipped []string, err error) {
 		err = retrying.Rename(unfinished, c.To)
 	}
 	if volume.IsNoSpace(err) {
-		err = fmt.Errorf("%w: %s needs %d bytes: %w", store.ErrDiskFull, c.To, c.total, err)
+		err = fmt.Errorf("%w: %s needs %d bytes: %w", storetype.ErrDiskFull, c.To, c.total, err)
 	}
 	if err != nil {
 		return nil, errors.Join(err, retrying.RemoveAll(unfinished))

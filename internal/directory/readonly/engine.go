@@ -8,10 +8,10 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -49,14 +49,14 @@ func (guard) AlterConfigured(context.Context, raftmeta.Resource, func(map[string
 	return engine.ErrReadOnly
 }
 
-func (guard) Append(_ []*engine.Append, hooks store.AppendHooks) error {
+func (guard) Append(_ []*engine.Append, hooks storetype.AppendHooks) error {
 	if hooks.Enqueued != nil {
 		hooks.Enqueued() // the caller waits for it, also after a rejection
 	}
 	return engine.ErrReadOnly
 }
 
-func (g guard) AppendHere(_ context.Context, _ []*kafka.Append, _ time.Duration, hooks store.AppendHooks) error {
+func (g guard) AppendHere(_ context.Context, _ []*kafka.Append, _ time.Duration, hooks storetype.AppendHooks) error {
 	return g.Append(nil, hooks)
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/topic/consume"
 	"github.com/leatlog/leat/internal/topic/produce"
 )
@@ -67,7 +67,7 @@ func (m *Member) MarkOf(r *engine.Record) (*Partition, Mark, error) {
 }
 
 // CommitWith atomically commits marks and batches. If the rows they depend on have changed, it
-// commits nothing and returns store.ErrRowChanged. Marks of deleted topics are dropped.
+// commits nothing and returns storetype.ErrRowChanged. Marks of deleted topics are dropped.
 func (m *Member) CommitWith(ctx context.Context, batches []*engine.Append, seen engine.Seen, marks map[*Partition]Mark) error {
 	if err := m.lockRequests(ctx); err != nil {
 		return err
@@ -95,7 +95,7 @@ func (m *Member) CommitWith(ctx context.Context, batches []*engine.Append, seen 
 		return nil, m.env.Committer.Commit(ctx, batches, seen, &req)
 	})
 	if err = done(err); err != nil {
-		if !errors.Is(err, store.ErrRowChanged) {
+		if !errors.Is(err, storetype.ErrRowChanged) {
 			m.env.Counters.CommitErrors.Add(1)
 		}
 		return err

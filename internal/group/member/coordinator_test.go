@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/consume"
 )
 
@@ -194,11 +194,11 @@ func TestMemberWaitsForTransactions(t *testing.T) {
 			began := time.Now()
 			number := c.PartitionFor("g")
 			stored := l.Catalog.Topic(engine.OffsetsTopic).Partitions()[number].At
-			a := store.Append{Partition: stored.Opened(), Ended: -1,
+			a := storetype.Append{Partition: stored.Opened(), Ended: -1,
 				Batch: recordbatch.BuildMarker(recordbatch.Marker{Commit: commits}, 7, 0, time.Now().UnixMilli())}
 			a.Header, err = recordbatch.ParseHeader(a.Batch)
 			require.NoError(t, err)
-			require.NoError(t, l.Store.Append([]*store.Append{&a}, store.AppendHooks{}))
+			require.NoError(t, l.Store.Append([]*storetype.Append{&a}, storetype.AppendHooks{}))
 			require.NoError(t, a.Err)
 			c.EndTransaction(number, 7, commits, a.BaseOffset)
 			rs = <-polled

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/group/groupconfig"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/consume"
 )
@@ -163,7 +163,7 @@ func TestMemberPartitionMovesDuringStart(t *testing.T) {
 	start := func(ctx context.Context, p *catalog.Partition, committed bool) (base.Offset, error) {
 		if !moved {
 			moved = true
-			return 0, p.MapError(store.ErrPartitionDropped)
+			return 0, p.MapError(storetype.ErrPartitionDropped)
 		}
 		return consume.Earliest(ctx, p, committed)
 	}

@@ -15,11 +15,11 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/deadletter"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/queue/share"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/tx/update"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -169,7 +169,7 @@ func (x *action) apply(ctx context.Context, p *catalog.Partition, group string, 
 
 // markUnknown adds ErrOutcomeUnknown to the error of an action, unless it is known to have changed nothing.
 func markUnknown(err error) error {
-	if queueadmin.IsGone(err) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, store.ErrDiskFull) || errors.Is(err, engine.ErrReadOnly) ||
+	if queueadmin.IsGone(err) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, storetype.ErrDiskFull) || errors.Is(err, engine.ErrReadOnly) ||
 		errors.Is(err, engine.ErrOutcomeUnknown) {
 		return err
 	}

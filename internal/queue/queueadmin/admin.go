@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/group/groupconfig"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
@@ -253,7 +253,7 @@ func shareablePartitions(topics []*catalog.Topic) (all []*catalog.Partition) {
 // eachShare calls fn for the share partitions in the partitions, in order.
 func (a *Admin) eachShare(ctx context.Context, all []*catalog.Partition, fn func(p *catalog.Partition, group string)) error {
 	for chunk := range slices.Chunk(all, parallelSharesMax) {
-		groups, errs := make([][]store.ShareGroup, len(chunk)), make([]error, len(chunk))
+		groups, errs := make([][]storetype.ShareGroup, len(chunk)), make([]error, len(chunk))
 		InParallel(len(chunk), func(i int) { groups[i], errs[i] = a.Queues.ShareGroups(ctx, chunk[i].At) })
 		for i, p := range chunk {
 			if err := cmp.Or(ctx.Err(), p.MapError(errs[i])); err != nil && !errors.Is(err, engine.ErrTopicDeleted) {

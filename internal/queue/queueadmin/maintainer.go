@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -86,7 +87,7 @@ func (m *Maintainer) Resume(ctx context.Context) {
 func (m *Maintainer) Keeps(group string) bool { return ReadConfig(m.Configs, group).Keep }
 
 // Unattached returns the queues that remember the topic of p, but are not among those with state in p. Their floor is 0.
-func (m *Maintainer) Unattached(p *catalog.Partition, attached []store.ShareGroup) (groups []store.ShareGroup) {
+func (m *Maintainer) Unattached(p *catalog.Partition, attached []storetype.ShareGroup) (groups []storetype.ShareGroup) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.readers.update(m.Configs.ConfigSet())
@@ -95,14 +96,14 @@ func (m *Maintainer) Unattached(p *catalog.Partition, attached []store.ShareGrou
 		delete(names, g.Name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		groups = append(groups, store.ShareGroup{Name: name})
+		groups = append(groups, storetype.ShareGroup{Name: name})
 	}
 	return groups
 }
 
 // Expired logs and counts the unfinished jobs and the dead letters among the offsets [from, to) that retention has
 // removed from p. groups are those that had state in p before.
-func (m *Maintainer) Expired(ctx context.Context, p *catalog.Partition, groups []store.ShareGroup, from, to base.Offset) error {
+func (m *Maintainer) Expired(ctx context.Context, p *catalog.Partition, groups []storetype.ShareGroup, from, to base.Offset) error {
 	floors := make(map[string]base.Offset) // of the groups that redrive
 	for _, g := range groups {
 		if IsRedriveGroup(g.Name) {

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/tx/update"
@@ -119,7 +119,7 @@ func (s *Service) follow(ctx context.Context, topic *catalog.Topic) error {
 	if err != nil {
 		return err
 	}
-	for c, err := range t.Changes(ctx, store.KeyRange{From: []byte{0}}, table.Position{}) {
+	for c, err := range t.Changes(ctx, storetype.KeyRange{From: []byte{0}}, table.Position{}) {
 		if err != nil {
 			return err
 		}

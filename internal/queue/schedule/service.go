@@ -24,8 +24,8 @@ import (
 	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/tx/update"
@@ -197,7 +197,7 @@ func (s *Service) List(ctx context.Context, after string) (page []queueapi.Sched
 		return nil, "", err
 	}
 	size := 0
-	for stored, err := range t.Scan(ctx, store.KeyRange{From: append([]byte(after), 0)}, table.Current) {
+	for stored, err := range t.Scan(ctx, storetype.KeyRange{From: append([]byte(after), 0)}, table.Current) {
 		if err != nil {
 			return nil, "", err
 		} else if size >= pageBytes {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -21,8 +22,8 @@ type ExportRequest struct {
 	// Pin takes a snapshot of the share partitions in these partitions, which the node must lead.
 	Pin []ExportTopic `json:"pin,omitempty"`
 	// Read, unless empty, is a snapshot whose page at From is returned.
-	Read string              `json:"read,omitempty"`
-	From store.SharePosition `json:"from,omitzero"`
+	Read string                  `json:"read,omitempty"`
+	From storetype.SharePosition `json:"from,omitzero"`
 }
 
 // ExportTopic names partitions of a topic.
@@ -37,9 +38,9 @@ type ExportResponse struct {
 	Enabled bool `json:"enabled,omitempty"`
 	// Snapshot is empty if there are no Shares. Their partitions are numbered in the order of the request,
 	// across its topics.
-	Snapshot string              `json:"snapshot,omitempty"`
-	Shares   []store.PinnedShare `json:"shares,omitempty"`
-	Page     []byte              `json:"page,omitempty"`
+	Snapshot string                  `json:"snapshot,omitempty"`
+	Shares   []storetype.PinnedShare `json:"shares,omitempty"`
+	Page     []byte                  `json:"page,omitempty"`
 }
 
 // Export serves a request from a store. ids are the partitions of req.Pin, in order. Their replicas must

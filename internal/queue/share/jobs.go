@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // Page is the result of Leader.List.
@@ -80,7 +80,7 @@ func (l *Local) Select(ctx context.Context, s queue.Selection) (out queue.Select
 // withoutWaiting runs fn with a log that makes no progress where it is unreadable. It returns the reason, unless that is
 // a download.
 func (p *partition) withoutWaiting(fn func()) error {
-	if err := p.log.deferring(fn); !errors.Is(err, store.ErrDownloading) {
+	if err := p.log.deferring(fn); !errors.Is(err, storetype.ErrDownloading) {
 		return err
 	}
 	return nil

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // ErrNoState is returned for a share partition that was deleted or never created.
@@ -160,7 +160,7 @@ func (l *Local) Hold(ctx context.Context, m queue.Member, owner queue.Owner, ack
 // Alter implements Leader.
 func (l *Local) Alter(ctx context.Context, c Change) error {
 	err := l.do(ctx, &call{alone: true, apply: func(p *partition) error { return p.alter(c) }})
-	if c.Kind == Delete && errors.Is(err, store.ErrCorrupt) {
+	if c.Kind == Delete && errors.Is(err, storetype.ErrCorrupt) {
 		return l.do(ctx, &call{alone: true, instead: func(p *partition) error { return p.discard(c.Epoch) }})
 	}
 	return err
@@ -228,7 +228,7 @@ func (p *partition) acquire(r *Request, res *Result) {
 		})
 		res.Refused = p.q.Refused()
 		p.acquired = len(res.Deliveries)
-		if p.acquired == 0 && errors.Is(err, store.ErrDownloading) {
+		if p.acquired == 0 && errors.Is(err, storetype.ErrDownloading) {
 			res.Downloading = true // the partition wakes the waiting members later
 		} else if p.acquired == 0 {
 			res.ReadErr = err
@@ -318,7 +318,7 @@ func (p *partition) alter(c Change) error {
 // discard deletes the state without loading it.
 func (p *partition) discard(epoch int64) error {
 	if !p.recovered {
-		if _, err := p.Backend.Recover(); err != nil && !errors.Is(err, store.ErrCorrupt) {
+		if _, err := p.Backend.Recover(); err != nil && !errors.Is(err, storetype.ErrCorrupt) {
 			return err
 		}
 	}

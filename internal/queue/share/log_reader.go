@@ -8,6 +8,7 @@ import (
 	"unsafe"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -181,7 +182,7 @@ func (l *logReader) fill(from base.Offset) (w *window, err error) {
 // scan is Read without a window. It reads about maxBytes, and the records are valid only during the call of fn.
 // It starts at first, which is the start of the batch at from if that takes at most wholeBytes in memory.
 func (l *logReader) scan(from base.Offset, maxBytes, wholeBytes int, fn func(r *queue.Record) bool) (first, next base.Offset, err error) {
-	f := store.Fetch{Committed: l.committed}
+	f := storetype.Fetch{Committed: l.committed}
 	if l.deferErrors {
 		err = l.records.Read(&f, from, maxBytes)
 	} else { // the step needs a record that it has delivered before
@@ -219,7 +220,7 @@ func (l *logReader) scan(from base.Offset, maxBytes, wholeBytes int, fn func(r *
 			err = it.Err()
 		}
 		if err != nil && next == from {
-			return from, from, &store.CorruptBatchError{Partition: l.records.ID(), Offset: from, Cause: err}
+			return from, from, &storetype.CorruptBatchError{Partition: l.records.ID(), Offset: from, Cause: err}
 		} else if err != nil {
 			break // the error recurs when a read begins there
 		}
@@ -229,11 +230,11 @@ func (l *logReader) scan(from base.Offset, maxBytes, wholeBytes int, fn func(r *
 }
 
 // skip returns the offset at which to continue after a read that has returned no batch, and err.
-func (l *logReader) skip(f *store.Fetch, from base.Offset, err error) (base.Offset, error) {
-	var outside *store.OffsetOutOfRangeError
+func (l *logReader) skip(f *storetype.Fetch, from base.Offset, err error) (base.Offset, error) {
+	var outside *storetype.OffsetOutOfRangeError
 	switch {
 	case l.records.Leaving():
-		return from, store.ErrPartitionDropped
+		return from, storetype.ErrPartitionDropped
 	case errors.As(err, &outside):
 		return max(from, outside.LogStart), nil
 	case err != nil:

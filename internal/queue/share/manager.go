@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/base/memory"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -143,12 +144,12 @@ func (m *Manager) Unload(id base.PartitionID, cause error) {
 	delete(m.partitions, id)
 }
 
-// Close waits for the steps in progress. Other requests fail with store.ErrClosed.
+// Close waits for the steps in progress. Other requests fail with storetype.ErrClosed.
 func (m *Manager) Close() {
 	m.mu.Lock()
 	for _, groups := range m.partitions {
 		for _, p := range groups {
-			p.stop(store.ErrClosed)
+			p.stop(storetype.ErrClosed)
 		}
 	}
 	m.cancel()
@@ -162,9 +163,9 @@ func (m *Manager) submit(l *Local, c *call) error {
 	id := l.Records.ID()
 	switch {
 	case m.ctx.Err() != nil:
-		return store.ErrClosed
+		return storetype.ErrClosed
 	case l.Records.Leaving():
-		return store.ErrPartitionDropped
+		return storetype.ErrPartitionDropped
 	case m.partitions[id] == nil:
 		m.partitions[id] = make(map[string]*partition)
 	}

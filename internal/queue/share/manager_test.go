@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -60,10 +61,10 @@ func (x *managerTest) queueOf(id base.PartitionID, records int) *Local {
 	for i := range values {
 		values[i] = valueAt(base.Offset(i))
 	}
-	a := &store.Append{Partition: p, Batch: batchtest.OfValues(x, recordbatch.FinishOptions{Codec: recordbatch.Snappy, ProducerID: -1}, 1, values...)}
+	a := &storetype.Append{Partition: p, Batch: batchtest.OfValues(x, recordbatch.FinishOptions{Codec: recordbatch.Snappy, ProducerID: -1}, 1, values...)}
 	a.Header, err = recordbatch.ParseHeader(a.Batch)
 	require.NoError(x, err)
-	require.NoError(x, x.store.Append([]*store.Append{a}, store.AppendHooks{}))
+	require.NoError(x, x.store.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 	require.NoError(x, a.Err)
 	l := x.m.Local(Replica{Group: "g", Records: p, Backend: testBackend{p.Share("g")}})
 	require.NoError(x, l.Alter(x.Context(), Change{Kind: Create}))
@@ -176,7 +177,7 @@ func TestHoldsAreSettledLazily(t *testing.T) {
 		commit := func(offset base.Offset) {
 			id, err := l.Hold(x.Context(), worker, queue.NoOwner(), []queue.Ack{{First: offset, Last: offset, Type: queue.Accept}})
 			require.NoError(x, err)
-			require.NoError(x, x.store.CommitHolds(&store.Append{Holds: []store.ShareHold{l.Records.Share("g").Hold(id)}}))
+			require.NoError(x, x.store.CommitHolds(&storetype.Append{Holds: []storetype.ShareHold{l.Records.Share("g").Hold(id)}}))
 			x.m.Settle(1, "g")
 		}
 		settled := func() int { synctest.Wait(); return int(x.m.Totals().Accepted) }

@@ -10,8 +10,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/store"
 )
 
 const (
@@ -389,7 +389,7 @@ func (p *partition) begin(now queue.Time) (err error) {
 func (p *partition) fail(calls []*call, err error) {
 	err = markCorrupt(err)
 	if p.Records.Leaving() {
-		err = store.ErrPartitionDropped // its keys may have vanished in the middle of the step
+		err = storetype.ErrPartitionDropped // its keys may have vanished in the middle of the step
 	}
 	if len(calls) == 0 && p.ctx.Err() == nil && !p.Records.Leaving() {
 		p.warn("expiring acquisition locks failed", "err", err)
@@ -406,7 +406,7 @@ func (p *partition) fail(calls []*call, err error) {
 
 func markCorrupt(err error) error {
 	if errors.Is(err, queue.ErrCorrupt) {
-		return fmt.Errorf("%w: %w", store.ErrCorrupt, err)
+		return fmt.Errorf("%w: %w", storetype.ErrCorrupt, err)
 	}
 	return err
 }

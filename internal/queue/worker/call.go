@@ -8,8 +8,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/tx/update"
 )
@@ -154,13 +154,13 @@ func (w *Worker) outcomeOf(j *Job, err, cause error) queue.Ack {
 		return queue.Ack{Type: queue.Return}
 	case err != nil && (cause == engine.ErrClosed || w.isDueToShutdown(err)):
 		return queue.Ack{Type: queue.Return, DelayMillis: outcome.DelayMillis}
-	case outcome.Type == queue.Release && errors.Is(err, store.ErrDiskFull): // not the job's fault
+	case outcome.Type == queue.Release && errors.Is(err, storetype.ErrDiskFull): // not the job's fault
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		j.diskFull = true
 		w.reportLocked(&w.failures, j, outcome.Error)
 		return queue.Ack{Type: queue.Return, DelayMillis: diskFullDelay.Milliseconds()}
-	case outcome.Type == queue.Release && w.set.o.Clustered && errors.Is(err, store.ErrFailed): // another node can run it
+	case outcome.Type == queue.Release && w.set.o.Clustered && errors.Is(err, storetype.ErrFailed): // another node can run it
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.reportLocked(&w.failures, j, outcome.Error)
@@ -176,7 +176,7 @@ func (w *Worker) outcomeOf(j *Job, err, cause error) queue.Ack {
 // isOutage reports whether a job has failed because the Log was unavailable, as while its server restarts. Reject
 // remains the program's decision.
 func (w *Worker) isOutage(outcome queue.Ack, err error) bool {
-	return outcome.Type == queue.Release && w.set.o.Updates.IsOutage(err) && !IsPermanent(err) && !errors.Is(err, store.ErrDiskFull)
+	return outcome.Type == queue.Release && w.set.o.Updates.IsOutage(err) && !IsPermanent(err) && !errors.Is(err, storetype.ErrDiskFull)
 }
 
 // excuseLocked reports a failure that is due to an outage, and returns an outcome that costs no attempt.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/tx/update"
 )
 
@@ -100,7 +100,7 @@ func RecordOf(tp base.TopicPartition, d *queue.Delivery) (r engine.Record, err e
 	if d.NumHeaders > 0 {
 		r.Headers, err = d.Headers(make([]recordbatch.RecordHeader, 0, d.NumHeaders))
 		if err != nil {
-			err = errors.Join(store.ErrCorrupt, err)
+			err = errors.Join(storetype.ErrCorrupt, err)
 		}
 		r.Headers = slices.DeleteFunc(r.Headers, func(h recordbatch.RecordHeader) bool { return h.Key == queue.OnlyGroupHeader })
 	}

@@ -15,9 +15,9 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -365,7 +365,7 @@ func (w *Worker) Close() error {
 
 // IsPermanent reports whether an error stops a worker.
 func IsPermanent(err error) bool {
-	return err != nil && slices.ContainsFunc([]error{engine.ErrClosed, engine.ErrTopicDeleted, coordinator.ErrGroupNotFound, store.ErrFailed, store.ErrCorrupt,
+	return err != nil && slices.ContainsFunc([]error{engine.ErrClosed, engine.ErrTopicDeleted, coordinator.ErrGroupNotFound, storetype.ErrFailed, storetype.ErrCorrupt,
 		engine.ErrDenied, engine.ErrForeignDirectory},
 		func(target error) bool { return errors.Is(err, target) })
 }

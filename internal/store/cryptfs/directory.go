@@ -147,7 +147,7 @@ func (c *FS) load(dir string, names []string) (current int, err error) {
 		}
 	}
 	if c.sealed == nil && unreadable != nil {
-		// Not %w: callers discard a directory whose error matches fs.ErrNotExist or store.ErrCorrupt.
+		// Not %w: callers discard a directory whose error matches fs.ErrNotExist or storetype.ErrCorrupt.
 		return 0, fmt.Errorf("%w: the directory is encrypted, but its key files cannot be read: %v", ErrKey, unreadable)
 	}
 	return current, nil

@@ -11,6 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/sstable/colblk"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // BlobFS keeps corrupt blob files from ending the process. Pebble v2.1.7 panics, also on its own goroutines, if
@@ -25,7 +27,9 @@ type BlobFS struct {
 var _ vfs.FS = (*BlobFS)(nil)
 
 // IsCorruption reports whether an error from Pebble means that a file is corrupt.
-func IsCorruption(err error) bool { return pebble.IsCorruptionError(err) || errors.Is(err, ErrCorrupt) }
+func IsCorruption(err error) bool {
+	return pebble.IsCorruptionError(err) || errors.Is(err, storetype.ErrCorrupt)
+}
 
 // Open opens a file for reading.
 func (b *BlobFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {

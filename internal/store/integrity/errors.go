@@ -1,14 +1,9 @@
 package integrity
 
 import (
-	"errors"
 	"fmt"
-)
 
-// Package store exports and documents these errors.
-var (
-	ErrCorrupt     = errors.New("corrupt data")
-	ErrNewerFormat = errors.New("data directory was written by a newer version, which is required to open it")
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // Remedy ends the error for a directory that cannot be opened.
@@ -18,7 +13,7 @@ const Remedy = "put an intact copy of the file back, or move the directory aside
 
 // corrupt returns the error for a file that has failed verification.
 func corrupt(file any, format string, args ...any) error {
-	return fmt.Errorf("%w: %v %w; nothing was changed: %s", ErrCorrupt, file, fmt.Errorf(format, args...), Remedy)
+	return fmt.Errorf("%w: %v %w; nothing was changed: %s", storetype.ErrCorrupt, file, fmt.Errorf(format, args...), Remedy)
 }
 
 // DamagedError reports sstables or blob files without which a store cannot open. It matches ErrCorrupt.

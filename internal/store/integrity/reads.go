@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
@@ -21,10 +22,12 @@ type FileError struct {
 	Err  error
 }
 
-func (e *FileError) Error() string { return fmt.Sprintf("%v: %s: %v", ErrCorrupt, e.Path, e.Err) }
+func (e *FileError) Error() string {
+	return fmt.Sprintf("%v: %s: %v", storetype.ErrCorrupt, e.Path, e.Err)
+}
 
 // Unwrap returns ErrCorrupt and the cause.
-func (e *FileError) Unwrap() []error { return []error{ErrCorrupt, e.Err} }
+func (e *FileError) Unwrap() []error { return []error{storetype.ErrCorrupt, e.Err} }
 
 // fileNumber finds the number of the file in Pebble's error for a corrupt block.
 var fileNumber = regexp.MustCompile(`file (\d{6,})`)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
@@ -45,7 +46,7 @@ func (r *Record) Load() error {
 		err = errors.Join(err, f.Close())
 		r.names = slices.DeleteFunc(strings.Fields(string(text)), func(name string) bool { return !IsData(name) })
 	}
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrCorrupt) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, storetype.ErrCorrupt) {
 		return nil
 	}
 	return err

@@ -8,6 +8,8 @@ import (
 	"io/fs"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // SyncedName is the file that records how far the MANIFEST and the newest WALs are durable. It fits in one
@@ -70,7 +72,7 @@ func readSynced(fsys vfs.FS, dir string) (synced, error) {
 		b, err = io.ReadAll(io.LimitReader(f, syncedBytes))
 		err = errors.Join(err, f.Close())
 	}
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrCorrupt) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, storetype.ErrCorrupt) {
 		return synced{}, nil
 	}
 	return decodeSynced(b), err

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/wal"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/vlog"
@@ -136,7 +137,7 @@ func (v *verifier) checkFormat() error {
 	format, _ := strconv.ParseUint(v.markers[marker], 10, 64) // 0 if there is none
 	switch {
 	case format > uint64(pebble.FormatNewest):
-		return fmt.Errorf("%w: %s indicates database format %d, this version reads up to %d", ErrNewerFormat, marker, format, uint64(pebble.FormatNewest))
+		return fmt.Errorf("%w: %s indicates database format %d, this version reads up to %d", storetype.ErrNewerFormat, marker, format, uint64(pebble.FormatNewest))
 	// The first Open raises the format step by step, and then writes the options.
 	case format < uint64(pebble.FormatMinSupported) && len(v.files[kindOptions]) > 0,
 		format < uint64(pebble.FormatValueSeparation) && (len(v.files[kindBlob]) > 0 || v.synced != synced{}):
@@ -277,7 +278,7 @@ func (v *verifier) checkTables(db *pebble.DB) error {
 	damaged := &DamagedError{Incomplete: true}
 	for id, size := range live {
 		err := v.checkSize(id, size)
-		if errors.Is(err, ErrCorrupt) {
+		if errors.Is(err, storetype.ErrCorrupt) {
 			damaged.Files, damaged.err = append(damaged.Files, id.String()), err
 		} else if err != nil {
 			return err

@@ -2,6 +2,7 @@ package producers
 
 import (
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/layout"
 )
@@ -49,7 +50,7 @@ func (t *Table) checkTransaction(b *Batch) error {
 	h, kind := b.Header, b.Kind
 	x := t.txns.of(h.ProducerID)
 	fail := func(rule error) error {
-		return &TransactionError{Partition: b.Partition, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch,
+		return &storetype.TransactionError{Partition: b.Partition, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch,
 			First: x.First, Ended: x.Ended, Expected: b.Ended, CoordinatorEpoch: x.CoordinatorEpoch, Rule: rule}
 	}
 	e := t.entries[h.ProducerID]
@@ -57,7 +58,7 @@ func (t *Table) checkTransaction(b *Batch) error {
 	case kind == layout.TxnNone:
 		// A producer may not write outside its transaction while that is open in this partition.
 		if x.First >= 0 {
-			return fail(ErrInvalidTransactionState)
+			return fail(storetype.ErrInvalidTransactionState)
 		}
 	case kind == layout.TxnPlain && e != nil && h.ProducerEpoch < e.epoch:
 		// A transactional offset commit has no sequence, so checkSequence has not compared its epoch.
@@ -67,16 +68,16 @@ func (t *Table) checkTransaction(b *Batch) error {
 		// coordinator can end the transaction and write its marker. The batch would then open a new transaction that no
 		// coordinator knows of, and that blocks read_committed readers forever. The same check rejects the second copy
 		// of a marker.
-		return fail(ErrTransactionEnded)
+		return fail(storetype.ErrTransactionEnded)
 	case !kind.IsMarker() && x.First >= 0 && e != nil && h.ProducerEpoch > e.epoch:
 		// The producer has begun its next transaction, but the marker of the previous one has not arrived yet. If the
 		// batch were stored now, that marker would end both transactions.
-		return fail(ErrInvalidTransactionState)
+		return fail(storetype.ErrInvalidTransactionState)
 	case kind == layout.TxnData && b.NewEpoch && e == nil && h.BaseSequence != 0:
 		// The producer's first batch was rejected and will be retried, and this is a later one. If it were stored,
 		// every retry of the first batch would be out of order.
-		return &SequenceError{Partition: b.Partition, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch, Sequence: h.BaseSequence,
-			ExpectedEpoch: h.ProducerEpoch, Rule: ErrOutOfOrderSequence}
+		return &storetype.SequenceError{Partition: b.Partition, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch, Sequence: h.BaseSequence,
+			ExpectedEpoch: h.ProducerEpoch, Rule: storetype.ErrOutOfOrderSequence}
 	case !kind.IsMarker():
 		// The batch is accepted. The remaining cases are about markers.
 	case e != nil && (h.ProducerEpoch < e.epoch || b.NewEpoch && h.ProducerEpoch == e.epoch):
@@ -85,15 +86,15 @@ func (t *Table) checkTransaction(b *Batch) error {
 		return t.staleEpoch(b)
 	case b.CoordinatorEpoch < x.CoordinatorEpoch:
 		// A coordinator that has been replaced is still sending markers, and its successor has already written one.
-		return fail(ErrCoordinatorFenced)
+		return fail(storetype.ErrCoordinatorFenced)
 	}
 	return nil
 }
 
 func (t *Table) staleEpoch(b *Batch) error {
 	h, e := b.Header, t.entries[b.Header.ProducerID]
-	return &SequenceError{Partition: b.Partition, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch, Sequence: h.BaseSequence,
-		ExpectedEpoch: e.epoch, ExpectedNext: e.nextSequence(), Rule: ErrInvalidProducerEpoch}
+	return &storetype.SequenceError{Partition: b.Partition, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch, Sequence: h.BaseSequence,
+		ExpectedEpoch: e.epoch, ExpectedNext: e.nextSequence(), Rule: storetype.ErrInvalidProducerEpoch}
 }
 
 // checkSequence validates a batch's epoch and sequence. For a duplicate, it returns the original batch from
@@ -104,17 +105,17 @@ func (t *Table) checkSequence(p base.PartitionID, id int64, epoch int16, firstSe
 		return nil, nil // as in Kafka, an unknown producer may start at any sequence
 	}
 	fail := func(rule error, expectedNext int32) error {
-		return &SequenceError{Partition: p, ProducerID: id, Epoch: epoch, Sequence: firstSequence,
+		return &storetype.SequenceError{Partition: p, ProducerID: id, Epoch: epoch, Sequence: firstSequence,
 			ExpectedEpoch: e.epoch, ExpectedNext: expectedNext, Rule: rule}
 	}
 	next := e.nextSequence()
 	switch {
 	case epoch < e.epoch:
-		return nil, fail(ErrInvalidProducerEpoch, next)
+		return nil, fail(storetype.ErrInvalidProducerEpoch, next)
 	case epoch > e.epoch:
 		// A new epoch starts at sequence 0. Any other sequence means that an earlier batch of the epoch is missing.
 		if firstSequence != 0 {
-			return nil, fail(ErrOutOfOrderSequence, 0)
+			return nil, fail(storetype.ErrOutOfOrderSequence, 0)
 		}
 		return nil, nil
 	}
@@ -127,7 +128,7 @@ func (t *Table) checkSequence(p base.PartitionID, id int64, epoch int16, firstSe
 		}
 	}
 	if firstSequence != next {
-		return nil, fail(ErrOutOfOrderSequence, next)
+		return nil, fail(storetype.ErrOutOfOrderSequence, next)
 	}
 	return nil, nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/vlog"
@@ -42,7 +43,7 @@ func Link(fsys vfs.FS, dir string) (path string, err error) {
 			return nil
 		}
 		err := vfs.Copy(fsys, from, to)
-		if name == integrity.SyncedName && errors.Is(err, integrity.ErrCorrupt) {
+		if name == integrity.SyncedName && errors.Is(err, storetype.ErrCorrupt) {
 			return ignoreMissing(fsys.Remove(to)) // the store does without it
 		}
 		return err
@@ -117,7 +118,7 @@ func keep(fsys vfs.FS, dir string, names []string) error {
 	}
 	for _, name := range names {
 		err := vfs.LinkOrCopy(fsys, fsys.PathJoin(dir, integrity.RelativePath(fsys, name)), fsys.PathJoin(kept, name))
-		if ignoreMissing(err) != nil && !errors.Is(err, integrity.ErrCorrupt) { // a copy ends at the first bad sector
+		if ignoreMissing(err) != nil && !errors.Is(err, storetype.ErrCorrupt) { // a copy ends at the first bad sector
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/blob"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 )
@@ -51,7 +52,7 @@ func IsDamage(err error) bool { return integrity.IsCorruption(err) || errors.Is(
 // recoverDamage, when deferred, converts a panic to an error. Pebble panics on some kinds of corruption.
 func recoverDamage(err *error) {
 	if r := recover(); r != nil {
-		*err = fmt.Errorf("%w: %v", integrity.ErrCorrupt, r)
+		*err = fmt.Errorf("%w: %v", storetype.ErrCorrupt, r)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store/integrity"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 )
@@ -127,7 +127,7 @@ type refill struct {
 }
 
 // errSourceInDoubt ends a salvage that has lost some keys together with those from which they could be derived.
-var errSourceInDoubt = fmt.Errorf("%w: the keys to restore them from are damaged too", integrity.ErrCorrupt)
+var errSourceInDoubt = fmt.Errorf("%w: the keys to restore them from are damaged too", storetype.ErrCorrupt)
 
 // need returns an error if a rule's source is in doubt.
 func (r *refill) need(source span) error {
@@ -265,7 +265,7 @@ func (e *entry) decode(it *pebble.Iterator) error {
 	}
 	e.at = keys.EntryOffset(it.Key())
 	if e.Decode(v) != nil {
-		return fmt.Errorf("%w: the index entry of offset %d cannot be decoded", integrity.ErrCorrupt, e.at)
+		return fmt.Errorf("%w: the index entry of offset %d cannot be decoded", storetype.ErrCorrupt, e.at)
 	}
 	return nil
 }

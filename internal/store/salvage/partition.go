@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/producers"
@@ -42,7 +42,7 @@ func (r *refill) states(doubts spans) error {
 		if snapshot != nil {
 			end, err := new(producers.Table).Decode(snapshot)
 			if err != nil {
-				return fmt.Errorf("%w: %w", integrity.ErrCorrupt, err)
+				return fmt.Errorf("%w: %w", storetype.ErrCorrupt, err)
 			}
 			st.Next = max(st.Next, end)
 		}
@@ -61,7 +61,7 @@ func (r *refill) states(doubts spans) error {
 func (r *refill) decodeState(key []byte, st *layout.PartitionState) error {
 	v, err := r.get(key)
 	if v != nil && st.Decode(v) != nil {
-		return fmt.Errorf("%w: the partition state cannot be decoded", integrity.ErrCorrupt)
+		return fmt.Errorf("%w: the partition state cannot be decoded", storetype.ErrCorrupt)
 	}
 	return err
 }

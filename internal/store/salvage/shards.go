@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 )
@@ -180,7 +180,7 @@ func (r *refill) appliedIndexes(doubts spans) error {
 func (r *refill) shardRecord(id base.ShardID) (record layout.ShardRecord, err error) {
 	v, err := r.get(keys.Shard(keys.KindShard, id))
 	if v != nil && record.Decode(v) != nil {
-		return record, fmt.Errorf("%w: the applied index of shard %d cannot be decoded", integrity.ErrCorrupt, id)
+		return record, fmt.Errorf("%w: the applied index of shard %d cannot be decoded", storetype.ErrCorrupt, id)
 	}
 	return record, err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/statelog"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 const (
@@ -95,8 +96,8 @@ type Usage struct {
 	Spare int64 // bytes available to internal writes
 	// Depleted reports that the reserve is smaller than it should be.
 	Depleted bool
-	Full     *DiskFullError // why records are rejected, or nil
-	Changed  chan struct{}  // closed when Full changes between nil and not nil
+	Full     *storetype.DiskFullError // why records are rejected, or nil
+	Changed  chan struct{}            // closed when Full changes between nil and not nil
 
 	at     time.Duration // since Volume.opened
 	freed  time.Time     // when Full last became nil, by Options.Clock
@@ -212,7 +213,7 @@ func (v *Volume) Admit(bytes int64, p Priority) error {
 		return st.Full
 	}
 	if missing := Space(bytes) - st.Available(p); missing > 0 {
-		return &DiskFullError{Dir: v.dir, FreeBytes: st.Free, NeededBytes: st.Free + missing}
+		return &storetype.DiskFullError{Dir: v.dir, FreeBytes: st.Free, NeededBytes: st.Free + missing}
 	}
 	v.inFlight.Add(bytes)
 	if bytes > st.margin && v.Low() {
@@ -304,9 +305,9 @@ func (v *Volume) probeLocked(next int64) *Usage {
 	resume := v.headroom + v.headroom/4 // above the threshold, so that the state does not flap
 	switch {
 	case st.at < v.stalledUntil:
-		st.Full = &DiskFullError{Dir: v.dir, FreeBytes: st.Free, NeededBytes: max(resume, st.Free+v.stalledBytes)}
+		st.Full = &storetype.DiskFullError{Dir: v.dir, FreeBytes: st.Free, NeededBytes: max(resume, st.Free+v.stalledBytes)}
 	case st.Free < v.headroom, old.Full != nil && st.Free < resume:
-		st.Full = &DiskFullError{Dir: v.dir, FreeBytes: st.Free, NeededBytes: resume}
+		st.Full = &storetype.DiskFullError{Dir: v.dir, FreeBytes: st.Free, NeededBytes: resume}
 	default:
 		st.Full = nil
 	}

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base/clockguard"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // Header sets a row's deadline, in decimal Unix milliseconds. Of repeated headers, the last counts.
@@ -22,10 +22,12 @@ const Never int64 = math.MaxInt64
 type TTL time.Duration
 
 // Expired reports whether a row's deadline is now or earlier.
-func (ttl TTL) Expired(r *store.Row, now int64) bool { return ttl != 0 && ttl.Deadline(r, nil) <= now }
+func (ttl TTL) Expired(r *storetype.Row, now int64) bool {
+	return ttl != 0 && ttl.Deadline(r, nil) <= now
+}
 
 // Deadline returns the deadline of a row in a table with a TTL.
-func (ttl TTL) Deadline(r *store.Row, cs clockguard.Corrections) int64 {
+func (ttl TTL) Deadline(r *storetype.Row, cs clockguard.Corrections) int64 {
 	deadline := ttl.after(r.Timestamp)
 	for _, h := range r.Headers {
 		if h.Key == Header {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -30,9 +31,9 @@ const (
 type Partition interface {
 	LogStart() base.Offset
 	LastStable() base.Offset
-	Read(f *store.Fetch, from base.Offset, maxBytes int) error
+	Read(f *storetype.Fetch, from base.Offset, maxBytes int) error
 	NextBatch(after base.Offset) (base.Offset, error)
-	Row(key []byte) (r store.Row, ok bool, err error)
+	Row(key []byte) (r storetype.Row, ok bool, err error)
 }
 
 var _ Partition = (*store.Partition)(nil)
@@ -135,7 +136,7 @@ type step struct {
 	clock        clockguard.Reading
 	decompressor *recordbatch.Decompressor
 
-	fetch           store.Fetch
+	fetch           storetype.Fetch
 	keys            [][]byte // of the expired rows
 	bytes, keyBytes int
 }

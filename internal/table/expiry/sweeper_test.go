@@ -12,14 +12,14 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // fakePartition has one batch per record.
 type fakePartition struct {
 	batches   [][]byte
-	rows      map[string]store.Row
+	rows      map[string]storetype.Row
 	deadlines map[string]int64
 	corrupt   map[base.Offset]bool
 	size      int
@@ -27,7 +27,7 @@ type fakePartition struct {
 }
 
 func newFakePartition() *fakePartition {
-	return &fakePartition{rows: make(map[string]store.Row), deadlines: make(map[string]int64)}
+	return &fakePartition{rows: make(map[string]storetype.Row), deadlines: make(map[string]int64)}
 }
 
 func (p *fakePartition) put(t *testing.T, key string, valueBytes int, deadline int64) {
@@ -37,7 +37,7 @@ func (p *fakePartition) put(t *testing.T, key string, valueBytes int, deadline i
 	batch, err := b.Finish(recordbatch.FinishOptions{ProducerID: recordbatch.NoProducerID})
 	require.NoError(t, err)
 	recordbatch.SetBaseOffset(batch, p.LastStable())
-	p.rows[key], p.deadlines[key] = store.Row{Offset: p.LastStable()}, deadline
+	p.rows[key], p.deadlines[key] = storetype.Row{Offset: p.LastStable()}, deadline
 	p.batches, p.size = append(p.batches, batch), p.size+len(batch)
 }
 
@@ -46,15 +46,15 @@ func (p *fakePartition) LastStable() base.Offset { return base.Offset(len(p.batc
 
 func (p *fakePartition) NextBatch(after base.Offset) (base.Offset, error) { return after + 1, nil }
 
-func (p *fakePartition) Row(key []byte) (store.Row, bool, error) {
+func (p *fakePartition) Row(key []byte) (storetype.Row, bool, error) {
 	r, ok := p.rows[string(key)]
 	return r, ok, nil
 }
 
-func (p *fakePartition) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
+func (p *fakePartition) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error {
 	for f.Batches, f.Bytes = nil, 0; from < p.LastStable() && f.Bytes < maxBytes; from++ {
 		if p.corrupt[from] {
-			return store.ErrCorrupt
+			return storetype.ErrCorrupt
 		}
 		f.Batches, f.Bytes = append(f.Batches, p.batches[from]), f.Bytes+len(p.batches[from])
 		p.read += len(p.batches[from])
@@ -145,7 +145,7 @@ func TestSweeperPostponesCorruptBatch(t *testing.T) {
 		p.put(t, key, 0, 0)
 	}
 	p.corrupt = map[base.Offset]bool{1: true}
-	require.ErrorIs(t, p.sweep(t, s, 0, nil), store.ErrCorrupt)
+	require.ErrorIs(t, p.sweep(t, s, 0, nil), storetype.ErrCorrupt)
 	require.Equal(t, map[string]int64{"b": 0}, p.deadlines)
 	p.corrupt = nil
 	require.NoError(t, p.sweep(t, s, readRetryMillis, nil))
@@ -159,7 +159,7 @@ func FuzzDeadline(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, header []byte, timestamp int64, ms uint32) {
 		ttl := TTL(time.Duration(ms+1) * time.Millisecond)
-		row := store.Row{Timestamp: timestamp, Headers: []recordbatch.RecordHeader{{Key: Header, Value: []byte("0")}, {Key: Header, Value: header}}}
+		row := storetype.Row{Timestamp: timestamp, Headers: []recordbatch.RecordHeader{{Key: Header, Value: []byte("0")}, {Key: Header, Value: header}}}
 		var b recordbatch.Builder
 		b.Reset(nil)
 		if ttl == 0 || b.Append(timestamp, nil, nil, row.Headers) != nil {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/table/watch"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -201,9 +201,9 @@ func (r *logReader) interrupted(log engine.Reader, p *catalog.Partition, ended e
 // readOnce applies the records of one read.
 func (r *logReader) readOnce(log engine.Reader, p *catalog.Partition) error {
 	f, at := r.follower, &r.state.parts[p.Number]
-	fetch := store.Fetch{Committed: true}
+	fetch := storetype.Fetch{Committed: true}
 	err := log.Read(&fetch, at.next, fetchBytes)
-	outside, isOutside := errors.AsType[*store.OffsetOutOfRangeError](err)
+	outside, isOutside := errors.AsType[*storetype.OffsetOutOfRangeError](err)
 	if isOutside && outside.LogStart <= at.next {
 		return p.MapError(err) // the log ends before the offsets that were read, which only a loss of data explains
 	}
@@ -247,7 +247,7 @@ func (r *logReader) readOnce(log engine.Reader, p *catalog.Partition) error {
 }
 
 // decode sets r.changes to those of a read, and returns the offset that follows them. last is the partition's last offset.
-func (r *logReader) decode(fetch *store.Fetch, p *catalog.Partition, from, last base.Offset) (next base.Offset, err error) {
+func (r *logReader) decode(fetch *storetype.Fetch, p *catalog.Partition, from, last base.Offset) (next base.Offset, err error) {
 	if len(fetch.Batches) > 0 {
 		r.follower.set.opts.Fetched(fetch.Bytes)
 	}

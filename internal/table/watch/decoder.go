@@ -7,8 +7,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 const (
@@ -81,7 +81,7 @@ func (h *Hub) read(ctx context.Context, pool decoderPool, r *partitionRead) erro
 		return ctx.Err()
 	}
 	defer func() { pool <- unpack }()
-	from, f := r.Next, store.Fetch{Committed: true}
+	from, f := r.Next, storetype.Fetch{Committed: true}
 	err := r.reader.Read(&f, from, r.maxBytes)
 	switch {
 	case err != nil && len(f.Batches) == 0:
@@ -96,13 +96,13 @@ func (h *Hub) read(ctx context.Context, pool decoderPool, r *partitionRead) erro
 
 // VisitFetch passes the committed records of a read from an offset to visit, and returns the offset of the next read. It
 // returns a *ReadError only if that has not advanced.
-func VisitFetch(f *store.Fetch, partition int32, from base.Offset, unpack *recordbatch.Decompressor, visit func(*Record) bool) (next base.Offset, err error) {
+func VisitFetch(f *storetype.Fetch, partition int32, from base.Offset, unpack *recordbatch.Decompressor, visit func(*Record) bool) (next base.Offset, err error) {
 	r := partitionRead{partition: partition, visit: visit, Cursor: Cursor{Next: from}}
 	err = r.visitFetch(f, unpack)
 	return r.Next, err
 }
 
-func (r *partitionRead) visitFetch(f *store.Fetch, unpack *recordbatch.Decompressor) error {
+func (r *partitionRead) visitFetch(f *storetype.Fetch, unpack *recordbatch.Decompressor) error {
 	from := r.Next
 	if len(f.Batches) == 0 {
 		r.Next = max(from, min(f.HighWatermark, f.LastStable))
@@ -120,11 +120,11 @@ func (r *partitionRead) visitFetch(f *store.Fetch, unpack *recordbatch.Decompres
 
 // FetchError translates the error of a read from an offset to ErrBehind or a *ReadError.
 func FetchError(r engine.Reader, partition int32, from base.Offset, err error) error {
-	if _, trimmed := errors.AsType[*store.OffsetOutOfRangeError](err); trimmed {
+	if _, trimmed := errors.AsType[*storetype.OffsetOutOfRangeError](err); trimmed {
 		return ErrBehind
 	}
 	failure := &ReadError{Partition: partition, Offset: from, Err: err}
-	if bad, ok := errors.AsType[*store.CorruptBatchError](err); ok {
+	if bad, ok := errors.AsType[*storetype.CorruptBatchError](err); ok {
 		next, nextErr := r.NextBatch(bad.Offset)
 		if nextErr != nil {
 			failure.Err = errors.Join(err, nextErr)
@@ -140,7 +140,7 @@ func (r *partitionRead) failure(next base.Offset, err error) error {
 }
 
 // decode visits the records of a batch, and reports whether the read continues.
-func (r *partitionRead) decode(f *store.Fetch, batch []byte, unpack *recordbatch.Decompressor) (more bool, err error) {
+func (r *partitionRead) decode(f *storetype.Fetch, batch []byte, unpack *recordbatch.Decompressor) (more bool, err error) {
 	h, err := recordbatch.ParseHeader(batch)
 	if err != nil {
 		return false, r.failure(r.Next+1, err)
@@ -156,7 +156,7 @@ func (r *partitionRead) decode(f *store.Fetch, batch []byte, unpack *recordbatch
 	if it.Bytes() > fetchBytes {
 		unpack.Detach() // or the pool would keep the buffer
 	}
-	last := Record{Row: store.Row{Offset: -1}, Partition: r.partition, LeaderEpoch: h.LeaderEpoch, Transactional: h.IsTransactional()}
+	last := Record{Row: storetype.Row{Offset: -1}, Partition: r.partition, LeaderEpoch: h.LeaderEpoch, Transactional: h.IsTransactional()}
 	defer func() {
 		if last.Offset >= 0 {
 			r.Seen, r.Sum = last.Offset+1, recordbatch.Checksum(last.Timestamp, last.Key, last.Value)
@@ -174,7 +174,7 @@ func (r *partitionRead) decode(f *store.Fetch, batch []byte, unpack *recordbatch
 				return false, r.failure(in.Offset+1, err)
 			}
 		}
-		last.Row = store.Row{Key: in.Key, Value: in.Value, Headers: headers, Offset: in.Offset, Timestamp: in.Timestamp}
+		last.Row = storetype.Row{Key: in.Key, Value: in.Value, Headers: headers, Offset: in.Offset, Timestamp: in.Timestamp}
 		r.Next = in.Offset + 1
 		if !r.visit(&last) {
 			return false, nil

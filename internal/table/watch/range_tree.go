@@ -5,7 +5,7 @@ import (
 	"cmp"
 	"math/rand/v2"
 
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // rangeTree finds the watchers whose ranges contain a key. It is an interval tree on a treap, so an
@@ -16,7 +16,7 @@ type rangeTree struct {
 }
 
 type rangeNode struct {
-	keys        store.KeyRange
+	keys        storetype.KeyRange
 	watcher     *Watcher
 	serial      uint64 // orders ranges with the same start
 	priority    uint32
@@ -25,7 +25,7 @@ type rangeNode struct {
 }
 
 // insert adds a range, and returns its node for delete.
-func (t *rangeTree) insert(keys store.KeyRange, w *Watcher) *rangeNode {
+func (t *rangeTree) insert(keys storetype.KeyRange, w *Watcher) *rangeNode {
 	t.inserted++
 	n := &rangeNode{keys: keys, watcher: w, serial: t.inserted, priority: rand.Uint32(), end: keys.To}
 	before, after := t.root.split(n)

@@ -5,12 +5,12 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // Record is a committed record of a table. A nil Value deletes the row.
 type Record struct {
-	store.Row
+	storetype.Row
 	Partition   int32
 	LeaderEpoch base.LeaderEpoch
 	// Transactional is set if the record has taken effect only with a later marker.

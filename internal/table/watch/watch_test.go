@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -88,7 +89,7 @@ func (*memReader) Unstable() (base.Offset, bool) { return 0, false }
 func (*memReader) LogStart() base.Offset         { return 0 }
 func (*memReader) TombstonesFrom() base.Offset   { return 0 }
 
-func (r *memReader) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
+func (r *memReader) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error {
 	r.p.mu.Lock()
 	defer r.p.mu.Unlock()
 	if r.p.reads++; from < r.p.broken {
@@ -136,7 +137,7 @@ func newFixture(t *testing.T, partitions, bufferBytes int) *fixture {
 	return x
 }
 
-func (x *fixture) start(keys store.KeyRange, ends []base.Offset, from ...base.Offset) *Watcher {
+func (x *fixture) start(keys storetype.KeyRange, ends []base.Offset, from ...base.Offset) *Watcher {
 	w, err := x.Watch(x.table)
 	require.NoError(x.t, err)
 	x.t.Cleanup(w.Close)
@@ -144,7 +145,9 @@ func (x *fixture) start(keys store.KeyRange, ends []base.Offset, from ...base.Of
 	return w
 }
 
-func prefix(s string) store.KeyRange { return store.KeyRange{From: []byte(s), To: []byte(s + "\xff")} }
+func prefix(s string) storetype.KeyRange {
+	return storetype.KeyRange{From: []byte(s), To: []byte(s + "\xff")}
+}
 
 // Watchers of any speed and start get each record of their range once and in order, with cursors that
 // never pass a record still to come, although their records far exceed the budget.
@@ -156,9 +159,9 @@ func TestWatchersModel(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var loops sync.WaitGroup
 		watch := func() {
-			keys, pause := store.KeyRange{}, time.Duration(rnd.IntN(3)*rnd.IntN(40))*time.Millisecond
+			keys, pause := storetype.KeyRange{}, time.Duration(rnd.IntN(3)*rnd.IntN(40))*time.Millisecond
 			if rnd.IntN(3) > 0 {
-				keys = store.KeyRange{From: []byte{byte('a' + rnd.IntN(5))}, To: []byte{byte('c' + rnd.IntN(6))}}
+				keys = storetype.KeyRange{From: []byte{byte('a' + rnd.IntN(5))}, To: []byte{byte('c' + rnd.IntN(6))}}
 			}
 			var at, ends []base.Offset
 			for _, p := range x.parts {
@@ -243,7 +246,7 @@ func TestWriteWakesOnlyItsWatchers(t *testing.T) {
 		for i, w := range blocked {
 			require.Equal(t, i == 7, len(w.wake) > 0)
 		}
-		fast := x.start(store.KeyRange{}, nil, 1)
+		fast := x.start(storetype.KeyRange{}, nil, 1)
 		for i := range 500 {
 			x.parts[0].append(t, 1000, fmt.Sprintf("%d/a", i%100))
 			_, r, err := fast.Next(t.Context())
@@ -288,7 +291,7 @@ func TestFeedErrorSparesWatchersAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newFixture(t, 1, BufferBytes)
 		x.parts[0].broken = 2
-		needs, ahead := x.start(store.KeyRange{}, nil, 0), x.start(store.KeyRange{}, nil, 2)
+		needs, ahead := x.start(storetype.KeyRange{}, nil, 0), x.start(storetype.KeyRange{}, nil, 2)
 		x.parts[0].append(t, 1, "a", "b", "c")
 		_, _, err := needs.Next(t.Context())
 		require.ErrorIs(t, err, errBroken)
@@ -303,7 +306,7 @@ func TestMonitorReportsStuckReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newFixture(t, 2, BufferBytes)
 		x.parts[1].leaderEnd = 1
-		x.start(store.KeyRange{}, nil, 0, 0)
+		x.start(storetype.KeyRange{}, nil, 0, 0)
 		time.Sleep(2*checkInterval + time.Second)
 		require.Equal(t, 1, x.Metrics().StaleTables)
 		require.Contains(t, x.logged.String(), `topic=t err="partition 1 stays at offset 0, but its leader has reached 1"`)
@@ -322,8 +325,8 @@ func TestRangeTreeModel(t *testing.T) {
 		if i := rnd.IntN(60); i < len(nodes) {
 			tree.delete(nodes[i])
 			nodes = slices.Delete(nodes, i, i+1)
-		} else if keys := (store.KeyRange{From: key(), To: key()}); rnd.IntN(8) == 0 {
-			nodes = append(nodes, tree.insert(store.KeyRange{From: keys.From}, new(Watcher)))
+		} else if keys := (storetype.KeyRange{From: key(), To: key()}); rnd.IntN(8) == 0 {
+			nodes = append(nodes, tree.insert(storetype.KeyRange{From: keys.From}, new(Watcher)))
 		} else {
 			nodes = append(nodes, tree.insert(keys, new(Watcher)))
 		}

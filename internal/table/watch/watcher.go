@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // Event is the kind of a result of Watcher.Next.
@@ -32,7 +32,7 @@ type Watcher struct {
 
 	// Guarded by Hub.mu.
 	feed  *feed // nil before Start
-	keys  store.KeyRange
+	keys  storetype.KeyRange
 	node  *rangeNode
 	parts []watcherPartition
 	err   error // to return after the queue; the watcher has left the feed
@@ -67,7 +67,7 @@ type watcherPartition struct {
 // Start begins to deliver the records of a key range from the given offsets, one for each partition. The
 // watcher fails with ErrBehind once a log start offset is above that in logStarts. ends holds the offsets for Reached, or
 // is nil. Start retains keys and ends.
-func (w *Watcher) Start(keys store.KeyRange, from, logStarts, ends []base.Offset) error {
+func (w *Watcher) Start(keys storetype.KeyRange, from, logStarts, ends []base.Offset) error {
 	t, h := w.table, w.table.hub
 	if len(from) != len(t.Partitions) {
 		return fmt.Errorf("leat: topic %q has gained partitions", t.Name)

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // Flaky randomly drops requests, responses and individual batches. It simulates a lossy network and
@@ -38,7 +38,7 @@ func (LostError) Retriable() bool { return true }
 func (a *Flaky) RetainsBatches() bool { return a.next.RetainsBatches() }
 
 // Append implements engine.Appender.
-func (a *Flaky) Append(appends []*engine.Append, hooks store.AppendHooks) error {
+func (a *Flaky) Append(appends []*engine.Append, hooks storetype.AppendHooks) error {
 	a.mu.Lock()
 	k := a.rng.IntN(5)
 	first := a.rng.IntN(2)

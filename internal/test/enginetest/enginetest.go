@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/standalone"
 	"github.com/leatlog/leat/internal/store"
@@ -91,8 +92,8 @@ func (l *Log) Append(topic string, partition int32, batch []byte) {
 	l.check(err)
 	h, err := recordbatch.ParseHeader(batch)
 	l.check(err)
-	a := &engine.Append{To: p.At, Append: store.Append{Batch: batch, Header: h}}
-	l.check(l.Engine.Append([]*engine.Append{a}, store.AppendHooks{}))
+	a := &engine.Append{To: p.At, Append: storetype.Append{Batch: batch, Header: h}}
+	l.check(l.Engine.Append([]*engine.Append{a}, storetype.AppendHooks{}))
 	l.check(a.Err)
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/openfiles"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/tuning"
@@ -173,12 +174,12 @@ func (r *runner) produce(total int64) error {
 		if err != nil {
 			return err
 		}
-		var commit []*store.Append
+		var commit []*storetype.Append
 		for ; len(commit) < r.commitBatches && r.appended < total; r.appended++ {
 			p := r.loaded[r.appended%int64(len(r.loaded))]
-			commit = append(commit, &store.Append{Partition: p, Batch: bytes.Clone(batch), Header: header})
+			commit = append(commit, &storetype.Append{Partition: p, Batch: bytes.Clone(batch), Header: header})
 		}
-		err = r.store.Append(commit, store.AppendHooks{})
+		err = r.store.Append(commit, storetype.AppendHooks{})
 		for _, a := range commit {
 			err = errors.Join(err, a.Err)
 		}
@@ -201,7 +202,7 @@ func (r *runner) consume(batches int64) error {
 	if each == 0 {
 		return errors.New("the first size has fewer batches than partitions")
 	}
-	var f store.Fetch
+	var f storetype.Fetch
 	for _, p := range r.loaded {
 		from := (p.HighWatermark() - each) / 2
 		for at, end := from, from+each; at < end; at += base.Offset(len(f.Batches)) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -96,15 +97,15 @@ func PartitionError(topic string, partition int32, err error) error {
 	if err == nil {
 		return nil
 	}
-	if e, ok := errors.AsType[*store.OffsetOutOfRangeError](err); ok {
+	if e, ok := errors.AsType[*storetype.OffsetOutOfRangeError](err); ok {
 		return &engine.OffsetOutOfRangeError{Topic: topic, Partition: partition, Offset: e.Offset, LogStart: e.LogStart, HighWatermark: e.HighWatermark}
 	}
-	if errors.Is(err, store.ErrPartitionDropped) {
+	if errors.Is(err, storetype.ErrPartitionDropped) {
 		return engine.WithTopic(topic, engine.ErrTopicDeleted)
 	}
 	_, named := err.(*engine.TopicError)
 	_, mirror := errors.AsType[mirrorError](err)
-	if named || mirror || errors.Is(err, store.ErrClosed) || errors.Is(err, engine.ErrTopicDeleted) || errors.Is(err, engine.ErrNoReplica) {
+	if named || mirror || errors.Is(err, storetype.ErrClosed) || errors.Is(err, engine.ErrTopicDeleted) || errors.Is(err, engine.ErrNoReplica) {
 		return engine.MapError(err)
 	}
 	return fmt.Errorf("topic %q partition %d: %w", topic, partition, err)

@@ -14,8 +14,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/enginetest"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -105,10 +105,10 @@ type corruptReader struct {
 	from, to base.Offset
 }
 
-func (d *corruptReader) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
-	bad := &store.CorruptBatchError{Partition: 1, Offset: d.from, Cause: errors.New("flipped")}
+func (d *corruptReader) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error {
+	bad := &storetype.CorruptBatchError{Partition: 1, Offset: d.from, Cause: errors.New("flipped")}
 	if from >= d.from && from < d.to {
-		*f = store.Fetch{HighWatermark: d.HighWatermark(), LogStart: d.LogStart()}
+		*f = storetype.Fetch{HighWatermark: d.HighWatermark(), LogStart: d.LogStart()}
 		return bad
 	}
 	err := d.Reader.Read(f, from, maxBytes)
@@ -139,7 +139,7 @@ func TestCorruptRecordsErrorReportsNextOffset(t *testing.T) {
 	var bad *CorruptRecordsError
 	for range 3 {
 		_, err = c.Poll(t.Context(), 0)
-		require.ErrorIs(t, err, store.ErrCorrupt)
+		require.ErrorIs(t, err, storetype.ErrCorrupt)
 		require.ErrorAs(t, err, &bad)
 		require.Equal(t, [2]base.Offset{2, 5}, [2]base.Offset{bad.Offset, bad.Next})
 		require.Equal(t, tp, base.TopicPartition{Topic: bad.Topic, Partition: bad.Partition})
@@ -185,7 +185,7 @@ func TestConsumerRepeatsPersistentErrorsWithBackoff(t *testing.T) {
 				defer c.mu.Unlock()
 				c.assigned[tp].r = c.assigned[tp].r.(*corruptReader).Reader
 			},
-			store.ErrCorrupt,
+			storetype.ErrCorrupt,
 		},
 		"deleted": {
 			func(_ *testing.T, l *enginetest.Log, _ *Consumer) { l.DeleteTopic("t") },
@@ -266,11 +266,11 @@ type compactedReader struct {
 	from base.Offset
 }
 
-func (e *compactedReader) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
+func (e *compactedReader) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error {
 	if from < e.from {
 		return e.Reader.Read(f, from, maxBytes)
 	}
-	*f = store.Fetch{HighWatermark: e.HighWatermark(), LogStart: e.LogStart()}
+	*f = storetype.Fetch{HighWatermark: e.HighWatermark(), LogStart: e.LogStart()}
 	return nil
 }
 

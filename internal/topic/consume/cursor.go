@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
@@ -87,7 +87,7 @@ func (p *Cursor) WaiveTombstones() {
 
 // missesTombstone reports whether a read from an offset may have skipped a tombstone that the cursor needs. A replica
 // of an earlier version cannot tell, and is not checked.
-func (p *Cursor) missesTombstone(f *store.Fetch, at base.Offset) bool {
+func (p *Cursor) missesTombstone(f *storetype.Fetch, at base.Offset) bool {
 	intactFrom := p.r.TombstonesFrom()
 	needed := max(at, base.Offset(p.NeedsTombstonesFrom.Load()))
 	return needed < intactFrom && intactFrom != Unchecked && engine.HasGap(f, at)

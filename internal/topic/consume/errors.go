@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // The root package documents these errors.
@@ -36,8 +36,8 @@ func (e *CorruptRecordsError) Error() string {
 		e.Topic, e.Partition, e.Offset, e.Next, e.Next, e.Err)
 }
 
-// Unwrap returns store.ErrCorrupt and the cause.
-func (e *CorruptRecordsError) Unwrap() []error { return []error{store.ErrCorrupt, e.Err} }
+// Unwrap returns storetype.ErrCorrupt and the cause.
+func (e *CorruptRecordsError) Unwrap() []error { return []error{storetype.ErrCorrupt, e.Err} }
 
 // As converts e to the root package's type.
 func (e *CorruptRecordsError) As(target any) bool { return base.AsPublic(e, target) }

@@ -9,15 +9,15 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // fetchBuffer holds the batches fetched from one partition while they are being delivered. A
 // consumer has only one, so its memory does not grow with the number of partitions.
 type fetchBuffer struct {
 	p       *Cursor // nil if the buffer is empty
-	fetch   store.Fetch
+	fetch   storetype.Fetch
 	from    base.Offset // offset of the fetch
 	batch   int         // index of the next batch to open
 	open    bool        // the iterator is inside a batch
@@ -41,7 +41,7 @@ type run struct {
 // reset empties the buffer.
 func (pc *fetchBuffer) reset() {
 	clear(pc.fetch.Batches)
-	*pc = fetchBuffer{fetch: store.Fetch{Batches: pc.fetch.Batches[:0]}}
+	*pc = fetchBuffer{fetch: storetype.Fetch{Batches: pc.fetch.Batches[:0]}}
 }
 
 // exhausted reports whether the buffer has no records and no error left.
@@ -125,7 +125,7 @@ func (c *Consumer) takeFromLocked(p *Cursor, dst []engine.Record, limit int) ([]
 				break
 			}
 			moved, err := c.readLocked(p, at)
-			if errors.Is(err, store.ErrDownloading) { // the partition wakes the consumer later
+			if errors.Is(err, storetype.ErrDownloading) { // the partition wakes the consumer later
 				break
 			}
 			if err != nil {
@@ -201,11 +201,11 @@ func (c *Consumer) readLocked(p *Cursor, at base.Offset) (moved bool, err error)
 
 // failedLocked applies the reset policy to a read error, or translates the error.
 func (c *Consumer) failedLocked(p *Cursor, at base.Offset, err error) (moved bool, _ error) {
-	oor, outOfRange := errors.AsType[*store.OffsetOutOfRangeError](err)
+	oor, outOfRange := errors.AsType[*storetype.OffsetOutOfRangeError](err)
 	if outOfRange && at > oor.HighWatermark {
 		p.behind.Store(new(oor.HighWatermark))
 	}
-	var bad *store.CorruptBatchError
+	var bad *storetype.CorruptBatchError
 	switch {
 	case outOfRange && at < oor.LogStart && p.AtLogStart.Load():
 		p.noteEmpty(at, oor.LogStart)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
@@ -176,11 +177,11 @@ func (m *Manager) compactEach(ctx context.Context, due []compactionCandidate) {
 // compactionFailed logs a failure and backs off exponentially, since each attempt may read a large
 // log before it fails.
 func (m *Manager) compactionFailed(p *catalog.Partition, err error) {
-	if errors.Is(err, engine.ErrTopicDeleted) || errors.Is(err, engine.ErrInvalidConfig) || errors.Is(err, engine.ErrClosed) || errors.Is(err, store.ErrFailed) {
+	if errors.Is(err, engine.ErrTopicDeleted) || errors.Is(err, engine.ErrInvalidConfig) || errors.Is(err, engine.ErrClosed) || errors.Is(err, storetype.ErrFailed) {
 		return
 	}
 	var last time.Duration
-	if f := compactionOf(p).failed.Load(); f != nil && !errors.Is(err, store.ErrDiskFull) { // the run may have freed space
+	if f := compactionOf(p).failed.Load(); f != nil && !errors.Is(err, storetype.ErrDiskFull) { // the run may have freed space
 		last = f.backoff
 	}
 	backoff := base.NextDelay(last, max(m.o.CompactionInterval, time.Second), compactionBackoffMax)

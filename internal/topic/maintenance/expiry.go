@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table/expiry"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
@@ -193,7 +193,7 @@ func (m *Manager) ExpireRows(ctx context.Context, p *catalog.Partition) (unconfi
 	for s := (&partitionSweep{Sweeper: expiry.Sweeper{TTL: expiry.TTL(c.RowTTL)}, p: p}); ctx.Err() == nil; {
 		res, err := m.sweepPartition(s, now, d)
 		unconfirmed = unconfirmed || res.Unconfirmed
-		if errors.Is(err, store.ErrRowChanged) { // the sweeper would wait for its clock
+		if errors.Is(err, storetype.ErrRowChanged) { // the sweeper would wait for its clock
 			s.Sweeper = expiry.Sweeper{TTL: s.TTL}
 		} else if err != nil || !res.More {
 			return unconfirmed, err
@@ -228,7 +228,7 @@ func (m *Manager) reportSweep(s *partitionSweep, res expiry.Result, err error) {
 			"topic", t.Name, "partition", s.p.Number, "offset", res.MalformedAt)
 	}
 	failing := err != nil && m.o.Calls.Context().Err() == nil &&
-		!errors.Is(err, store.ErrRowChanged) && !errors.Is(err, engine.ErrTopicDeleted) && !errors.Is(err, engine.ErrClosed)
+		!errors.Is(err, storetype.ErrRowChanged) && !errors.Is(err, engine.ErrTopicDeleted) && !errors.Is(err, engine.ErrClosed)
 	if failing && !s.failing {
 		m.o.Logger.Warn("deleting expired rows failed", "topic", t.Name, "partition", s.p.Number, "err", err)
 	}

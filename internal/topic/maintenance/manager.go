@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
@@ -43,7 +44,7 @@ type Options struct {
 
 	Policy Policy
 	// ShareGroups is engine.Queues.ShareGroups.
-	ShareGroups func(ctx context.Context, p engine.Partition) ([]store.ShareGroup, error)
+	ShareGroups func(ctx context.Context, p engine.Partition) ([]storetype.ShareGroup, error)
 	Queues      Queues
 	// LoadGroups loads a partition of __consumer_offsets into its coordinator. If ctx ends, it continues in the background.
 	LoadGroups func(ctx context.Context, partition int32) error
@@ -75,10 +76,10 @@ type Queues interface {
 	// Keeps reports whether retention must wait for a queue's unfinished records.
 	Keeps(group string) bool
 	// Unattached returns the queues that have yet to attach p, and so need all its records.
-	Unattached(p *catalog.Partition, attached []store.ShareGroup) []store.ShareGroup
+	Unattached(p *catalog.Partition, attached []storetype.ShareGroup) []storetype.ShareGroup
 	// Expired reports the unfinished jobs and the dead letters among the offsets [from, to) that retention has
 	// removed. A queue without workers would not notice them otherwise.
-	Expired(ctx context.Context, p *catalog.Partition, groups []store.ShareGroup, from, to base.Offset) error
+	Expired(ctx context.Context, p *catalog.Partition, groups []storetype.ShareGroup, from, to base.Offset) error
 	// DeleteRecords makes a queue drop the records below an offset, including its copies of them.
 	DeleteRecords(ctx context.Context, p *catalog.Partition, group string, before base.Offset) error
 }

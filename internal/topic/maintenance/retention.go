@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
@@ -221,28 +222,28 @@ func (m *Manager) peekForRetention(t *catalog.Topic, partitions []*catalog.Parti
 }
 
 // retainPartition applies retention to one partition.
-func (m *Manager) retainPartition(p *catalog.Partition, rule *retentionRule) (store.TrimStats, error) {
+func (m *Manager) retainPartition(p *catalog.Partition, rule *retentionRule) (storetype.TrimStats, error) {
 	r, err := p.Local()
 	if err != nil {
-		return store.TrimStats{}, err
+		return storetype.TrimStats{}, err
 	}
 	to := r.LogStart()
 	if rule.byTime {
 		at, err := r.ExpiredBefore(rule.before, rule.ahead, rule.corrections...)
 		if err != nil {
-			return store.TrimStats{}, p.MapError(err)
+			return storetype.TrimStats{}, p.MapError(err)
 		}
 		to = max(to, at)
 	}
 	if rule.bySize {
 		at, err := r.OffsetForSize(rule.limitBytes)
 		if err != nil {
-			return store.TrimStats{}, p.MapError(err)
+			return storetype.TrimStats{}, p.MapError(err)
 		}
 		to = max(to, at)
 	}
-	var trim store.TrimStats
-	var queues []store.ShareGroup
+	var trim storetype.TrimStats
+	var queues []storetype.ShareGroup
 	if to > r.LogStart() {
 		queues, err = m.o.ShareGroups(context.Background(), p.At)
 		if err == nil {
@@ -265,7 +266,7 @@ func (m *Manager) retainPartition(p *catalog.Partition, rule *retentionRule) (st
 }
 
 // keptForQueues lowers the offset to which retention would trim, to the first that a queue keeps.
-func (m *Manager) keptForQueues(p *catalog.Partition, groups []store.ShareGroup, to base.Offset) base.Offset {
+func (m *Manager) keptForQueues(p *catalog.Partition, groups []storetype.ShareGroup, to base.Offset) base.Offset {
 	limit, by := to, ""
 	for _, g := range groups {
 		if g.Floor < limit && m.o.Queues.Keeps(g.Name) {

@@ -3,8 +3,8 @@ package produce
 import (
 	"bytes"
 
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // pooledBatchBytes is the size from which the store gets a batch in a pooled buffer. Allocating a
@@ -30,7 +30,7 @@ func (p *Producer) growLocked(b *batch, n, limit int) {
 
 // handOver returns the bytes to append for the result of Builder.Finish. If the store retains them
 // in a pooled buffer, it also returns the batch's reference to that buffer.
-func (b *batch) handOver(sealed []byte) ([]byte, *store.Memory) {
+func (b *batch) handOver(sealed []byte) ([]byte, *storetype.Memory) {
 	compressed := b.builder.Cap() > 0 // sealed is not in the buffer
 	b.builder = recordbatch.Builder{}
 	if !compressed && !b.producer.Appender.RetainsBatches() {
@@ -49,7 +49,7 @@ func (b *batch) handOver(sealed []byte) ([]byte, *store.Memory) {
 		defer buffer.Free()
 		buffer = b.producer.Buffers.Copy(sealed, n)
 	}
-	return buffer.Bytes[:len(sealed)], store.NewMemory(buffer.Free)
+	return buffer.Bytes[:len(sealed)], storetype.NewMemory(buffer.Free)
 }
 
 // release gives up the batch's bytes. No attempt to append them may be in progress or follow.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // A dispatch takes the due batches of all partitions, and stores them with one call of the Appender.
@@ -131,7 +131,7 @@ func (p *Producer) runDispatchOrdered() {
 			appends = append(appends, &b.append)
 		}
 	}
-	hooks := store.AppendHooks{Enqueued: p.order.Unlock}
+	hooks := storetype.AppendHooks{Enqueued: p.order.Unlock}
 	if p.Acks == AcksLeader {
 		hooks.Applied = func() { p.applied(batches) }
 	}
@@ -180,7 +180,7 @@ func outcome(batches []*batch, err error) []*batch {
 		gap := outOfSequence(b.err) &&
 			(!b.maybeStored || slices.ContainsFunc(again, func(x *batch) bool { return x.acc == b.acc }))
 		// A full disk fails a batch immediately, unless an earlier attempt may have stored it.
-		if gap || engine.IsRetriable(b.err) || b.maybeStored && errors.Is(b.err, store.ErrDiskFull) {
+		if gap || engine.IsRetriable(b.err) || b.maybeStored && errors.Is(b.err, storetype.ErrDiskFull) {
 			again = append(again, b)
 		}
 	}
@@ -190,5 +190,5 @@ func outcome(batches []*batch, err error) []*batch {
 // outOfSequence reports whether a partition rejected a batch because of its sequence number or a
 // stale producer epoch. In both cases, no part of the batch was stored.
 func outOfSequence(err error) bool {
-	return errors.Is(err, store.ErrOutOfOrderSequence) || errors.Is(err, store.ErrInvalidProducerEpoch)
+	return errors.Is(err, storetype.ErrOutOfOrderSequence) || errors.Is(err, storetype.ErrInvalidProducerEpoch)
 }

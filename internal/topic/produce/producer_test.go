@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base/bufpool"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 const syncTime = 100 * time.Millisecond
@@ -48,7 +48,7 @@ func (l *fakeLog) Topic(_ context.Context, name string) (*Topic, error) {
 func (*fakeLog) Error(_ string, _ int32, err error) error { return err }
 func (*fakeLog) RetainsBatches() bool                     { return false }
 
-func (l *fakeLog) Append(appends []*engine.Append, hooks store.AppendHooks) error {
+func (l *fakeLog) Append(appends []*engine.Append, hooks storetype.AppendHooks) error {
 	for _, a := range appends {
 		l.sequences = append(l.sequences, a.Header.BaseSequence)
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // Backoff for retries, which wait for a leader or for free space. A leader change ends the backoff
@@ -141,7 +141,7 @@ func (p *Producer) retryBatches(batches []*batch, unavailable error) error {
 			b.append.Err = nil
 			appends[i] = &b.append
 		}
-		err := p.Appender.Append(appends, store.AppendHooks{})
+		err := p.Appender.Append(appends, storetype.AppendHooks{})
 		for _, a := range appends {
 			a.Finish()
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
@@ -40,7 +40,7 @@ type State struct {
 	// BeforeMax and AfterMax limit how far a timestamp may be behind or ahead of the clock. Zero
 	// means no limit.
 	BeforeMax, AfterMax time.Duration
-	// Ahead is how far in the future a timestamp is still considered plausible; see store.Append.
+	// Ahead is how far in the future a timestamp is still considered plausible; see storetype.Append.
 	Ahead time.Duration
 }
 
@@ -248,7 +248,7 @@ func (s *State) ToAppend(buf []byte, to engine.Partition, clock base.Clock, guar
 		recordbatch.Reseal(buf)
 	}
 	h, err := recordbatch.ParseHeader(buf)
-	return engine.Append{Append: store.Append{Batch: buf, Header: h, AheadMax: s.Ahead.Milliseconds()}, To: to}, err
+	return engine.Append{Append: storetype.Append{Batch: buf, Header: h, AheadMax: s.Ahead.Milliseconds()}, To: to}, err
 }
 
 // checkTimestamp returns an error if the topic does not accept the record's timestamp.

@@ -14,9 +14,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/group/member"
 	"github.com/leatlog/leat/internal/queue/deadletter"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/tx/update"
 )
@@ -143,7 +143,7 @@ func (p *Call) Run() (err error) {
 			}
 			continue
 		}
-		if errors.Is(err, store.ErrRemote) || errors.Is(err, engine.ErrUnavailable) { // already logged; the consumer retries
+		if errors.Is(err, storetype.ErrRemote) || errors.Is(err, engine.ErrUnavailable) { // already logged; the consumer retries
 			continue
 		}
 		if err != nil {
@@ -247,7 +247,7 @@ func (p *Call) handle(ctx context.Context, r *engine.Record) error {
 		return p.hold(ctx, h)
 	}
 	if err != nil {
-		if err = p.fail(ctx, h, failed, err); errors.Is(err, store.ErrRowChanged) {
+		if err = p.fail(ctx, h, failed, err); errors.Is(err, storetype.ErrRowChanged) {
 			return p.single(ctx, h)
 		}
 		return err

@@ -11,8 +11,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/group/member"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/tx/turn"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 	"github.com/leatlog/leat/internal/tx/update"
@@ -157,7 +157,7 @@ func (p *Call) store(r *chunk) error {
 	if err == nil {
 		err = p.storeRecords(r.buf, r.held)
 	}
-	if errors.Is(err, store.ErrRowChanged) {
+	if errors.Is(err, storetype.ErrRowChanged) {
 		r.rows = r.buf.Claim()
 	}
 	return cmp.Or(err, engine.MapError(r.buf.EndReads(err != nil)))

@@ -11,12 +11,12 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/group/member"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/deadletter"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/queue/worker"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/consume"
 	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
@@ -34,7 +34,7 @@ type failingRecord struct {
 var outageBackoff = queue.Config{BackoffMillis: 1000, BackoffMaxMillis: 30_000}
 
 // fail handles the error of a call that is alone in its chunk, and empties the chunk. It returns
-// store.ErrRowChanged if the record must be rerun, and any other error if Process must end.
+// storetype.ErrRowChanged if the record must be rerun, and any other error if Process must end.
 func (p *Call) fail(ctx context.Context, h heldRecord, failed bool, err error) error {
 	p.rows = p.buf.Claim()
 	return p.noteConflict(p.chunk, p.applyFailurePolicy(ctx, h, failed, err))
@@ -57,8 +57,8 @@ func (p *Call) applyFailurePolicy(ctx context.Context, h heldRecord, failed bool
 	}
 	// The policy does not apply, so the error ends Process. But the function may have failed only because it read
 	// outdated rows. In that case the record runs again instead.
-	if own == nil || !policy.enabled() || permanent || errors.Is(both, store.ErrRowChanged) {
-		if err = p.env.Updates.UnlessChanged(ctx, p.buf, failed, err); errors.Is(err, store.ErrRowChanged) {
+	if own == nil || !policy.enabled() || permanent || errors.Is(both, storetype.ErrRowChanged) {
+		if err = p.env.Updates.UnlessChanged(ctx, p.buf, failed, err); errors.Is(err, storetype.ErrRowChanged) {
 			return cmp.Or(p.drop(nil), err)
 		}
 		return p.drop(p.unlessStreamLost(err))
@@ -75,7 +75,7 @@ func (p *Call) applyFailurePolicy(ctx context.Context, h heldRecord, failed bool
 	// A function that has read outdated rows, or rows that a crash can still lose, might succeed with the right ones.
 	// The attempt therefore counts only once its reads are validated and durable.
 	unconfirmed := cmp.Or(p.env.Updates.UnlessChanged(ctx, p.buf, false, nil), ctx.Err())
-	if errors.Is(unconfirmed, store.ErrRowChanged) {
+	if errors.Is(unconfirmed, storetype.ErrRowChanged) {
 		return cmp.Or(p.drop(nil), unconfirmed)
 	}
 	unconfirmed = p.drop(cmp.Or(unconfirmed, engine.MapError(p.buf.EndReads(true))))

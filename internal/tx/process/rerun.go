@@ -6,14 +6,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/topic/consume"
 	"github.com/leatlog/leat/internal/tx/update"
 )
 
 // needsRedo reports whether some records of a chunk that has failed may commit without the others.
 func needsRedo(err error) bool {
-	return errors.Is(err, store.ErrRowChanged) || errors.Is(err, consume.ErrNotAssigned) || errors.Is(err, update.ErrLockLost)
+	return errors.Is(err, storetype.ErrRowChanged) || errors.Is(err, consume.ErrNotAssigned) || errors.Is(err, update.ErrLockLost)
 }
 
 // redo reruns fn for the records and commits them in chunks. On another conflict, it retries each
@@ -104,13 +104,13 @@ func (p *Call) single(ctx context.Context, h heldRecord) error {
 		failed, err := p.call(ctx, &h)
 		nesting.Note(p.buf)
 		if err != nil {
-			if err = p.fail(ctx, h, failed, err); !errors.Is(err, store.ErrRowChanged) {
+			if err = p.fail(ctx, h, failed, err); !errors.Is(err, storetype.ErrRowChanged) {
 				return err
 			}
 			continue
 		}
 		p.held = append(p.held, h)
-		if err := p.drop(p.noteConflict(p.chunk, p.store(p.chunk))); !errors.Is(err, store.ErrRowChanged) {
+		if err := p.drop(p.noteConflict(p.chunk, p.store(p.chunk))); !errors.Is(err, storetype.ErrRowChanged) {
 			return p.unlessLost(err)
 		}
 	}
@@ -138,7 +138,7 @@ func (r *rerun) due() bool {
 
 // noteConflict records err, the result of committing a chunk, if it is a conflict. It returns err.
 func (p *Call) noteConflict(r *chunk, err error) error {
-	if errors.Is(err, store.ErrRowChanged) {
+	if errors.Is(err, storetype.ErrRowChanged) {
 		p.env.Counters.Conflicts.Add(1)
 		p.rerun.Conflicted(r.rows)
 	}

@@ -6,8 +6,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // Batches holds the data of one commit: one batch per partition.
@@ -93,14 +93,14 @@ func (b *Batches) begin(p *part) *building {
 }
 
 // Store stores the batches by calling commit, which must not retain the slice. It returns
-// store.ErrRowChanged if the read set has changed.
+// storetype.ErrRowChanged if the read set has changed.
 func (b *Batches) Store(commit func([]*engine.Append, engine.Seen) error) error {
 	list, seen, err := b.Seal()
 	if err != nil {
 		return err
 	}
 	if err := commit(list, seen); err != nil {
-		if errors.Is(err, store.ErrRowChanged) {
+		if errors.Is(err, storetype.ErrRowChanged) {
 			return err // the transaction will be retried
 		}
 		for _, a := range list {
@@ -122,10 +122,10 @@ func (b *Batches) Stored(list []*engine.Append) {
 	}
 }
 
-// Seal finishes the batches, and returns them with the read set. It returns store.ErrRowChanged if that is known to have changed.
+// Seal finishes the batches, and returns them with the read set. It returns storetype.ErrRowChanged if that is known to have changed.
 func (b *Batches) Seal() ([]*engine.Append, engine.Seen, error) {
 	if b.changed { // validation would accept a row that was inserted and deleted again
-		return nil, b.seen, store.ErrRowChanged
+		return nil, b.seen, storetype.ErrRowChanged
 	}
 	c := b.compressors.Get()
 	defer b.compressors.Put(c)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // errLastPending is returned for a partition to which an earlier transaction appends, before that has
@@ -45,7 +45,7 @@ func (u *Buffer) LastRecord(ctx context.Context, topic string, number int32, exp
 	// would rerun the function for as long as others append.
 	if last.Offset <= expected {
 		if u.reads.last == nil {
-			u.reads.last = make(map[engine.Partition]store.LastRecord)
+			u.reads.last = make(map[engine.Partition]storetype.LastRecord)
 		}
 		u.reads.last[p] = last
 	}

@@ -2,7 +2,7 @@ package txbuf
 
 import (
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/tx/turn"
 )
 
@@ -40,7 +40,7 @@ type Overlay struct {
 	snapshot
 	Batches *Batches
 
-	written map[nestedRow]store.Row
+	written map[nestedRow]storetype.Row
 }
 
 // snapshot names the view below an Overlay, since Rows is also one of its methods.
@@ -48,11 +48,11 @@ type snapshot = engine.Rows
 
 // Overlay returns an empty Overlay on a view, which the caller must close.
 func (s *Factory) Overlay(view engine.Rows) *Overlay {
-	return &Overlay{snapshot: view, Batches: s.Batches(), written: make(map[nestedRow]store.Row)}
+	return &Overlay{snapshot: view, Batches: s.Batches(), written: make(map[nestedRow]storetype.Row)}
 }
 
 // Row implements engine.Rows.
-func (o *Overlay) Row(p engine.Partition, key []byte) (store.Row, bool, error) {
+func (o *Overlay) Row(p engine.Partition, key []byte) (storetype.Row, bool, error) {
 	if row, ok := o.written[nestedRow{p, string(key)}]; ok {
 		return row.Clone(), row.Value != nil, nil
 	}

@@ -5,7 +5,7 @@ import (
 	"iter"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // scanStart is the bound at which scans of a partition start.
@@ -20,7 +20,7 @@ type scanStart struct {
 // A function that keeps deleting the first row of a range would step over all those rows in each scan.
 // So u.resume has, for the start of a scan, the bound up to which the transaction has replaced or deleted
 // every stored row.
-func (u *Buffer) rowsWithWrites(p engine.Partition, keys store.KeyRange) iter.Seq2[store.Row, error] {
+func (u *Buffer) rowsWithWrites(p engine.Partition, keys storetype.KeyRange) iter.Seq2[storetype.Row, error] {
 	puts, records := u.puts.roots[p], len(u.records)
 	rest := keys
 	bound := &rest.From
@@ -32,7 +32,7 @@ func (u *Buffer) rowsWithWrites(p engine.Partition, keys store.KeyRange) iter.Se
 		*bound = resume
 	}
 	stored := u.reads.view.Rows(p, rest)
-	return func(yield func(store.Row, error) bool) {
+	return func(yield func(storetype.Row, error) bool) {
 		next := puts.first(keys, nil)
 		// putsThrough yields the puts up to and including key, or all remaining puts if key is nil.
 		putsThrough := func(key []byte) bool {

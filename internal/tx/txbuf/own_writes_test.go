@@ -13,7 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/test/alloctest"
 	"github.com/leatlog/leat/internal/topic/produce"
 )
@@ -40,17 +40,17 @@ func (s *sortedTable) Topic(context.Context, string) (*produce.Topic, error) { r
 
 func (*sortedTable) Newest(engine.Partition) (base.Offset, error) { return 0, nil }
 
-func (s *sortedTable) Rows(_ engine.Partition, keys store.KeyRange) iter.Seq2[store.Row, error] {
-	return func(yield func(store.Row, error) bool) {
+func (s *sortedTable) Rows(_ engine.Partition, keys storetype.KeyRange) iter.Seq2[storetype.Row, error] {
+	return func(yield func(storetype.Row, error) bool) {
 		for _, key := range inRange(s.keys, keys) {
-			if s.read++; !yield(store.Row{Key: []byte(key), Value: []byte(key)}, nil) {
+			if s.read++; !yield(storetype.Row{Key: []byte(key), Value: []byte(key)}, nil) {
 				return
 			}
 		}
 	}
 }
 
-func inRange(sorted []string, keys store.KeyRange) iter.Seq2[int, string] {
+func inRange(sorted []string, keys storetype.KeyRange) iter.Seq2[int, string] {
 	if keys.To != nil {
 		to, _ := slices.BinarySearch(sorted, string(keys.To))
 		sorted = sorted[:to]
@@ -107,7 +107,7 @@ func TestScanOfOwnWritesModel(t *testing.T) {
 				u.Undo(to)
 				model, history = history[to], history[:to]
 			case n < 45 || len(scans) == 0:
-				keys := store.KeyRange{From: bound(), To: bound(), Reverse: rnd.IntN(2) == 0}
+				keys := storetype.KeyRange{From: bound(), To: bound(), Reverse: rnd.IntN(2) == 0}
 				rows, err := u.Scan(oneRemotePartition, keys)
 				require.NoError(t, err)
 				s := &openScan{Rows: rows}
@@ -133,13 +133,13 @@ func TestScanOfOwnWritesModel(t *testing.T) {
 func TestScanCostIsIndependentOfWrites(t *testing.T) {
 	key := func(i int) []byte { return fmt.Appendf(nil, "%06d", i) }
 	for name, c := range map[string]struct {
-		keys  store.KeyRange
+		keys  storetype.KeyRange
 		write func(i, n int) engine.Record
 	}{
-		"append":       {store.KeyRange{Reverse: true}, func(i, n int) engine.Record { return engine.Record{Key: key(n + i), Value: []byte{}} }},
-		"delete first": {store.KeyRange{}, func(i, _ int) engine.Record { return engine.Record{Key: key(i)} }},
-		"delete last":  {store.KeyRange{Reverse: true}, func(i, n int) engine.Record { return engine.Record{Key: key(n - 1 - i)} }},
-		"replace":      {store.KeyRange{}, func(i, _ int) engine.Record { return engine.Record{Key: key(i), Value: []byte{}} }},
+		"append":       {storetype.KeyRange{Reverse: true}, func(i, n int) engine.Record { return engine.Record{Key: key(n + i), Value: []byte{}} }},
+		"delete first": {storetype.KeyRange{}, func(i, _ int) engine.Record { return engine.Record{Key: key(i)} }},
+		"delete last":  {storetype.KeyRange{Reverse: true}, func(i, n int) engine.Record { return engine.Record{Key: key(n - 1 - i)} }},
+		"replace":      {storetype.KeyRange{}, func(i, _ int) engine.Record { return engine.Record{Key: key(i), Value: []byte{}} }},
 	} {
 		bytesPerRow := func(n int) uint64 {
 			table := &sortedTable{}

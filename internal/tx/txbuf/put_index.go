@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // putIndex orders the rows that a Buffer has put and not deleted again. Only scans need it, so it is
@@ -93,7 +93,7 @@ func (x *putIndex) mutable(n *putNode) *putNode {
 
 // first returns the first node in the order of a key range whose key is in the range, or nil. If after is
 // not nil, the node must also follow that key.
-func (n *putNode) first(keys store.KeyRange, after []byte) (found *putNode) {
+func (n *putNode) first(keys storetype.KeyRange, after []byte) (found *putNode) {
 	for n != nil {
 		earlier, later := n.left, n.right
 		beforeRange := bytes.Compare(n.key, keys.From) < 0

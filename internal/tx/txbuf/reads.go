@@ -8,8 +8,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // A Buffer tracks up to rowsReadMax row reads individually, whose keys have up to readBytesMax. Beyond that, it depends on
@@ -90,7 +90,7 @@ type reads struct {
 	changed       bool                             // two reads of a row have differed
 	tables        map[engine.Partition]*tableScans // by each table's first partition
 	scans         int                              // number of scans in tables
-	last          map[engine.Partition]store.LastRecord
+	last          map[engine.Partition]storetype.LastRecord
 }
 
 // noteRow adds a row to the read set. A view that reads from a leader is no snapshot, so the row may
@@ -259,12 +259,12 @@ func (u *Buffer) readView(p engine.Partition) (engine.Rows, error) {
 }
 
 // Get returns a row, whose bytes the caller owns. Its Offset is -1 if u or u.Behind wrote it.
-func (u *Buffer) Get(p engine.Partition, key []byte) (row store.Row, ok bool, err error) {
+func (u *Buffer) Get(p engine.Partition, key []byte) (row storetype.Row, ok bool, err error) {
 	return u.GetBefore(len(u.records), p, key)
 }
 
 // GetBefore is like Get, but ignores the records from index n on.
-func (u *Buffer) GetBefore(n int, p engine.Partition, key []byte) (row store.Row, ok bool, err error) {
+func (u *Buffer) GetBefore(n int, p engine.Partition, key []byte) (row storetype.Row, ok bool, err error) {
 	if r := u.writeBefore(n, p, key); r > 0 {
 		row = u.records[r-1].asRow()
 		return row.Clone(), row.Value != nil, nil
@@ -308,8 +308,8 @@ func (u *Buffer) WroteSince(n int, p engine.Partition, key []byte) bool {
 }
 
 // asRow returns the row that the record writes. It shares the record's bytes.
-func (r *placed) asRow() store.Row {
-	return store.Row{Key: r.Key, Value: r.Value, Headers: r.Headers, Offset: -1, Timestamp: r.ms}
+func (r *placed) asRow() storetype.Row {
+	return storetype.Row{Key: r.Key, Value: r.Value, Headers: r.Headers, Offset: -1, Timestamp: r.ms}
 }
 
 // latestWrite returns 1 + the index of the latest record that writes a row, or 0.
@@ -333,7 +333,7 @@ func (u *Buffer) noteNewest() {
 
 // Scan returns the rows in a key range from parts, which is indexed by partition number.
 // The result does not reflect the transaction's later writes.
-func (u *Buffer) Scan(parts []engine.Partition, keys store.KeyRange) (*Rows, error) {
+func (u *Buffer) Scan(parts []engine.Partition, keys storetype.KeyRange) (*Rows, error) {
 	read, err := u.noteScan(parts, keys)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -21,9 +22,9 @@ type busyLeader struct {
 	newest base.Offset
 }
 
-func (l *busyLeader) Row(p engine.Partition, key []byte) (store.Row, bool, error) {
+func (l *busyLeader) Row(p engine.Partition, key []byte) (storetype.Row, bool, error) {
 	at, err := l.Newest(p)
-	return store.Row{Key: key, Offset: at}, true, err
+	return storetype.Row{Key: key, Offset: at}, true, err
 }
 
 func (l *busyLeader) Newest(engine.Partition) (base.Offset, error) {

@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // A Row is a row of a table. Its Offset is -1 if the current transaction wrote it.
 type Row struct {
 	Partition int32
-	store.Row
+	storetype.Row
 }
 
 // Time returns the timestamp of the row's record.
@@ -21,7 +21,7 @@ func (r *Row) Time() time.Time { return time.UnixMilli(r.Timestamp) }
 
 // Rows iterates over the rows of several partitions in the order of a key range. It must be closed.
 type Rows struct {
-	keys  store.KeyRange
+	keys  storetype.KeyRange
 	read  *scan        // in a transaction's read set, or nil
 	parts []*rowCursor // cursors with a row, sorted by that row
 	moved []*rowCursor // cursors that must be advanced
@@ -30,13 +30,13 @@ type Rows struct {
 // rowCursor is the position of Rows in one partition. Between rows, only the view stays open.
 type rowCursor struct {
 	number int32
-	row    store.Row // the next row
-	pull   func() (store.Row, error, bool)
+	row    storetype.Row // the next row
+	pull   func() (storetype.Row, error, bool)
 	stop   func()
 }
 
 // NewRows returns the rows in a key range from parts, which is indexed by partition number.
-func NewRows(v engine.Rows, parts []engine.Partition, keys store.KeyRange) *Rows {
+func NewRows(v engine.Rows, parts []engine.Partition, keys storetype.KeyRange) *Rows {
 	s := &Rows{keys: keys}
 	for n, p := range parts {
 		s.add(int32(n), v.Rows(p, keys))
@@ -44,7 +44,7 @@ func NewRows(v engine.Rows, parts []engine.Partition, keys store.KeyRange) *Rows
 	return s
 }
 
-func (s *Rows) add(number int32, rows iter.Seq2[store.Row, error]) {
+func (s *Rows) add(number int32, rows iter.Seq2[storetype.Row, error]) {
 	p := &rowCursor{number: number}
 	p.pull, p.stop = iter.Pull2(rows)
 	s.moved = append(s.moved, p)

@@ -3,7 +3,7 @@ package txbuf
 import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // scansMax is the number of scans that a Buffer tracks by key range. Beyond that, it depends on the
@@ -22,13 +22,13 @@ type tableScans struct {
 
 // scan is the progress of one iteration, which has read its range only up to the last row returned.
 type scan struct {
-	keys  store.KeyRange
+	keys  storetype.KeyRange
 	last  []byte // nil before the first row
 	ended bool
 }
 
 // noteScan adds an iteration to the read set. The result is nil if its progress does not matter.
-func (u *Buffer) noteScan(parts []engine.Partition, keys store.KeyRange) (*scan, error) {
+func (u *Buffer) noteScan(parts []engine.Partition, keys storetype.KeyRange) (*scan, error) {
 	for _, p := range parts {
 		if _, err := u.readView(p); err != nil {
 			return nil, err
@@ -82,8 +82,8 @@ func (s *scan) end() {
 }
 
 // keys returns the merged ranges that were read.
-func (t *tableScans) keys() []store.KeyRange {
-	var all []store.KeyRange
+func (t *tableScans) keys() []storetype.KeyRange {
+	var all []storetype.KeyRange
 	for _, s := range t.scans {
 		k := s.keys
 		switch {
@@ -95,17 +95,17 @@ func (t *tableScans) keys() []store.KeyRange {
 		}
 		all = append(all, k)
 	}
-	return store.MergeKeyRanges(all)
+	return storetype.MergeKeyRanges(all)
 }
 
 // rangesRead returns the ranges and whole partitions in the read set, by partition.
-func (u *Buffer) rangesRead() map[engine.Partition]store.RangeCondition {
+func (u *Buffer) rangesRead() map[engine.Partition]storetype.RangeCondition {
 	if len(u.reads.tables) == 0 && len(u.reads.ranges) == 0 {
 		return nil
 	}
-	read := make(map[engine.Partition]store.RangeCondition)
+	read := make(map[engine.Partition]storetype.RangeCondition)
 	for p, newest := range u.reads.ranges {
-		read[p] = store.RangeCondition{Newest: newest}
+		read[p] = storetype.RangeCondition{Newest: newest}
 	}
 	size := 0 // of the ranges in the commit, which repeats them for each partition
 	for _, t := range u.reads.tables {
@@ -117,9 +117,9 @@ func (u *Buffer) rangesRead() map[engine.Partition]store.RangeCondition {
 			size += (rangeBytes + len(k.From) + len(k.To)) * len(t.parts)
 		}
 		for n, p := range t.parts {
-			c := store.RangeCondition{Newest: t.newest[n], Keys: keys}
+			c := storetype.RangeCondition{Newest: t.newest[n], Keys: keys}
 			if whole, ok := read[p]; ok {
-				c = store.RangeCondition{Newest: min(c.Newest, whole.Newest)}
+				c = storetype.RangeCondition{Newest: min(c.Newest, whole.Newest)}
 			} else if size > readBytesMax || len(keys[0].From) == 0 && keys[0].To == nil {
 				c.Keys = nil
 			}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/tx/turn"
 	"github.com/leatlog/leat/internal/tx/txbuf"
@@ -22,7 +22,7 @@ func (r *Runner) Update(ctx context.Context, fn func(tx *Tx) error) error {
 	}
 	u := call{runner: r, ctx: ctx, fn: fn, earlier: r.abandoned.running()}
 	err := u.attempt(false)
-	for errors.Is(err, store.ErrRowChanged) {
+	for errors.Is(err, storetype.ErrRowChanged) {
 		if err != errNotInGroup {
 			u.noteConflict()
 		}
@@ -34,7 +34,7 @@ func (r *Runner) Update(ctx context.Context, fn func(tx *Tx) error) error {
 	return u.explain(ctx, r, err)
 }
 
-// call is the state of an Update call. Its attempts return store.ErrRowChanged if another is needed.
+// call is the state of an Update call. Its attempts return storetype.ErrRowChanged if another is needed.
 type call struct {
 	runner *Runner
 	ctx    context.Context
@@ -87,7 +87,7 @@ func (u *call) retry() error {
 	err = u.attempt(true)
 	// A turn does not stop the commits that other nodes already have in flight, and one of those may have spoiled each
 	// turn so far. Most have ended by now, so a call that keeps conflicting tries once more within the same turn.
-	if errors.Is(err, store.ErrRowChanged) && turn.BacksOff(u.Conflicts) && u.nesting.attempts == 0 && u.ctx.Err() == nil {
+	if errors.Is(err, storetype.ErrRowChanged) && turn.BacksOff(u.Conflicts) && u.nesting.attempts == 0 && u.ctx.Err() == nil {
 		u.noteConflict()
 		return u.attempt(true)
 	}
@@ -112,7 +112,7 @@ func (u *call) attempt(inTurn bool) (err error) {
 	u.expiry = tx.expiry.next()
 	committing := false
 	defer func() {
-		if errors.Is(err, store.ErrRowChanged) {
+		if errors.Is(err, storetype.ErrRowChanged) {
 			u.rejected = tx.buf.Claim()
 		}
 		err = u.afterReads(err, u.endReads(tx, !committing))

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 )
 
@@ -24,7 +24,7 @@ type Job interface {
 }
 
 // Commit stores the records of buf and the acknowledgements of jobs, by passing them to send with the read set.
-// It returns store.ErrRowChanged after a conflict.
+// It returns storetype.ErrRowChanged after a conflict.
 func (r *Runner) Commit(buf *txbuf.Buffer, jobs []Job, send func([]*engine.Append, engine.Seen) error) error {
 	return settle(jobs, commit(buf, appendAcks(nil, jobs), send))
 }
@@ -75,7 +75,7 @@ func AckError(err error) error {
 }
 
 // UnlessChanged validates the reads of a function that stores nothing. It returns
-// store.ErrRowChanged if they were stale, which happens only in a cluster, and otherwise err, the
+// storetype.ErrRowChanged if they were stale, which happens only in a cluster, and otherwise err, the
 // function's result. failed reports whether a Tx method returned an error.
 func (r *Runner) UnlessChanged(ctx context.Context, buf *txbuf.Buffer, failed bool, err error) error {
 	if failed || !buf.HasRead() || ctx.Err() != nil {
@@ -89,7 +89,7 @@ func (r *Runner) UnlessChanged(ctx context.Context, buf *txbuf.Buffer, failed bo
 	}
 	unseen := commit(buf, nil, func(batches []*engine.Append, seen engine.Seen) error { return r.store(ctx, batches, seen) })
 	switch {
-	case errors.Is(unseen, store.ErrRowChanged):
+	case errors.Is(unseen, storetype.ErrRowChanged):
 		return unseen
 	case unseen == nil, errors.Is(unseen, engine.ErrOutcomeUnknown): // the reads were validated; only the empty commit is in doubt
 		return err

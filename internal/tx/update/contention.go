@@ -8,14 +8,14 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/tx/turn"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 )
 
 // errTurnHeld rejects an attempt that would overtake the turn of another transaction of this Log.
-var errTurnHeld = fmt.Errorf("%w: another transaction has the turn for the row", store.ErrRowChanged)
+var errTurnHeld = fmt.Errorf("%w: another transaction has the turn for the row", storetype.ErrRowChanged)
 
 // CheckTurn returns errTurnHeld if buf must queue up instead of committing. Waiting turns count too: otherwise
 // readers would keep passing a writer that waits behind other readers, and hold locks when its turn begins.

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // Errors that this package shares with the root package.
@@ -63,6 +63,6 @@ func (e *ConflictError) As(target any) bool { return base.AsPublic(e, target) }
 
 // IsOutage reports whether err means that the Log is unavailable for now.
 func (r *Runner) IsOutage(err error) bool {
-	return r.IsLeaderError(err) || errors.Is(err, engine.ErrNotEnoughReplicas) || errors.Is(err, engine.ErrNoQuorum) || errors.Is(err, store.ErrDiskFull) ||
+	return r.IsLeaderError(err) || errors.Is(err, engine.ErrNotEnoughReplicas) || errors.Is(err, engine.ErrNoQuorum) || errors.Is(err, storetype.ErrDiskFull) ||
 		errors.Is(err, engine.ErrOutcomeUnknown) || errors.Is(err, coordinator.ErrNotAvailable) || errors.Is(err, engine.ErrUnavailable)
 }

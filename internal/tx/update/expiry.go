@@ -8,7 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/produce"
@@ -92,7 +92,7 @@ func (tx *Tx) hideExpired(t *table.Table, r *txbuf.Row) (expired bool, err error
 	x.keys, x.bytes, x.overflowed = nil, 0, true
 	for p, keys := range keys {
 		if err := tx.runner.deleteExpired(tx.ctx, p, keys, x.ExpiryCheck, tx.buf.InTurn); err != nil {
-			if errors.Is(err, store.ErrRowChanged) {
+			if errors.Is(err, storetype.ErrRowChanged) {
 				x.conflict = err
 			}
 			return true, err
@@ -110,7 +110,7 @@ func (r *Runner) DeleteExpired(ctx context.Context, p *catalog.Partition, keys [
 }
 
 // deleteExpired deletes those of the rows that are still expired at the commit. It retries a failed
-// commit in halves, so that a locked row does not hold up the others, and returns store.ErrRowChanged
+// commit in halves, so that a locked row does not hold up the others, and returns storetype.ErrRowChanged
 // if conflicts have left some rows. Unless the caller has a turn, the turn of another transaction is a
 // conflict, so that expiry does not starve a slow one.
 func (r *Runner) deleteExpired(ctx context.Context, p *catalog.Partition, keys [][]byte, check table.ExpiryCheck, inTurn bool) (left error) {
@@ -118,7 +118,7 @@ func (r *Runner) deleteExpired(ctx context.Context, p *catalog.Partition, keys [
 	for todo := [][][]byte{keys}; len(todo) > 0; {
 		keys, todo = todo[len(todo)-1], todo[:len(todo)-1]
 		err := r.tryDeleteExpired(ctx, p, keys, &check, inTurn)
-		if errors.Is(err, store.ErrRowChanged) {
+		if errors.Is(err, storetype.ErrRowChanged) {
 			conflicts++
 		} else if err != nil && !produce.IsTooLarge(err) {
 			return err

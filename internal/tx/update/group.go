@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/offload"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/tx/turn"
 	"github.com/leatlog/leat/internal/tx/txbuf"
@@ -34,7 +34,7 @@ const (
 )
 
 // errNotInGroup is the result of a call that must repeat its attempt for a reason other than a conflict.
-var errNotInGroup = fmt.Errorf("%w: the shared commit did not include the transaction", store.ErrRowChanged)
+var errNotInGroup = fmt.Errorf("%w: the shared commit did not include the transaction", storetype.ErrRowChanged)
 
 // commitGroup is a set of Update calls that wait for the same rows. They share one turn: their
 // functions run one after another, each on its caller's goroutine and on top of its predecessors' writes.
@@ -133,7 +133,7 @@ func (u *call) attemptInGroup() error {
 	case g.err == nil:
 		u.stored = stores
 		return result
-	case errors.Is(g.err, store.ErrRowChanged):
+	case errors.Is(g.err, storetype.ErrRowChanged):
 		// A row that one of the functions read has changed. Nothing was stored, and each call runs its function again.
 		return g.err
 	case unknown && stores && u.ctx.Err() != nil:

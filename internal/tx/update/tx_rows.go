@@ -9,8 +9,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/table/expiry"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -80,7 +80,7 @@ func (tx *Tx) checkTable(t *table.Table) error {
 }
 
 // Scan iterates over the rows in a key range, whose bounds it retains.
-func (tx *Tx) Scan(t *table.Table, keys store.KeyRange) iter.Seq2[engine.Record, error] {
+func (tx *Tx) Scan(t *table.Table, keys storetype.KeyRange) iter.Seq2[engine.Record, error] {
 	return func(yield func(engine.Record, error) bool) {
 		var rows *txbuf.Rows
 		defer func() {
@@ -102,7 +102,7 @@ func (tx *Tx) Scan(t *table.Table, keys store.KeyRange) iter.Seq2[engine.Record,
 }
 
 // next returns the next row, creating the iterator *rows on the first call.
-func (tx *Tx) next(t *table.Table, rows **txbuf.Rows, keys store.KeyRange) (r txbuf.Row, ok bool, err error) {
+func (tx *Tx) next(t *table.Table, rows **txbuf.Rows, keys storetype.KeyRange) (r txbuf.Row, ok bool, err error) {
 	if err := tx.enter(); err != nil {
 		return r, false, err
 	}

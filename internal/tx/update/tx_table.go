@@ -5,7 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/table"
 )
 
@@ -63,7 +63,7 @@ func (r *TableRead) Written() iter.Seq2[engine.Record, error] {
 // All yields all rows in no order, and may also yield later versions of them. An error ends the iteration.
 func (r *TableRead) All() iter.Seq2[engine.Record, error] {
 	return func(yield func(engine.Record, error) bool) {
-		for _, rows := range []iter.Seq2[engine.Record, error]{r.tx.Scan(r.table, store.KeyRange{}), r.Written()} {
+		for _, rows := range []iter.Seq2[engine.Record, error]{r.tx.Scan(r.table, storetype.KeyRange{}), r.Written()} {
 			for row, err := range rows {
 				if !yield(row, err) || err != nil {
 					return

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/table"
 )
 
@@ -72,7 +72,7 @@ func (u *viewCall) attemptView(reads engine.ReadTx) (conflict bool, err error) {
 	switch {
 	case invalid == nil:
 		return false, err
-	case !errors.Is(invalid, store.ErrRowChanged):
+	case !errors.Is(invalid, storetype.ErrRowChanged):
 		return false, unvalidatedError(err, invalid)
 	}
 	u.Conflicted(tx.buf.Claim())

@@ -18,9 +18,9 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/dial/protocol"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
@@ -38,8 +38,8 @@ func TestInvalidRequestsFailAtOnce(t *testing.T) {
 			"many items":     request(protocol.Heartbeat, coordinator.HeartbeatRequest{Topics: make([]string, 600_000*64/bits.UintSize)}), // the limit is on their memory
 			"long reply":     request(protocol.CommitOffsets, coordinator.CommitRequest{Group: long, Offsets: slices.Repeat(list(coordinator.OffsetCommit{Topic: "x"}), 1100)}),
 			"two batches":    request(protocol.Commit, protocol.CommitRequest{Batches: list(put, put)}),
-			"row offset":     request(protocol.Commit, protocol.CommitRequest{Rows: list(at("rows", store.RowCondition{Offset: -2}))}),
-			"last record":    request(protocol.Commit, protocol.CommitRequest{Lasts: list(at("in", store.LastRecord{Offset: 8, Newest: 7}))}),
+			"row offset":     request(protocol.Commit, protocol.CommitRequest{Rows: list(at("rows", storetype.RowCondition{Offset: -2}))}),
+			"last record":    request(protocol.Commit, protocol.CommitRequest{Lasts: list(at("in", storetype.LastRecord{Offset: 8, Newest: 7}))}),
 			"type of ack":    request(protocol.Exchange, work(0, ack(0, queue.Lose+1))),
 			"view as a feed": request(protocol.Fetch, protocol.FetchRequest{Feed: viewCall}),
 		} {

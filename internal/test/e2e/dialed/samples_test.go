@@ -11,10 +11,10 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -79,8 +79,8 @@ func samples(t testing.TB) []sample {
 		describeG, readG, deleteG   = "describe group g", "read group g", "delete group g"
 		describeQ, readQ, deleteQ   = "describe group q", "read group q", "delete group q"
 	)
-	in, batch, keys := at("in", none{}), batchOf(t, recordbatch.None, 1), store.KeyRange{From: []byte("a"), To: []byte("b")}
-	put, absent := list(at("rows", batch)), list(at("rows", store.RowCondition{Key: keys.From, Offset: -1}))
+	in, batch, keys := at("in", none{}), batchOf(t, recordbatch.None, 1), storetype.KeyRange{From: []byte("a"), To: []byte("b")}
+	put, absent := list(at("rows", batch)), list(at("rows", storetype.RowCondition{Key: keys.From, Offset: -1}))
 	offsets := coordinator.CommitRequest{Group: "g", Offsets: list(coordinator.OffsetCommit{Topic: "in", Offset: 1})}
 	partitions := list(coordinator.TopicPartitions{Topic: "in", Partitions: list[int32](0)})
 	settings := engine.Settings{Partitions: 1, Properties: map[string]string{"retention.ms": "86400000"}}
@@ -99,9 +99,9 @@ func samples(t testing.TB) []sample {
 		sampleOf(protocol.ReadStale, protocol.ReadRequest{Kind: protocol.ReadLast, In: ref("in")}, readIn),
 		sampleOf(protocol.Validate, viewCall),
 		sampleOf(protocol.TakeTurn, protocol.TurnRequest{Claim: list(at("rows", protocol.Span{}), at("rows", protocol.Span{From: keys.From, To: keys.To, Write: true}))}, readRows, writeRows),
-		sampleOf(protocol.Commit, protocol.CommitRequest{Batches: put, Ranges: list(at("rows", store.RangeCondition{Newest: -1, Keys: list(keys)}))}, readRows, writeRows),
+		sampleOf(protocol.Commit, protocol.CommitRequest{Batches: put, Ranges: list(at("rows", storetype.RangeCondition{Newest: -1, Keys: list(keys)}))}, readRows, writeRows),
 		sampleOf(protocol.Commit, protocol.CommitRequest{Batches: put, Rows: absent, Merged: 2}, readRows, writeRows),
-		sampleOf(protocol.Commit, protocol.CommitRequest{Batches: list(at("in", batch)), Lasts: list(at("in", store.LastRecord{Offset: 7, Newest: 7}))}, readIn, writeIn),
+		sampleOf(protocol.Commit, protocol.CommitRequest{Batches: list(at("in", batch)), Lasts: list(at("in", storetype.LastRecord{Offset: 7, Newest: 7}))}, readIn, writeIn),
 		sampleOf(protocol.Commit, protocol.CommitRequest{Acks: accept(0)}, readQ, readIn),
 		sampleOf(protocol.Commit, protocol.CommitRequest{Batches: put, Offsets: &offsets}, writeRows, readG, readIn),
 

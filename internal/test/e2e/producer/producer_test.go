@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -170,7 +170,7 @@ func TestProduceAcceptsRecordAtSizeLimit(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, leat.Offset(taken-880+1), info.HighWatermark, "all up to the limit, none above")
 	local := fixture.StoredPartition(t, l, "t", 0)
-	var f store.Fetch
+	var f storetype.Fetch
 	require.NoError(t, local.Read(&f, info.HighWatermark-1, 1))
 	require.Len(t, f.Batches[0], 1000)
 }

@@ -15,12 +15,12 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
@@ -394,7 +394,7 @@ func TestWorkOutcomeWaitsForHold(t *testing.T) {
 		require.Empty(x, <-seen)
 		time.Sleep(3 * time.Second)
 		p := fixture.StoredPartition(x, x.l, "t", 0)
-		require.NoError(x, fixture.Store(x.l).AbortHolds([]store.ShareHold{p.Share("q").Hold(<-holds)}))
+		require.NoError(x, fixture.Store(x.l).AbortHolds([]storetype.ShareHold{p.Share("q").Hold(<-holds)}))
 		require.Equal(x, "failed", <-seen)
 		require.Zero(x, fixture.Server(x.l).Metrics().Queues.Lost)
 		cancel()

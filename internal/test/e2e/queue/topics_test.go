@@ -15,8 +15,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -89,9 +89,9 @@ func TestQueueReadsCompressedAndTransactionalBatches(t *testing.T) {
 		stored := fixture.StoredPartition(x, x.l, "t", 0)
 		add := func(batch []byte, err error) {
 			require.NoError(x, err)
-			a := store.Append{Partition: stored, Ended: -1, Batch: batch}
+			a := storetype.Append{Partition: stored, Ended: -1, Batch: batch}
 			a.Header, err = recordbatch.ParseHeader(batch)
-			require.NoError(x, errors.Join(err, fixture.Store(x.l).Append([]*store.Append{&a}, store.AppendHooks{}), a.Err))
+			require.NoError(x, errors.Join(err, fixture.Store(x.l).Append([]*storetype.Append{&a}, storetype.AppendHooks{}), a.Err))
 		}
 		ms := time.Now().UnixMilli()
 		var values []string

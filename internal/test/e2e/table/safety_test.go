@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/batchtest"
@@ -244,8 +245,8 @@ func appendRow(t *testing.T, p *store.Partition, l *leat.Log, key string) error 
 	})
 	h, err := recordbatch.ParseHeader(batch)
 	require.NoError(t, err)
-	a := &store.Append{Partition: p, Batch: batch, Header: h}
-	require.NoError(t, fixture.Store(l).Append([]*store.Append{a}, store.AppendHooks{}))
+	a := &storetype.Append{Partition: p, Batch: batch, Header: h}
+	require.NoError(t, fixture.Store(l).Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 	return a.Err
 }
 

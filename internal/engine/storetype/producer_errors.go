@@ -1,4 +1,4 @@
-package producers
+package storetype
 
 import (
 	"errors"

@@ -1,9 +1,11 @@
-package store
+package storetype
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"math"
+	"sort"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/binfmt"
@@ -33,7 +35,7 @@ type UpdateConditions struct {
 	Whole *ShardCommit
 }
 
-func (c *UpdateConditions) readsRows() bool { return len(c.Rows) > 0 || c.Ranges }
+func (c *UpdateConditions) ReadsRows() bool { return len(c.Rows) > 0 || c.Ranges }
 
 // KeyBytes returns the size of the keys that were read. c may be nil.
 func (c *UpdateConditions) KeyBytes() (bytes int) {
@@ -44,25 +46,6 @@ func (c *UpdateConditions) KeyBytes() (bytes int) {
 	}
 	return bytes
 }
-
-// RowCondition is a row that was read. Offset is the row's offset, or -1 if the row did not exist.
-type RowCondition struct {
-	Key    []byte
-	Offset base.Offset
-}
-
-// Conditions have this encoding on the wire and on disk:
-//
-//	version  1 byte    1
-//	flags    1 byte    bit 0: Ranges, and Newest follows; bit 1: Last follows
-//	uvarint  Newest + 1                                  (flag bit 0)
-//	uvarint  Last.Offset + 1, uvarint Last.Newest + 1    (flag bit 1)
-//	uvarint  number of rows, and for each: key length, key, uvarint offset + 1
-const (
-	conditionsVersion = 1
-	conditionsRanges  = 1 << 0
-	conditionsLast    = 1 << 1
-)
 
 // AppendTo appends the encoded conditions to b.
 func (c *UpdateConditions) AppendTo(b []byte) []byte {
@@ -82,6 +65,47 @@ func (c *UpdateConditions) AppendTo(b []byte) []byte {
 	}
 	return b
 }
+
+// RowCondition is a row that was read. Offset is the row's offset, or -1 if the row did not exist.
+type RowCondition struct {
+	Key    []byte
+	Offset base.Offset
+}
+
+// RangeCondition is the key ranges that a transaction has read in one partition.
+type RangeCondition struct {
+	// Newest is the result of RowView.Newest before the first read.
+	Newest base.Offset
+	// Keys is a result of MergeKeyRanges. If it is empty, the whole partition was read.
+	Keys []KeyRange
+}
+
+// Contains reports whether the row of a key was read.
+func (c *RangeCondition) Contains(key []byte) bool {
+	i := sort.Search(len(c.Keys), func(i int) bool { return bytes.Compare(c.Keys[i].From, key) > 0 })
+	return len(c.Keys) == 0 || i > 0 && c.Keys[i-1].Contains(key)
+}
+
+// LastRecord is the result of reading the offset of a partition's last committed record.
+type LastRecord struct {
+	// Offset is -1 if no record was ever committed.
+	Offset base.Offset
+	// Newest is RowView.Newest at the time. It validates Offset until the partition tracks it.
+	Newest base.Offset
+}
+
+// Conditions have this encoding on the wire and on disk:
+//
+//	version  1 byte    1
+//	flags    1 byte    bit 0: Ranges, and Newest follows; bit 1: Last follows
+//	uvarint  Newest + 1                                  (flag bit 0)
+//	uvarint  Last.Offset + 1, uvarint Last.Newest + 1    (flag bit 1)
+//	uvarint  number of rows, and for each: key length, key, uvarint offset + 1
+const (
+	conditionsVersion = 1
+	conditionsRanges  = 1 << 0
+	conditionsLast    = 1 << 1
+)
 
 // DecodeUpdateConditions is the inverse of AppendTo. The keys alias b. An error matches
 // recordbatch.ErrInvalidRecord.
