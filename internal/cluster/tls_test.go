@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/leattest"
@@ -186,10 +186,10 @@ func TestTLSAuthorizes(t *testing.T) {
 		resp, err := req.RequestWith(t.Context(), client)
 		require.NoError(t, err, name)
 		if tt.rejection == "" {
-			require.EqualValues(t, kafka.BrokerIDNotRegistered, resp.ErrorCode, name)
+			require.EqualValues(t, kafkatype.BrokerIDNotRegistered, resp.ErrorCode, name)
 			continue
 		}
-		require.EqualValues(t, kafka.ClusterAuthorizationFailed, resp.ErrorCode, name)
+		require.EqualValues(t, kafkatype.ClusterAuthorizationFailed, resp.ErrorCode, name)
 		require.Contains(t, *resp.ErrorMessage, tt.rejection, name)
 	}
 }

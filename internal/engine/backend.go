@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/kafka"
 )
 
 // Backend is what the clients of a Log need: its producers, consumers, transactions and workers. Every Engine is one. So
@@ -34,7 +34,7 @@ var _ Backend = Engine(nil)
 
 // Placer reports the replicas and leaders of a topic's partitions.
 type Placer interface {
-	Placements(topic TopicID) []kafka.Placement
+	Placements(topic TopicID) []kafkatype.Placement
 }
 
 // The errors of a dialed Log. The root package exports the first three.

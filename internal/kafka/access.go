@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // currentIdentity returns the client's identity, or access.Anonymous before it has authenticated.
@@ -37,7 +38,7 @@ func (c *conn) onBehalf(ctx context.Context, work func(context.Context) error) e
 	err := work(access.WithActor(ctx, a))
 	if throttled, ok := errors.AsType[*access.ThrottledError](err); ok {
 		c.use.wait = max(c.use.wait, throttled.Wait)
-		return errorf(ThrottlingQuotaExceeded, "%v", throttled)
+		return kafkatype.Errorf(kafkatype.ThrottlingQuotaExceeded, "%v", throttled)
 	}
 	return err
 }
@@ -312,11 +313,11 @@ func (c *conn) currentAuthz() *authzState {
 }
 
 // notAuthorized maps each resource type to Kafka's authorization error code and message.
-var notAuthorized = map[kmsg.ACLResourceType]Error{
-	kmsg.ACLResourceTypeTopic:           {TopicAuthorizationFailed, "Topic authorization failed."},
-	kmsg.ACLResourceTypeGroup:           {GroupAuthorizationFailed, "Group authorization failed."},
-	kmsg.ACLResourceTypeCluster:         {ClusterAuthorizationFailed, "Cluster authorization failed."},
-	kmsg.ACLResourceTypeTransactionalId: {TransactionalIDAuthorization, "Transactional Id authorization failed."},
+var notAuthorized = map[kmsg.ACLResourceType]kafkatype.Error{
+	kmsg.ACLResourceTypeTopic:           {Code: kafkatype.TopicAuthorizationFailed, Text: "Topic authorization failed."},
+	kmsg.ACLResourceTypeGroup:           {Code: kafkatype.GroupAuthorizationFailed, Text: "Group authorization failed."},
+	kmsg.ACLResourceTypeCluster:         {Code: kafkatype.ClusterAuthorizationFailed, Text: "Cluster authorization failed."},
+	kmsg.ACLResourceTypeTransactionalId: {Code: kafkatype.TransactionalIDAuthorization, Text: "Transactional Id authorization failed."},
 }
 
 // denied reports an authorization failure to the metrics, the logger and Policy.Denied, and returns
@@ -345,7 +346,7 @@ func (c *conn) denied(a access.Action, by *access.Rule) error {
 		c.runCallback("Denied", func() { s.opts.Access.Denied(d) })
 	}
 	e := notAuthorized[a.Type]
-	return &Error{e.Code, fmt.Sprintf("%s %s needs %s", e.Text, access.Principal(identity.User), text)}
+	return &kafkatype.Error{Code: e.Code, Text: fmt.Sprintf("%s %s needs %s", e.Text, access.Principal(identity.User), text)}
 }
 
 // clip truncates client-supplied text for logging.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
@@ -67,10 +68,12 @@ func (n *guardedNode) did() []string {
 	return done
 }
 
-func (n *guardedNode) Membership() Membership { return guardedMembers{n.fakeNode.Membership(), n} }
+func (n *guardedNode) Membership() kafkatype.Membership {
+	return guardedMembers{n.fakeNode.Membership(), n}
+}
 
 type guardedMembers struct {
-	Membership
+	kafkatype.Membership
 	n *guardedNode
 }
 
@@ -84,7 +87,7 @@ func (m guardedMembers) SetDraining(context.Context, int32, bool) error {
 	return nil
 }
 
-func (n *guardedNode) Append(ctx context.Context, appends []*Append, timeout time.Duration, hooks storetype.AppendHooks) error {
+func (n *guardedNode) Append(ctx context.Context, appends []*kafkatype.Append, timeout time.Duration, hooks storetype.AppendHooks) error {
 	n.do("append")
 	return n.fakeNode.Append(ctx, appends, timeout, hooks)
 }
@@ -93,7 +96,7 @@ func (n *guardedNode) UseTopic(_ context.Context, name string, create bool) (Top
 	if create {
 		n.do("make %s by itself", name)
 	}
-	return nil, errorf(UnknownTopicOrPartition, "there is none")
+	return nil, kafkatype.Errorf(kafkatype.UnknownTopicOrPartition, "there is none")
 }
 
 func (n *guardedNode) CreateTopic(_ context.Context, t NewTopic, _ bool) (CreatedTopic, error) {
@@ -126,12 +129,12 @@ func (n *guardedNode) NewProducerID(context.Context) (int64, error) {
 	return 1, nil
 }
 
-func (n *guardedNode) ElectLeaders(context.Context, ElectionType, []TopicPartition, time.Duration) ([]PartitionResult, error) {
+func (n *guardedNode) ElectLeaders(context.Context, kafkatype.ElectionType, []kafkatype.TopicPartition, time.Duration) ([]kafkatype.PartitionResult, error) {
 	n.do("elect")
 	return nil, nil
 }
 
-func (n *guardedNode) AlterReassignments(_ context.Context, list []Reassignment, _ ReassignOptions) ([]error, error) {
+func (n *guardedNode) AlterReassignments(_ context.Context, list []kafkatype.Reassignment, _ kafkatype.ReassignOptions) ([]error, error) {
 	n.do("reassign")
 	return make([]error, len(list)), nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // parsePermission parses a permission such as "read on topic:t" into an ACL for all users.
@@ -51,7 +52,7 @@ type guarded struct {
 	permissions string
 	// code is the error code without permission. None means that unauthorized resources are
 	// filtered out.
-	code Code
+	code kafkatype.Code
 }
 
 // enough reports whether a permission suffices, together with those in with.
@@ -67,26 +68,26 @@ func (g *guarded) wrong(t testing.TB, right string, resp kmsg.Response) string {
 	switch {
 	case g.enough(right) && len(codes) > 0:
 		return fmt.Sprintf("is refused: %v", codes)
-	case g.enough(right) && g.code == None && g.permissions != "" && !reveals(t, resp, first):
+	case g.enough(right) && g.code == kafkatype.None && g.permissions != "" && !reveals(t, resp, first):
 		return "is not told"
 	case g.enough(right):
-	case g.code == None && (len(codes) > 0 || reveals(t, resp, first)):
+	case g.code == kafkatype.None && (len(codes) > 0 || reveals(t, resp, first)):
 		return fmt.Sprintf("is told, or refused: %v", codes)
-	case g.code != None && (len(codes) == 0 || slices.ContainsFunc(codes, func(c Code) bool { return c != g.code })):
+	case g.code != kafkatype.None && (len(codes) == 0 || slices.ContainsFunc(codes, func(c kafkatype.Code) bool { return c != g.code })):
 		return fmt.Sprintf("gets %v, want %d", codes, g.code)
 	}
 	return ""
 }
 
 // authzErrorCodes returns the authorization error codes in a response.
-func authzErrorCodes(resp kmsg.Response) (codes []Code) {
+func authzErrorCodes(resp kmsg.Response) (codes []kafkatype.Code) {
 	var look func(v reflect.Value)
 	look = func(v reflect.Value) {
 		switch v.Kind() {
 		case reflect.Struct:
 			for i := range v.NumField() {
-				if code := v.Field(i); v.Type().Field(i).Name == "ErrorCode" && slices.Contains([]Code{29, 30, 31, 53}, Code(code.Int())) {
-					codes = append(codes, Code(code.Int()))
+				if code := v.Field(i); v.Type().Field(i).Name == "ErrorCode" && slices.Contains([]kafkatype.Code{29, 30, 31, 53}, kafkatype.Code(code.Int())) {
+					codes = append(codes, kafkatype.Code(code.Int()))
 				}
 				look(v.Field(i))
 			}
@@ -159,7 +160,7 @@ func TestAuthorizationOfEachAPI(t *testing.T) {
 					req.SetVersion(max(req.GetVersion(), apis()[i].Min))
 					resp, done := c.RoundTrip(req), n.did()
 					require.Empty(t, one.wrong(t, right, resp), "%s with %q: %+v", about, right, resp)
-					if !one.enough(right) && one.code != None {
+					if !one.enough(right) && one.code != kafkatype.None {
 						require.Empty(t, done, "%s with %q", about, right)
 					}
 				}
@@ -179,7 +180,7 @@ func TestAuthorizationHidesTopicExistence(t *testing.T) {
 			req.SetVersion(max(req.GetVersion(), findAPI(int16(key)).Min))
 			text, err := json.Marshal(req)
 			require.NoError(t, err)
-			if one.code != TopicAuthorizationFailed || !bytes.Contains(text, []byte(`"t"`)) {
+			if one.code != kafkatype.TopicAuthorizationFailed || !bytes.Contains(text, []byte(`"t"`)) {
 				continue
 			}
 			other := one.req(missing)

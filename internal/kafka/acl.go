@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -17,7 +18,7 @@ func (c *conn) securityDisabled(tags *kmsg.Tags) error {
 	if c.server.opts.Access != nil || wire.AsksStoredACLs(tags) {
 		return nil
 	}
-	return errorf(SecurityDisabled, "no authorizer is configured: ACLs are not enforced, and every client has full access")
+	return kafkatype.Errorf(kafkatype.SecurityDisabled, "no authorizer is configured: ACLs are not enforced, and every client has full access")
 }
 
 // checkACLsMutable returns an error if a request cannot change the listener's ACLs.
@@ -26,9 +27,9 @@ func (c *conn) checkACLsMutable(tags *kmsg.Tags) error {
 	case p == nil:
 		return c.securityDisabled(tags)
 	case p.Allow != nil:
-		return errorf(PolicyViolation, "ACLs cannot be changed: this listener is authorized by an application callback")
+		return kafkatype.Errorf(kafkatype.PolicyViolation, "ACLs cannot be changed: this listener is authorized by an application callback")
 	case p.Rules != nil:
-		return errorf(PolicyViolation, "ACLs cannot be changed by clients: they are fixed in this listener's configuration")
+		return kafkatype.Errorf(kafkatype.PolicyViolation, "ACLs cannot be changed by clients: they are fixed in this listener's configuration")
 	}
 	return nil
 }
@@ -36,7 +37,7 @@ func (c *conn) checkACLsMutable(tags *kmsg.Tags) error {
 // ruleOf converts and validates an ACL of a CreateACLs request.
 func ruleOf(a *kmsg.CreateACLsRequestCreation) (access.Rule, error) {
 	if a.PermissionType != kmsg.ACLPermissionTypeAllow && a.PermissionType != kmsg.ACLPermissionTypeDeny {
-		return access.Rule{}, errorf(InvalidRequest, "invalid permission type %d: an ACL must allow or deny", a.PermissionType)
+		return access.Rule{}, kafkatype.Errorf(kafkatype.InvalidRequest, "invalid permission type %d: an ACL must allow or deny", a.PermissionType)
 	}
 	r := access.Rule{Resource: access.Resource{Type: a.ResourceType, Pattern: a.ResourcePatternType, Name: a.ResourceName},
 		Host: a.Host, Operation: a.Operation, Deny: a.PermissionType == kmsg.ACLPermissionTypeDeny}
@@ -46,7 +47,7 @@ func ruleOf(a *kmsg.CreateACLsRequestCreation) (access.Rule, error) {
 		validate = r.Validate
 	}
 	if err := validate(); err != nil {
-		return r, errorf(InvalidRequest, "%v", err)
+		return r, kafkatype.Errorf(kafkatype.InvalidRequest, "%v", err)
 	}
 	return r, nil
 }
@@ -54,7 +55,7 @@ func ruleOf(a *kmsg.CreateACLsRequestCreation) (access.Rule, error) {
 // ruleError attaches a Kafka error code to an error from access.Book.
 func ruleError(err error) error {
 	if full := (*access.TooManyRulesError)(nil); errors.As(err, &full) {
-		return errorf(PolicyViolation, "%v", err)
+		return kafkatype.Errorf(kafkatype.PolicyViolation, "%v", err)
 	}
 	return err
 }
@@ -63,13 +64,13 @@ func ruleError(err error) error {
 func checkFilter(f *access.Filter) error {
 	switch {
 	case f.Type != kmsg.ACLResourceTypeAny && access.TypeText(f.Type) == "":
-		return errorf(InvalidRequest, "unsupported ACL resource type %d", f.Type)
+		return kafkatype.Errorf(kafkatype.InvalidRequest, "unsupported ACL resource type %d", f.Type)
 	case f.Pattern < kmsg.ACLResourcePatternTypeAny || f.Pattern > kmsg.ACLResourcePatternTypePrefixed:
-		return errorf(InvalidRequest, "unknown pattern type %d", f.Pattern)
+		return kafkatype.Errorf(kafkatype.InvalidRequest, "unknown pattern type %d", f.Pattern)
 	case f.Operation != kmsg.ACLOperationAny && !access.IsOperation(f.Operation):
-		return errorf(InvalidRequest, "unknown operation %d", f.Operation)
+		return kafkatype.Errorf(kafkatype.InvalidRequest, "unknown operation %d", f.Operation)
 	case f.Permission < kmsg.ACLPermissionTypeAny || f.Permission > kmsg.ACLPermissionTypeAllow:
-		return errorf(InvalidRequest, "unknown permission type %d", f.Permission)
+		return kafkatype.Errorf(kafkatype.InvalidRequest, "unknown permission type %d", f.Permission)
 	}
 	return nil
 }
@@ -111,7 +112,7 @@ func describeACLs(ctx context.Context, c *conn, req *kmsg.DescribeACLsRequest) k
 // checkACLsReadable returns SECURITY_DISABLED if there are no ACLs to describe to a request.
 func (c *conn) checkACLsReadable(tags *kmsg.Tags) error {
 	if p := c.server.opts.Access; p != nil && p.Allow != nil {
-		return errorf(SecurityDisabled, "ACLs are not in use: this listener is authorized by an application callback")
+		return kafkatype.Errorf(kafkatype.SecurityDisabled, "ACLs are not in use: this listener is authorized by an application callback")
 	}
 	return c.securityDisabled(tags)
 }

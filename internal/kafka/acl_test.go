@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -43,12 +44,12 @@ func TestACLsWithoutAuthorizer(t *testing.T) {
 		for _, name := range []*string{nil, new("orders")} {
 			describe := describeAll(version)
 			describe.ResourceName = name
-			require.EqualValues(t, SecurityDisabled, ask[*kmsg.DescribeACLsResponse](c, describe).ErrorCode)
+			require.EqualValues(t, kafkatype.SecurityDisabled, ask[*kmsg.DescribeACLsResponse](c, describe).ErrorCode)
 		}
 		create := &kmsg.CreateACLsRequest{Version: version, Creations: []kmsg.CreateACLsRequestCreation{creation(t, "topic:other", kmsg.ACLOperationRead)}}
-		require.EqualValues(t, SecurityDisabled, ask[*kmsg.CreateACLsResponse](c, create).Results[0].ErrorCode)
+		require.EqualValues(t, kafkatype.SecurityDisabled, ask[*kmsg.CreateACLsResponse](c, create).Results[0].ErrorCode)
 		remove := &kmsg.DeleteACLsRequest{Version: version, Filters: []kmsg.DeleteACLsRequestFilter{all}}
-		require.EqualValues(t, SecurityDisabled, ask[*kmsg.DeleteACLsResponse](c, remove).Results[0].ErrorCode)
+		require.EqualValues(t, kafkatype.SecurityDisabled, ask[*kmsg.DeleteACLsResponse](c, remove).Results[0].ErrorCode)
 	}
 	describe := describeAll(3)
 	wire.AskStoredACLs(&describe.UnknownTags)
@@ -90,7 +91,7 @@ func TestACLsInAllVersions(t *testing.T) {
 		removed := ask[*kmsg.DeleteACLsResponse](c, remove).Results
 		require.Zero(t, removed[0].ErrorCode)
 		require.Len(t, removed[0].MatchingACLs, 3)
-		require.EqualValues(t, InvalidRequest, removed[1].ErrorCode)
+		require.EqualValues(t, kafkatype.InvalidRequest, removed[1].ErrorCode)
 	}
 }
 
@@ -112,9 +113,9 @@ func TestCreateACLsRejectsInvalid(t *testing.T) {
 		create.Creations = append(create.Creations, a)
 	}
 	for i, r := range ask[*kmsg.CreateACLsResponse](c, create).Results {
-		want := InvalidRequest
+		want := kafkatype.InvalidRequest
 		if i == 0 {
-			want = None
+			want = kafkatype.None
 		}
 		require.EqualValues(t, want, r.ErrorCode, i)
 	}
@@ -131,11 +132,11 @@ func TestACLsReadOnlyWithFixedPolicy(t *testing.T) {
 		create, remove := kmsg.NewPtrCreateACLsRequest(), kmsg.NewPtrDeleteACLsRequest()
 		create.Creations = append(create.Creations, creation(t, "topic:orders", kmsg.ACLOperationRead))
 		remove.Filters = append(remove.Filters, kmsg.NewDeleteACLsRequestFilter())
-		require.EqualValues(t, PolicyViolation, ask[*kmsg.CreateACLsResponse](c, create).Results[0].ErrorCode, name)
-		require.EqualValues(t, PolicyViolation, ask[*kmsg.DeleteACLsResponse](c, remove).Results[0].ErrorCode, name)
+		require.EqualValues(t, kafkatype.PolicyViolation, ask[*kmsg.CreateACLsResponse](c, create).Results[0].ErrorCode, name)
+		require.EqualValues(t, kafkatype.PolicyViolation, ask[*kmsg.DeleteACLsResponse](c, remove).Results[0].ErrorCode, name)
 		described := ask[*kmsg.DescribeACLsResponse](c, describeAll(3))
 		if p.Allow != nil {
-			require.EqualValues(t, SecurityDisabled, described.ErrorCode)
+			require.EqualValues(t, kafkatype.SecurityDisabled, described.ErrorCode)
 			continue
 		}
 		require.Zero(t, described.ErrorCode)
@@ -180,7 +181,7 @@ func TestDenyACLMustMatchClients(t *testing.T) {
 		require.NoError(t, err)
 		a.PermissionType, stored.Deny = kmsg.ACLPermissionTypeDeny, true
 		create := &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{a}}
-		require.EqualValues(t, InvalidRequest, ask[*kmsg.CreateACLsResponse](c, create).Results[0].ErrorCode, who)
+		require.EqualValues(t, kafkatype.InvalidRequest, ask[*kmsg.CreateACLsResponse](c, create).Results[0].ErrorCode, who)
 		require.Empty(t, ask[*kmsg.DescribeACLsResponse](c, describeAll(3)).Resources)
 
 		require.NoError(t, n.Book().AddRules(t.Context(), []access.Rule{stored})[0])

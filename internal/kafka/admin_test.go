@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -31,16 +32,16 @@ func TestReassignments(t *testing.T) {
 	for name, tt := range map[string]struct {
 		version  int16
 		replicas [][]int32
-		want     []Code
+		want     []kafkatype.Code
 	}{
-		"as they are":                   {0, [][]int32{{1, 2}}, []Code{None}},
-		"a part of a shard":             {0, [][]int32{{2, 3}}, []Code{InvalidReplicaAssignment}},
-		"to different nodes":            {0, [][]int32{{2, 3}, {1, 3}}, []Code{InvalidReplicaAssignment, InvalidReplicaAssignment}},
-		"no replica":                    {0, [][]int32{{}, {1, 2}}, []Code{InvalidReplicaAssignment, None}},
-		"a node twice":                  {0, [][]int32{{1, 1}}, []Code{InvalidReplicaAssignment}},
-		"a negative node":               {0, [][]int32{{-1}}, []Code{InvalidReplicaAssignment}},
-		"fewer, where that is excluded": {1, [][]int32{{1}, {1}}, []Code{InvalidReplicationFactor, InvalidReplicationFactor}},
-		"an unknown partition":          {0, [][]int32{{1, 2}, {1, 2}, {1, 2}}, []Code{None, None, UnknownTopicOrPartition}},
+		"as they are":                   {0, [][]int32{{1, 2}}, []kafkatype.Code{kafkatype.None}},
+		"a part of a shard":             {0, [][]int32{{2, 3}}, []kafkatype.Code{kafkatype.InvalidReplicaAssignment}},
+		"to different nodes":            {0, [][]int32{{2, 3}, {1, 3}}, []kafkatype.Code{kafkatype.InvalidReplicaAssignment, kafkatype.InvalidReplicaAssignment}},
+		"no replica":                    {0, [][]int32{{}, {1, 2}}, []kafkatype.Code{kafkatype.InvalidReplicaAssignment, kafkatype.None}},
+		"a node twice":                  {0, [][]int32{{1, 1}}, []kafkatype.Code{kafkatype.InvalidReplicaAssignment}},
+		"a negative node":               {0, [][]int32{{-1}}, []kafkatype.Code{kafkatype.InvalidReplicaAssignment}},
+		"fewer, where that is excluded": {1, [][]int32{{1}, {1}}, []kafkatype.Code{kafkatype.InvalidReplicationFactor, kafkatype.InvalidReplicationFactor}},
+		"an unknown partition":          {0, [][]int32{{1, 2}, {1, 2}, {1, 2}}, []kafkatype.Code{kafkatype.None, kafkatype.None, kafkatype.UnknownTopicOrPartition}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			resp := move(tt.version, tt.replicas...)
@@ -48,7 +49,7 @@ func TestReassignments(t *testing.T) {
 			for i, p := range resp.Topics[0].Partitions {
 				require.EqualValues(t, i, p.Partition)
 				require.EqualValues(t, tt.want[i], p.ErrorCode)
-				require.Equal(t, tt.want[i] != None, p.ErrorMessage != nil, "an error has a message")
+				require.Equal(t, tt.want[i] != kafkatype.None, p.ErrorMessage != nil, "an error has a message")
 			}
 			require.Len(t, resp.Topics[0].Partitions, len(tt.want))
 		})
@@ -78,7 +79,7 @@ func TestReassignments(t *testing.T) {
 	rt.Partitions = make([]kmsg.AlterPartitionAssignmentsRequestTopicPartition, 2)
 	twice.Topics = append(twice.Topics, rt)
 	for _, p := range ask[*kmsg.AlterPartitionAssignmentsResponse](c, twice).Topics[0].Partitions {
-		require.EqualValues(t, InvalidRequest, p.ErrorCode)
+		require.EqualValues(t, kafkatype.InvalidRequest, p.ErrorCode)
 	}
 }
 
@@ -133,7 +134,7 @@ func TestElectLeaders(t *testing.T) {
 		require.Zero(t, resp.ErrorCode)
 		require.Len(t, resp.Topics, 1)
 		require.Len(t, resp.Topics[0].Partitions, 2)
-		require.EqualValues(t, ElectionNotNeeded, resp.Topics[0].Partitions[0].ErrorCode)
+		require.EqualValues(t, kafkatype.ElectionNotNeeded, resp.Topics[0].Partitions[0].ErrorCode)
 		require.NotNil(t, resp.Topics[0].Partitions[0].ErrorMessage)
 		require.Zero(t, resp.Topics[0].Partitions[1].ErrorCode)
 		fc.lead(topic, 2, 3)
@@ -144,8 +145,8 @@ func TestElectLeaders(t *testing.T) {
 	}
 	for _, kind := range []int8{1, 2, -1} { // a type that the backend rejects, and unknown types
 		resp := elect(2, kind, some(0))
-		require.EqualValues(t, InvalidRequest, resp.ErrorCode)
-		require.EqualValues(t, InvalidRequest, resp.Topics[0].Partitions[0].ErrorCode)
+		require.EqualValues(t, kafkatype.InvalidRequest, resp.ErrorCode)
+		require.EqualValues(t, kafkatype.InvalidRequest, resp.Topics[0].Partitions[0].ErrorCode)
 	}
 }
 
@@ -268,8 +269,8 @@ func TestDescribeProducers(t *testing.T) {
 		require.Positive(t, p.LastTimestamp)
 		require.EqualValues(t, -1, p.CurrentTxnStartOffset)
 	}
-	require.EqualValues(t, UnknownTopicOrPartition, parts[2].ErrorCode)
-	require.EqualValues(t, UnknownTopicOrPartition, resp.Topics[1].Partitions[0].ErrorCode)
+	require.EqualValues(t, kafkatype.UnknownTopicOrPartition, parts[2].ErrorCode)
+	require.EqualValues(t, kafkatype.UnknownTopicOrPartition, resp.Topics[1].Partitions[0].ErrorCode)
 	resp = ask[*kmsg.DescribeProducersResponse](fc.nodes[1].dial(t), req)
-	require.EqualValues(t, NotLeaderOrFollower, resp.Topics[0].Partitions[1].ErrorCode)
+	require.EqualValues(t, kafkatype.NotLeaderOrFollower, resp.Topics[0].Partitions[1].ErrorCode)
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/dial/handover"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -159,8 +159,8 @@ var features = []struct {
 func apiVersions(_ context.Context, c *conn, req *kmsg.ApiVersionsRequest) kmsg.Response {
 	c.lookup.identify(req)
 	resp := kmsg.NewPtrApiVersionsResponse()
-	if _, asked := handover.Offer(&req.UnknownTags); asked {
-		handover.SetOffer(&resp.UnknownTags, c.server.opts.Dial != nil)
+	if _, asked := kafkatype.DialOffer(&req.UnknownTags); asked {
+		kafkatype.SetDialOffer(&resp.UnknownTags, c.server.opts.Dial != nil)
 	}
 	for i := range apis() {
 		if apis()[i].served(c.server) {
@@ -192,7 +192,7 @@ func apiVersion(a *api) kmsg.ApiVersionsResponseApiKey {
 // version.
 func unsupportedVersions() kmsg.Response {
 	resp := kmsg.NewPtrApiVersionsResponse()
-	resp.ErrorCode = int16(UnsupportedVersion)
+	resp.ErrorCode = int16(kafkatype.UnsupportedVersion)
 	resp.ApiKeys = []kmsg.ApiVersionsResponseApiKey{apiVersion(findAPI(int16(kmsg.ApiVersions)))}
 	return resp
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/sasl"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // preAuthBytesMax limits the request size before authentication (sasl.server.max.receive.size).
@@ -116,7 +117,7 @@ func (c *conn) admit(r *request) (rejection kmsg.Response, err error) {
 			return nil, nil
 		}
 		resp := key.Response()
-		if !setError(resp, IllegalSASLState) {
+		if !setError(resp, kafkatype.IllegalSASLState) {
 			resp = nil
 		}
 		return resp, fmt.Errorf("%w: unexpected %s request during the SASL exchange", errNotAuthenticated, key.Name())
@@ -193,19 +194,19 @@ func (c *conn) setIdentity(identity access.Identity, a *account) error {
 }
 
 // selectMechanism handles SaslHandshake and returns its error code.
-func (c *conn) selectMechanism(mechanism string, version int16) Code {
+func (c *conn) selectMechanism(mechanism string, version int16) kafkatype.Code {
 	d, l := c.server.auth, &c.login
 	if l.stage == stageAuthenticated {
 		// As in Kafka, a client can re-authenticate only if its session expires, and at most once
 		// per second.
 		now := d.now()
 		if l.until.IsZero() || l.mechanism == "" || !l.lastReauth.IsZero() && now.Sub(l.lastReauth) < time.Second {
-			return IllegalSASLState
+			return kafkatype.IllegalSASLState
 		}
 		l.lastReauth = now
 	}
 	if !d.accepts(c, mechanism) {
-		return UnsupportedSASLMechanism // some clients now try another mechanism
+		return kafkatype.UnsupportedSASLMechanism // some clients now try another mechanism
 	}
 	if l.stage == stageAuthenticated {
 		l.former, l.formerMechanism = c.identity.Load(), l.mechanism
@@ -213,7 +214,7 @@ func (c *conn) selectMechanism(mechanism string, version int16) Code {
 	}
 	l.stage, l.mechanism, l.bare = stageAuthenticating, mechanism, version == 0
 	l.scram, l.token, l.isNode = nil, nil, false
-	return None
+	return kafkatype.None
 }
 
 // authenticate processes one SASL message and returns the reply. After the last message the client
@@ -428,7 +429,7 @@ func (c *conn) sessionLeft() time.Duration {
 func saslHandshake(_ context.Context, c *conn, req *kmsg.SASLHandshakeRequest) kmsg.Response {
 	resp := kmsg.NewPtrSASLHandshakeResponse()
 	if c.server.auth == nil {
-		resp.ErrorCode = int16(IllegalSASLState)
+		resp.ErrorCode = int16(kafkatype.IllegalSASLState)
 		return resp
 	}
 	resp.ErrorCode = int16(c.selectMechanism(req.Mechanism, req.Version))
@@ -439,14 +440,14 @@ func saslHandshake(_ context.Context, c *conn, req *kmsg.SASLHandshakeRequest) k
 // saslAuthenticate processes one SASL message; see authState.
 func saslAuthenticate(_ context.Context, c *conn, req *kmsg.SASLAuthenticateRequest) kmsg.Response {
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
-	var err error = &Error{IllegalSASLState, "SaslAuthenticate request received after successful authentication"}
+	var err error = &kafkatype.Error{Code: kafkatype.IllegalSASLState, Text: "SaslAuthenticate request received after successful authentication"}
 	if c.login.stage == stageAuthenticating {
 		resp.SASLAuthBytes, err = c.authenticate(req.SASLAuthBytes)
 	}
 	if err != nil {
 		text := err.Error()
-		resp.ErrorCode, resp.ErrorMessage = int16(SASLAuthenticationFailed), &text
-		if code, known := CodeOf(err); known {
+		resp.ErrorCode, resp.ErrorMessage = int16(kafkatype.SASLAuthenticationFailed), &text
+		if code, known := kafkatype.CodeOf(err); known {
 			resp.ErrorCode = int16(code)
 		}
 		return resp

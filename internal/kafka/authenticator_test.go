@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/sasl"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
@@ -64,9 +65,9 @@ func TestNodesAuthenticateWithSecret(t *testing.T) {
 		require.Zero(t, c.RoundTrip(kmsg.NewPtrApiVersionsRequest()).(*kmsg.ApiVersionsResponse).ErrorCode)
 		return 0
 	}
-	require.EqualValues(t, SASLAuthenticationFailed, enter(""), "there is no secret")
+	require.EqualValues(t, kafkatype.SASLAuthenticationFailed, enter(""), "there is no secret")
 	require.NoError(t, fc.book.MakeSecret(t.Context()))
-	require.EqualValues(t, SASLAuthenticationFailed, enter("x"))
+	require.EqualValues(t, kafkatype.SASLAuthenticationFailed, enter("x"))
 	require.Zero(t, enter(fc.book.Secret()))
 }
 
@@ -80,7 +81,7 @@ func TestAuthFailureWaitsForDisconnect(t *testing.T) {
 	require.Zero(t, c.RoundTrip(choice).(*kmsg.SASLHandshakeResponse).ErrorCode)
 	shown := kmsg.NewPtrSASLAuthenticateRequest()
 	shown.SASLAuthBytes = []byte("\x00ann\x00wrong")
-	require.EqualValues(t, SASLAuthenticationFailed, c.RoundTrip(shown).(*kmsg.SASLAuthenticateResponse).ErrorCode)
+	require.EqualValues(t, kafkatype.SASLAuthenticationFailed, c.RoundTrip(shown).(*kmsg.SASLAuthenticateResponse).ErrorCode)
 	require.NoError(t, c.SetReadDeadline(time.Now().Add(10*time.Millisecond)))
 	_, err := c.Read(make([]byte, 1))
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded, "the connection is still open")

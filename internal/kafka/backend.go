@@ -8,9 +8,9 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue/share"
-	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 	"github.com/leatlog/leat/internal/wire/tableapi"
@@ -55,7 +55,7 @@ type Backend interface {
 	Extensions
 
 	// Code returns the Kafka error code for a backend error.
-	Code(err error) Code
+	Code(err error) kafkatype.Code
 	// Text returns the message that clients receive for a backend error.
 	Text(err error) string
 	// Clock returns the Log's clock.
@@ -67,15 +67,15 @@ type Backend interface {
 	// NodeID returns this node's ID, which never changes.
 	NodeID() int32
 	// Cluster describes the cluster's nodes. A standalone Log is a single node.
-	Cluster() Cluster
+	Cluster() kafkatype.Cluster
 	// NodeConfig returns this node's static configuration under Kafka's broker property names. The
 	// server adds its own limits and the result of Configs. The caller owns the slice.
-	NodeConfig() []ConfigEntry
+	NodeConfig() []kafkatype.ConfigEntry
 	// Membership returns the cluster's membership manager. It always returns nil for a standalone
 	// Log, and never otherwise.
-	Membership() Membership
+	Membership() kafkatype.Membership
 	// LogDir describes this node's data directory.
-	LogDir(ctx context.Context) (LogDir, error)
+	LogDir(ctx context.Context) (kafkatype.LogDir, error)
 
 	// Topic and TopicByID return nil if the topic does not exist. Topics returns all topics, sorted
 	// by name.
@@ -100,7 +100,7 @@ type Backend interface {
 	AddPartitions(ctx context.Context, name string, total int32, assignment [][]int32, validateOnly bool) error
 	// Configs returns all properties of a group, or the dynamic properties of a node. An empty node
 	// name selects the cluster-wide defaults. The caller owns the slice.
-	Configs(kind kmsg.ConfigResourceType, name string) ([]ConfigEntry, error)
+	Configs(kind kmsg.ConfigResourceType, name string) ([]kafkatype.ConfigEntry, error)
 	// AlterConfigs atomically changes properties of a topic, a group or a node. An empty node name
 	// selects the cluster-wide defaults.
 	AlterConfigs(ctx context.Context, kind kmsg.ConfigResourceType, name string, a ConfigAlteration) error
@@ -120,13 +120,13 @@ type Backend interface {
 	//
 	// timeout is the client's timeout.ms and bounds the wait for other nodes. When it expires the
 	// error is context.DeadlineExceeded, but the batches may still be stored.
-	Append(ctx context.Context, appends []*Append, timeout time.Duration, hooks storetype.AppendHooks) error
+	Append(ctx context.Context, appends []*kafkatype.Append, timeout time.Duration, hooks storetype.AppendHooks) error
 	// ReadBarrier blocks until each of the replicas, which this node leads, reflects all writes
 	// acknowledged before the call, so that subsequent reads are linearizable.
 	//
 	// It returns nil, or one possibly nil error per replica: a *NotLeaderError if this node has
 	// lost leadership.
-	ReadBarrier(ctx context.Context, replicas []Replica) []error
+	ReadBarrier(ctx context.Context, replicas []kafkatype.Replica) []error
 	// SettleLeaders waits briefly while a node that has just failed is still listed as a partition
 	// leader, so that a Metadata response does not direct clients to that node.
 	SettleLeaders(ctx context.Context)
@@ -156,15 +156,15 @@ type Backend interface {
 	// The errors are of type *Error, with the code ElectionNotNeeded if the right replica already
 	// leads, PreferredLeaderNotAvailable, RequestTimedOut, or InvalidRequest for an unclean
 	// election.
-	ElectLeaders(ctx context.Context, kind ElectionType, partitions []TopicPartition, timeout time.Duration) ([]PartitionResult, error)
+	ElectLeaders(ctx context.Context, kind kafkatype.ElectionType, partitions []kafkatype.TopicPartition, timeout time.Duration) ([]kafkatype.PartitionResult, error)
 	// AlterReassignments starts or cancels partition reassignments and returns one possibly nil
 	// error per entry. The partitions of a shard move together and must be requested together, with
 	// the same replicas. A partial request is rejected with InvalidReplicaAssignment and a message
 	// that names the missing partitions. Requesting a partition's current replicas is a no-op.
-	AlterReassignments(ctx context.Context, list []Reassignment, o ReassignOptions) (each []error, err error)
+	AlterReassignments(ctx context.Context, list []kafkatype.Reassignment, o kafkatype.ReassignOptions) (each []error, err error)
 	// Reassignments returns the in-progress reassignments that AlterReassignments started for the
 	// given partitions, or for all partitions if the list is nil.
-	Reassignments(ctx context.Context, partitions []TopicPartition) ([]OngoingReassignment, error)
+	Reassignments(ctx context.Context, partitions []kafkatype.TopicPartition) ([]kafkatype.OngoingReassignment, error)
 }
 
 // Shares is the part of a Backend that serves share groups (KIP-932).
@@ -185,7 +185,7 @@ type Shares interface {
 // Extensions is the part of a Backend that serves leat's additions to the protocol.
 type Extensions interface {
 	// NodeState returns the topic properties that describe the node. Clients get them only by name.
-	NodeState() []ConfigEntry
+	NodeState() []kafkatype.ConfigEntry
 	// ReadTable adds the requested rows to page until it is full. It works on any node.
 	ReadTable(ctx context.Context, req *tableapi.Request, page *tableapi.Builder) error
 	// PollErasure serves a poll of package eraseapi.
@@ -209,64 +209,21 @@ type Topic interface {
 	IsTiered() bool
 	NumPartitions() int
 	// Placements returns the replica placement of each partition, indexed by partition number.
-	Placements() []Placement
+	Placements() []kafkatype.Placement
 	// Locate returns a partition's leader and local replica. The error maps to
 	// UNKNOWN_TOPIC_OR_PARTITION, or reports that the local replica is unusable.
-	Locate(partition int32) (Location, error)
+	Locate(partition int32) (kafkatype.Location, error)
 	// Resting returns the state of an unopened partition without opening it, which would use memory
 	// until the node stops. If the partition is open or its state is unavailable, ok is false and
 	// the caller must use Locate.
-	Resting(partition int32) (r Resting, ok bool)
+	Resting(partition int32) (r kafkatype.Resting, ok bool)
 	// Rules returns the current constraints on produced batches.
 	Rules() Rules
 	// Configs returns the topic's config, sorted by name. The caller owns the slice.
-	Configs() []ConfigEntry
+	Configs() []kafkatype.ConfigEntry
 	// Sizes returns the sizes of the topic's local replicas in ascending partition order. It may
 	// read from disk.
-	Sizes(ctx context.Context) ([]ReplicaSize, error)
-}
-
-// Replica is a node's local replica of a partition. There is one Replica per partition and node, so
-// values can be compared and used as map keys.
-type Replica interface {
-	// Read reads batches into f, starting with the batch that contains offset from, up to the high
-	// watermark and about maxBytes. It reads at least one batch if any exists. It returns the
-	// errors of the store's Partition.Read.
-	Read(f *storetype.Fetch, from base.Offset, maxBytes int) error
-	// HighWatermark returns the offset after the last readable record, which on a follower is the
-	// last applied record. LogStart returns the log start offset.
-	HighWatermark() base.Offset
-	LogStart() base.Offset
-	// LastStable returns the last stable offset: all transactions that started below it have ended.
-	LastStable() base.Offset
-	// LocalStart returns the offset below which the records are only in tiered storage.
-	LocalStart() (base.Offset, error)
-	// AwaitMaxTimestamp returns the highest record timestamp in milliseconds, or -1. It may wait for a download.
-	AwaitMaxTimestamp(ctx context.Context) (int64, error)
-	// CountRecords and Row are those of the store's Partition.
-	CountRecords(from, to base.Offset, committed bool) (n, open int64, err error)
-	Row(key []byte) (r storetype.Row, ok bool, err error)
-	// RecordForTime returns the first record whose timestamp is ms or later, and whether such a
-	// record exists. It decompresses with d and does not retain d.
-	RecordForTime(d *recordbatch.Decompressor, ms int64) (at base.Offset, timestamp int64, found bool, err error)
-	// EpochEnd returns the largest leader epoch up to epoch that has records, and that epoch's end
-	// offset (KIP-101). If there is no such epoch, it returns the given epoch and the offset at
-	// which the log continues. For a negative epoch it returns -1 and -1.
-	EpochEnd(epoch base.LeaderEpoch) (base.LeaderEpoch, base.Offset, error)
-	// EpochAt returns the leader epoch in which the record at offset, or else the preceding record,
-	// was appended. It returns -1 if neither exists.
-	EpochAt(offset base.Offset) (base.LeaderEpoch, error)
-	// Producers returns the state of the known idempotent producers in ascending ID order.
-	Producers(ctx context.Context) ([]ProducerState, error)
-	// Transaction returns the first offset of a producer's open transaction in this partition, and
-	// the offset at which its last transaction ended. Each is -1 if absent. Call it before
-	// verifying the producer with a coordinator; see Append.Ended.
-	Transaction(producerID int64) (first, ended base.Offset)
-	// Watch registers c, which must have capacity 1, for a non-blocking send whenever the high
-	// watermark, log start offset, leader or leader epoch changes or the replica is removed.
-	// Unwatch undoes one Watch call for c.
-	Watch(c chan<- struct{})
-	Unwatch(c chan<- struct{})
+	Sizes(ctx context.Context) ([]kafkatype.ReplicaSize, error)
 }
 
 // Client identifies the sender of a request.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base/fanout"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // describeClientQuotas returns the quotas of the entities that match a filter (KIP-546).
@@ -60,26 +61,26 @@ func newQuotaFilter(req *kmsg.DescribeClientQuotasRequest) (f quotaFilter, err e
 		name := part.Match
 		switch {
 		case part.MatchType == kmsg.QuotasMatchTypeExact && name == nil:
-			return f, errorf(InvalidRequest, "exact-match filter on %s has no name", part.EntityType)
+			return f, kafkatype.Errorf(kafkatype.InvalidRequest, "exact-match filter on %s has no name", part.EntityType)
 		case part.MatchType != kmsg.QuotasMatchTypeExact && name != nil:
-			return f, errorf(InvalidRequest, "filter on %s has the name %q, but only an exact match takes a name", part.EntityType, *name)
+			return f, kafkatype.Errorf(kafkatype.InvalidRequest, "filter on %s has the name %q, but only an exact match takes a name", part.EntityType, *name)
 		case part.MatchType == kmsg.QuotasMatchTypeAny:
 			f.some[part.EntityType] = true
 		case part.MatchType == kmsg.QuotasMatchTypeExact, part.MatchType == kmsg.QuotasMatchTypeDefault:
 			err = f.parts.Add(part.EntityType, name)
 		default:
-			return f, errorf(InvalidRequest, "unknown match type %d", part.MatchType)
+			return f, kafkatype.Errorf(kafkatype.InvalidRequest, "unknown match type %d", part.MatchType)
 		}
 		if err == nil {
 			err = seen.Add(part.EntityType, name)
 		}
 		if err != nil {
-			return f, errorf(InvalidRequest, "%v", err)
+			return f, kafkatype.Errorf(kafkatype.InvalidRequest, "%v", err)
 		}
 	}
 	if len(req.Components) > 0 {
 		if err := seen.Validate(); err != nil {
-			return f, errorf(InvalidRequest, "%v", err)
+			return f, kafkatype.Errorf(kafkatype.InvalidRequest, "%v", err)
 		}
 	}
 	return f, nil
@@ -125,7 +126,7 @@ func alterClientQuotas(ctx context.Context, c *conn, req *kmsg.AlterClientQuotas
 		case times[e] == 0:
 			continue // duplicate, already in the response
 		case times[e] > 1:
-			err, times[e] = errorf(InvalidRequest, "duplicate entity %s in request", e), 0
+			err, times[e] = kafkatype.Errorf(kafkatype.InvalidRequest, "duplicate entity %s in request", e), 0
 		}
 		batch.Add(e, func() (fanout.Step, error) {
 			if err != nil {
@@ -150,11 +151,11 @@ func alterClientQuotas(ctx context.Context, c *conn, req *kmsg.AlterClientQuotas
 func quotaEntity(r *kmsg.AlterClientQuotasRequestEntry) (e access.QuotaEntity, err error) {
 	for _, part := range r.Entity {
 		if err := e.Add(part.Type, part.Name); err != nil {
-			return e, errorf(InvalidRequest, "%v", err)
+			return e, kafkatype.Errorf(kafkatype.InvalidRequest, "%v", err)
 		}
 	}
 	if err := e.Validate(); err != nil {
-		return e, errorf(InvalidRequest, "%v", err)
+		return e, kafkatype.Errorf(kafkatype.InvalidRequest, "%v", err)
 	}
 	return e, nil
 }
@@ -168,10 +169,10 @@ func (c *conn) alterQuotas(ctx context.Context, e access.QuotaEntity, ops []kmsg
 		}
 		k, err := e.ParseQuota(ops[i].Key, limit)
 		if err != nil {
-			return nil, errorf(InvalidRequest, "%v", err)
+			return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "%v", err)
 		}
 		if _, again := changes[k]; again {
-			return nil, errorf(InvalidRequest, "duplicate quota key %s for %s", k, e)
+			return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "duplicate quota key %s for %s", k, e)
 		}
 		changes[k] = limit
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/accesstest"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -35,7 +36,7 @@ type fakeCluster struct {
 	topics      []*fakeTopic
 	coordinator int32
 	loading     bool
-	moving      []OngoingReassignment
+	moving      []kafkatype.OngoingReassignment
 	draining    map[int32]bool
 	configs     map[configResource]map[string]string // of nodes and groups
 	factor      int
@@ -57,7 +58,7 @@ type fakeTopic struct {
 
 // fakePartition is a partition. All partitions of a topic share one shard.
 type fakePartition struct {
-	Placement
+	kafkatype.Placement
 	replicas map[int32]*fakeReplica
 }
 
@@ -96,11 +97,11 @@ func (r *fakeReplica) EpochEnd(epoch base.LeaderEpoch) (base.LeaderEpoch, base.O
 	return base.LeaderEpoch(len(r.epochEnds)), r.HighWatermark(), nil
 }
 
-func (r *fakeReplica) Producers(context.Context) ([]ProducerState, error) {
+func (r *fakeReplica) Producers(context.Context) ([]kafkatype.ProducerState, error) {
 	list, err := r.Partition.Producers()
-	var states []ProducerState
+	var states []kafkatype.ProducerState
 	for _, p := range list {
-		states = append(states, ProducerState(p))
+		states = append(states, kafkatype.ProducerState(p))
 	}
 	return states, err
 }
@@ -230,27 +231,27 @@ func (fc *fakeCluster) replicate(t testing.TB, topic *fakeTopic, partition, node
 	}
 }
 
-func (n *fakeNode) Code(error) Code            { return UnknownServerError }
+func (n *fakeNode) Code(error) kafkatype.Code  { return kafkatype.UnknownServerError }
 func (n *fakeNode) Text(err error) string      { return err.Error() }
 func (n *fakeNode) CheckNewTopic(string) error { return nil }
 func (n *fakeNode) Clock() base.Clock          { return base.SystemClock{} }
 func (n *fakeNode) Book() *access.Book         { return n.cluster.book }
 func (n *fakeNode) MakesTopics() bool          { return n.cluster.makesTopics }
 func (n *fakeNode) NodeID() int32              { return n.id }
-func (n *fakeNode) NodeConfig() []ConfigEntry {
-	return []ConfigEntry{StaticConfig("broker.rack", n.rack, "")}
+func (n *fakeNode) NodeConfig() []kafkatype.ConfigEntry {
+	return []kafkatype.ConfigEntry{kafkatype.StaticConfig("broker.rack", n.rack, "")}
 }
 
-func (n *fakeNode) Membership() Membership { return n.cluster }
+func (n *fakeNode) Membership() kafkatype.Membership { return n.cluster }
 
 // Authorize denies every client while fc.refusal is set.
 func (fc *fakeCluster) Authorize(*tls.ConnectionState) error { return fc.refusal }
 
 // Member knows nodes 1 to 3, each of which has one shard until it is drained.
-func (fc *fakeCluster) Member(node int32) (Member, bool) {
+func (fc *fakeCluster) Member(node int32) (kafkatype.Member, bool) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	m := Member{Draining: fc.draining[node], RaftAddr: fmt.Sprintf("node-%d:7001", node)}
+	m := kafkatype.Member{Draining: fc.draining[node], RaftAddr: fmt.Sprintf("node-%d:7001", node)}
 	if !m.Draining {
 		m.Shards = 1
 	}
@@ -272,7 +273,7 @@ func (fc *fakeCluster) ReplicationFactor() int {
 
 func (fc *fakeCluster) SetReplicationFactor(_ context.Context, factor int) error {
 	if factor > len(fc.nodes) {
-		return errorf(InvalidReplicationFactor, "there are %d nodes", len(fc.nodes))
+		return kafkatype.Errorf(kafkatype.InvalidReplicationFactor, "there are %d nodes", len(fc.nodes))
 	}
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
@@ -283,17 +284,17 @@ func (fc *fakeCluster) SetReplicationFactor(_ context.Context, factor int) error
 func (fc *fakeCluster) Remove(_ context.Context, node int32) error {
 	switch m, ok := fc.Member(node); {
 	case !ok:
-		return errorf(BrokerIDNotRegistered, "there is no node %d", node)
+		return kafkatype.Errorf(kafkatype.BrokerIDNotRegistered, "there is no node %d", node)
 	case m.Shards > 0:
-		return errorf(InvalidRequest, "node %d has replicas", node)
+		return kafkatype.Errorf(kafkatype.InvalidRequest, "node %d has replicas", node)
 	}
 	return nil
 }
 
-func (n *fakeNode) Cluster() Cluster {
-	c := Cluster{ID: "fake", Controller: 3}
+func (n *fakeNode) Cluster() kafkatype.Cluster {
+	c := kafkatype.Cluster{ID: "fake", Controller: 3}
 	for _, o := range n.cluster.nodes {
-		node := Node{ID: o.id, Rack: o.rack}
+		node := kafkatype.Node{ID: o.id, Rack: o.rack}
 		if o != n { // a node leaves its own address to the listener
 			host, port, err := splitAddr(o.addr)
 			if err != nil {
@@ -306,8 +307,8 @@ func (n *fakeNode) Cluster() Cluster {
 	return c
 }
 
-func (n *fakeNode) LogDir(context.Context) (LogDir, error) {
-	return LogDir{Path: fmt.Sprintf("/data/%d", n.id), TotalBytes: 100, UsableBytes: 50}, nil
+func (n *fakeNode) LogDir(context.Context) (kafkatype.LogDir, error) {
+	return kafkatype.LogDir{Path: fmt.Sprintf("/data/%d", n.id), TotalBytes: 100, UsableBytes: 50}, nil
 }
 
 func (n *fakeNode) find(match func(*fakeTopic) bool) Topic {
@@ -340,19 +341,19 @@ func (n *fakeNode) Topics() (all []Topic) {
 }
 
 func (n *fakeNode) UseTopic(context.Context, string, bool) (Topic, error) {
-	return nil, errorf(UnknownTopicOrPartition, "no topics are made")
+	return nil, kafkatype.Errorf(kafkatype.UnknownTopicOrPartition, "no topics are made")
 }
 
 func (n *fakeNode) CreateTopic(_ context.Context, t NewTopic, _ bool) (CreatedTopic, error) {
-	return CreatedTopic{}, errorf(PolicyViolation, "no topics are made: %+v", t)
+	return CreatedTopic{}, kafkatype.Errorf(kafkatype.PolicyViolation, "no topics are made: %+v", t)
 }
 
 func (n *fakeNode) DeleteTopic(context.Context, Topic) error {
-	return errorf(PolicyViolation, "no topics are deleted")
+	return kafkatype.Errorf(kafkatype.PolicyViolation, "no topics are deleted")
 }
 
 func (n *fakeNode) AddPartitions(context.Context, string, int32, [][]int32, bool) error {
-	return errorf(PolicyViolation, "no partitions are made")
+	return kafkatype.Errorf(kafkatype.PolicyViolation, "no partitions are made")
 }
 
 func (n *fakeNode) AlterConfigs(_ context.Context, kind kmsg.ConfigResourceType, name string, a ConfigAlteration) error {
@@ -363,7 +364,7 @@ func (n *fakeNode) AlterConfigs(_ context.Context, kind kmsg.ConfigResourceType,
 	if kind == kmsg.ConfigResourceTypeTopic {
 		i := slices.IndexFunc(n.cluster.topics, func(t *fakeTopic) bool { return t.name == name })
 		if i < 0 {
-			return errorf(UnknownTopicOrPartition, "no topic %q", name)
+			return kafkatype.Errorf(kafkatype.UnknownTopicOrPartition, "no topic %q", name)
 		}
 		set = map[configResource]map[string]string{r: n.cluster.topics[i].props}
 		if a.Replace {
@@ -372,7 +373,7 @@ func (n *fakeNode) AlterConfigs(_ context.Context, kind kmsg.ConfigResourceType,
 	}
 	for _, c := range a.Changes {
 		if kind == kmsg.ConfigResourceTypeBroker && properties.Node(c.Name) == nil {
-			return errorf(InvalidRequest, "nodes cannot be given %q", c.Name)
+			return kafkatype.Errorf(kafkatype.InvalidRequest, "nodes cannot be given %q", c.Name)
 		}
 	}
 	if a.ValidateOnly {
@@ -390,11 +391,11 @@ func (n *fakeNode) AlterConfigs(_ context.Context, kind kmsg.ConfigResourceType,
 	return nil
 }
 
-func (n *fakeNode) Configs(kind kmsg.ConfigResourceType, name string) (all []ConfigEntry, err error) {
+func (n *fakeNode) Configs(kind kmsg.ConfigResourceType, name string) (all []kafkatype.ConfigEntry, err error) {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
 	for p, v := range n.cluster.configs[configResource{kind, name}] {
-		all = append(all, NewConfigEntry(p, v, kmsg.ConfigSourceDynamicBrokerConfig))
+		all = append(all, kafkatype.NewConfigEntry(p, v, kmsg.ConfigSourceDynamicBrokerConfig))
 	}
 	return all, nil
 }
@@ -425,11 +426,11 @@ func (n *fakeNode) isDeposed() bool {
 	return n.cluster.deposed[n.id]
 }
 
-func (n *fakeNode) Append(_ context.Context, appends []*Append, _ time.Duration, hooks storetype.AppendHooks) error {
+func (n *fakeNode) Append(_ context.Context, appends []*kafkatype.Append, _ time.Duration, hooks storetype.AppendHooks) error {
 	if n.isDeposed() {
 		hooks.Enqueued()
 		for _, a := range appends {
-			a.Err = &NotLeaderError{Leader: 2, Epoch: 9}
+			a.Err = &kafkatype.NotLeaderError{Leader: 2, Epoch: 9}
 		}
 		return nil
 	}
@@ -443,7 +444,7 @@ func (n *fakeNode) Append(_ context.Context, appends []*Append, _ time.Duration,
 
 func (n *fakeNode) SettleLeaders(context.Context) {}
 
-func (n *fakeNode) ReadBarrier(_ context.Context, replicas []Replica) []error {
+func (n *fakeNode) ReadBarrier(_ context.Context, replicas []kafkatype.Replica) []error {
 	n.cluster.mu.Lock()
 	barrier := n.cluster.barrier
 	n.cluster.mu.Unlock()
@@ -454,7 +455,7 @@ func (n *fakeNode) ReadBarrier(_ context.Context, replicas []Replica) []error {
 		return nil
 	}
 	errs := make([]error, len(replicas))
-	errs[0] = &NotLeaderError{Leader: 2, Epoch: 9}
+	errs[0] = &kafkatype.NotLeaderError{Leader: 2, Epoch: 9}
 	return errs
 }
 
@@ -463,8 +464,8 @@ func (n *fakeNode) NewProducerID(context.Context) (int64, error) { return 1000, 
 func (n *fakeNode) Coordinator(context.Context, string) (int32, error) {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
-	if n.cluster.coordinator == NoNode {
-		return NoNode, ErrCoordinatorNotAvailable
+	if n.cluster.coordinator == kafkatype.NoNode {
+		return kafkatype.NoNode, kafkatype.ErrCoordinatorNotAvailable
 	}
 	return n.cluster.coordinator, nil
 }
@@ -477,32 +478,32 @@ func (n *fakeNode) ServeGroup(_ context.Context, _ Client, req kmsg.Request) kms
 	var err error
 	switch {
 	case n.cluster.coordinator != n.id:
-		err = ErrNotCoordinator
+		err = kafkatype.ErrNotCoordinator
 	case n.cluster.loading:
-		err = ErrCoordinatorLoading
+		err = kafkatype.ErrCoordinatorLoading
 	}
-	code, _ := CodeOf(err)
+	code, _ := kafkatype.CodeOf(err)
 	resp.ErrorCode = int16(code)
 	_ = req.(*kmsg.HeartbeatRequest)
 	return resp
 }
 
-func (n *fakeNode) ElectLeaders(_ context.Context, kind ElectionType, partitions []TopicPartition, _ time.Duration) ([]PartitionResult, error) {
-	if kind == UncleanElection {
-		return nil, errorf(InvalidRequest, "a majority decides here")
+func (n *fakeNode) ElectLeaders(_ context.Context, kind kafkatype.ElectionType, partitions []kafkatype.TopicPartition, _ time.Duration) ([]kafkatype.PartitionResult, error) {
+	if kind == kafkatype.UncleanElection {
+		return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "a majority decides here")
 	}
-	var results []PartitionResult
+	var results []kafkatype.PartitionResult
 	all := partitions == nil
 	for _, t := range n.cluster.topics {
 		for i, p := range (nodeTopic{n, t}).Placements() {
-			tp := TopicPartition{t.name, int32(i)}
+			tp := kafkatype.TopicPartition{Topic: t.name, Partition: int32(i)}
 			switch {
 			case !all && !slices.Contains(partitions, tp):
 			case p.Leader != p.Replicas[0]:
 				n.cluster.lead(t, int32(i), p.Replicas[0])
-				results = append(results, PartitionResult{tp, nil})
+				results = append(results, kafkatype.PartitionResult{TopicPartition: tp, Err: nil})
 			case !all:
-				results = append(results, PartitionResult{tp, errorf(ElectionNotNeeded, "node %d leads", p.Leader)})
+				results = append(results, kafkatype.PartitionResult{TopicPartition: tp, Err: kafkatype.Errorf(kafkatype.ElectionNotNeeded, "node %d leads", p.Leader)})
 			}
 		}
 	}
@@ -510,7 +511,7 @@ func (n *fakeNode) ElectLeaders(_ context.Context, kind ElectionType, partitions
 }
 
 // AlterReassignments treats the partitions of a topic as one shard.
-func (n *fakeNode) AlterReassignments(_ context.Context, list []Reassignment, o ReassignOptions) ([]error, error) {
+func (n *fakeNode) AlterReassignments(_ context.Context, list []kafkatype.Reassignment, o kafkatype.ReassignOptions) ([]error, error) {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
 	each := make([]error, len(list))
@@ -522,7 +523,7 @@ func (n *fakeNode) AlterReassignments(_ context.Context, list []Reassignment, o 
 			}
 		}
 		if topic == nil || r.Partition < 0 || int(r.Partition) >= len(topic.parts) {
-			each[i] = errorf(UnknownTopicOrPartition, "no %v", r.TopicPartition)
+			each[i] = kafkatype.Errorf(kafkatype.UnknownTopicOrPartition, "no %v", r.TopicPartition)
 			continue
 		}
 		now := topic.parts[r.Partition].Replicas
@@ -535,17 +536,17 @@ func (n *fakeNode) AlterReassignments(_ context.Context, list []Reassignment, o 
 		switch {
 		case slices.Equal(r.Replicas, now):
 		case o.FixedReplicationFactor && len(r.Replicas) != len(now):
-			each[i] = errorf(InvalidReplicationFactor, "%d replicas, not %d", len(now), len(r.Replicas))
+			each[i] = kafkatype.Errorf(kafkatype.InvalidReplicationFactor, "%d replicas, not %d", len(now), len(r.Replicas))
 		case together < len(topic.parts):
-			each[i] = errorf(InvalidReplicaAssignment, "the shard has %d partitions", len(topic.parts))
+			each[i] = kafkatype.Errorf(kafkatype.InvalidReplicaAssignment, "the shard has %d partitions", len(topic.parts))
 		default:
-			n.cluster.moving = append(n.cluster.moving, OngoingReassignment{r.TopicPartition, r.Replicas, []int32{3}, []int32{1}})
+			n.cluster.moving = append(n.cluster.moving, kafkatype.OngoingReassignment{TopicPartition: r.TopicPartition, Replicas: r.Replicas, Adding: []int32{3}, Removing: []int32{1}})
 		}
 	}
 	return each, nil
 }
 
-func (n *fakeNode) Reassignments(_ context.Context, partitions []TopicPartition) (list []OngoingReassignment, err error) {
+func (n *fakeNode) Reassignments(_ context.Context, partitions []kafkatype.TopicPartition) (list []kafkatype.OngoingReassignment, err error) {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
 	for _, m := range n.cluster.moving {
@@ -568,7 +569,7 @@ func (t nodeTopic) IsInternal() bool   { return false }
 func (t nodeTopic) NumPartitions() int { return len(t.t.parts) }
 func (t nodeTopic) Rules() Rules       { return Rules{} }
 
-func (t nodeTopic) Placements() (all []Placement) {
+func (t nodeTopic) Placements() (all []kafkatype.Placement) {
 	t.n.cluster.mu.Lock()
 	defer t.n.cluster.mu.Unlock()
 	for _, p := range t.t.parts {
@@ -577,34 +578,34 @@ func (t nodeTopic) Placements() (all []Placement) {
 	return all
 }
 
-func (t nodeTopic) Locate(partition int32) (Location, error) {
+func (t nodeTopic) Locate(partition int32) (kafkatype.Location, error) {
 	t.n.cluster.mu.Lock()
 	defer t.n.cluster.mu.Unlock()
 	if t.t.gone || partition < 0 || int(partition) >= len(t.t.parts) {
-		return Location{}, errorf(UnknownTopicOrPartition, "no partition %d", partition)
+		return kafkatype.Location{}, kafkatype.Errorf(kafkatype.UnknownTopicOrPartition, "no partition %d", partition)
 	}
 	p := t.t.parts[partition]
 	inSync := p.InSync
-	at := Location{Leader: p.Leader, Epoch: p.Epoch, InSync: func() []int32 { return inSync }}
+	at := kafkatype.Location{Leader: p.Leader, Epoch: p.Epoch, InSync: func() []int32 { return inSync }}
 	if r := p.replicas[t.n.id]; r != nil { // avoid a typed nil in the interface
 		at.Replica = r
 	}
 	return at, nil
 }
 
-func (t nodeTopic) Resting(int32) (Resting, bool) { return Resting{}, false }
+func (t nodeTopic) Resting(int32) (kafkatype.Resting, bool) { return kafkatype.Resting{}, false }
 
-func (t nodeTopic) Configs() (all []ConfigEntry) {
+func (t nodeTopic) Configs() (all []kafkatype.ConfigEntry) {
 	for name, value := range t.t.props {
-		all = append(all, NewConfigEntry(name, value, kmsg.ConfigSourceDefaultConfig))
+		all = append(all, kafkatype.NewConfigEntry(name, value, kmsg.ConfigSourceDefaultConfig))
 	}
 	return all
 }
 
-func (t nodeTopic) Sizes(context.Context) (sizes []ReplicaSize, err error) {
+func (t nodeTopic) Sizes(context.Context) (sizes []kafkatype.ReplicaSize, err error) {
 	for i, p := range t.t.parts {
 		if r := p.replicas[t.n.id]; r != nil {
-			sizes = append(sizes, ReplicaSize{Partition: int32(i), Bytes: r.SizeBytes(), Lag: int64(i)})
+			sizes = append(sizes, kafkatype.ReplicaSize{Partition: int32(i), Bytes: r.SizeBytes(), Lag: int64(i)})
 		}
 	}
 	return sizes, nil

@@ -11,35 +11,12 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base/fanout"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
-// ConfigEntry is a config property of a topic, group or node.
-type ConfigEntry struct {
-	Name string
-	// Values lists the property's value at each config source, in order of precedence (Kafka's
-	// synonyms). The first is in effect. There is at least one.
-	Values []ConfigValue
-	// ReadOnly is true if clients cannot alter the property.
-	ReadOnly bool
-}
-
-// ConfigValue is a property's value at one config source.
-type ConfigValue struct {
-	// Name is the property's name at that source. For example, the node-level default of a topic's
-	// retention.ms is log.retention.ms.
-	Name   string
-	Value  string
-	Source kmsg.ConfigSource
-}
-
-// NewConfigEntry returns an entry with a single value.
-func NewConfigEntry(name, value string, source kmsg.ConfigSource) ConfigEntry {
-	return ConfigEntry{Name: name, Values: []ConfigValue{{name, value, source}}}
-}
-
-// describe converts the entry for a DescribeConfigs response. known may be nil.
-func (e *ConfigEntry) describe(known *properties.Property, req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
+// describeEntry converts an entry for a DescribeConfigs response. known may be nil.
+func describeEntry(e *kafkatype.ConfigEntry, known *properties.Property, req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
 	p := kmsg.NewDescribeConfigsResponseResourceConfig()
 	now := &e.Values[0]
 	p.Name, p.Value, p.Source = e.Name, &now.Value, now.Source
@@ -105,14 +82,14 @@ func describeConfigs(ctx context.Context, c *conn, req *kmsg.DescribeConfigsRequ
 		}
 		o := kmsg.NewDescribeConfigsResponseResource()
 		o.ResourceType, o.ResourceName = want.ResourceType, want.ResourceName
-		var all []ConfigEntry
+		var all []kafkatype.ConfigEntry
 		var known func(string) *properties.Property
 		err := denied.of(i)
 		if err == nil {
 			all, known, err = c.resourceConfigs(want.ResourceType, want.ResourceName, want.ConfigNames)
 		}
 		o.ErrorCode, o.ErrorMessage = c.describe(err)
-		slices.SortFunc(all, func(a, b ConfigEntry) int { return cmp.Compare(a.Name, b.Name) })
+		slices.SortFunc(all, func(a, b kafkatype.ConfigEntry) int { return cmp.Compare(a.Name, b.Name) })
 		for i := range all {
 			e := &all[i]
 			if len(want.ConfigNames) > 0 && !slices.Contains(want.ConfigNames, e.Name) {
@@ -121,7 +98,7 @@ func describeConfigs(ctx context.Context, c *conn, req *kmsg.DescribeConfigsRequ
 			if len(e.Values[0].Value) > math.MaxInt16 && !req.IsFlexible() {
 				continue // too long for a string in this version
 			}
-			o.Configs = append(o.Configs, e.describe(known(e.Name), req))
+			o.Configs = append(o.Configs, describeEntry(e, known(e.Name), req))
 		}
 		resp.Resources = append(resp.Resources, o)
 	}
@@ -130,12 +107,12 @@ func describeConfigs(ctx context.Context, c *conn, req *kmsg.DescribeConfigsRequ
 
 // resourceConfigs returns a resource's properties, unordered, and a function that looks up their
 // definitions.
-func (c *conn) resourceConfigs(kind kmsg.ConfigResourceType, name string, wanted []string) (all []ConfigEntry, known func(string) *properties.Property, err error) {
+func (c *conn) resourceConfigs(kind kmsg.ConfigResourceType, name string, wanted []string) (all []kafkatype.ConfigEntry, known func(string) *properties.Property, err error) {
 	switch kind {
 	case kmsg.ConfigResourceTypeTopic:
 		t := c.server.backend.Topic(name)
 		if t == nil {
-			return nil, nil, errorf(UnknownTopicOrPartition, "topic %q does not exist", name)
+			return nil, nil, kafkatype.Errorf(kafkatype.UnknownTopicOrPartition, "topic %q does not exist", name)
 		}
 		all = t.Configs()
 		if len(wanted) > 0 {
@@ -143,7 +120,7 @@ func (c *conn) resourceConfigs(kind kmsg.ConfigResourceType, name string, wanted
 		}
 		if slices.Contains(wanted, partitionShardsProperty) {
 			if shards, ok := partitionShards(t); ok {
-				e := NewConfigEntry(partitionShardsProperty, shards, kmsg.ConfigSourceDefaultConfig)
+				e := kafkatype.NewConfigEntry(partitionShardsProperty, shards, kmsg.ConfigSourceDefaultConfig)
 				e.ReadOnly = true
 				all = append(all, e)
 			}
@@ -156,7 +133,7 @@ func (c *conn) resourceConfigs(kind kmsg.ConfigResourceType, name string, wanted
 		all, err = c.server.backend.Configs(kind, name)
 		return all, properties.Group, err
 	}
-	return nil, nil, errorf(InvalidRequest, "unsupported resource type %d: only topics, groups and nodes have configs", kind)
+	return nil, nil, kafkatype.Errorf(kafkatype.InvalidRequest, "unsupported resource type %d: only topics, groups and nodes have configs", kind)
 }
 
 // configKinds are the resource types that ListConfigResources lists by default. leat has no logger
@@ -181,7 +158,7 @@ func listConfigResources(ctx context.Context, c *conn, req *kmsg.ListConfigResou
 		for _, t := range req.ResourceTypes {
 			kind := kmsg.ConfigResourceType(t)
 			if !slices.Contains(configKinds, kind) {
-				resp.ErrorCode = int16(UnsupportedVersion) // as in Kafka, for an unknown type
+				resp.ErrorCode = int16(kafkatype.UnsupportedVersion) // as in Kafka, for an unknown type
 				return resp
 			}
 			if !slices.Contains(kinds, kind) {
@@ -236,7 +213,7 @@ func (c *conn) alterResources(resources []configResource, alter func(i int) (fan
 		batch.Add(r, func() (fanout.Step, error) {
 			if times[r] > 1 {
 				times[r] = 0
-				return nil, errorf(InvalidRequest, "duplicate resource %q in request", r.name)
+				return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "duplicate resource %q in request", r.name)
 			}
 			return alter(i)
 		}, func(err error) {
@@ -279,7 +256,7 @@ func (c *conn) alterConfig(ctx context.Context, kind kmsg.ConfigResourceType, na
 	case kmsg.ConfigResourceTypeTopic:
 		return func() error { return c.server.backend.AlterConfigs(ctx, kind, name, a) }, nil
 	}
-	return nil, errorf(InvalidRequest, "unsupported resource type %d: only topic, group and node configs can be altered", kind)
+	return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "unsupported resource type %d: only topic, group and node configs can be altered", kind)
 }
 
 // checkNames rejects two changes to the same property, because their order is undefined.
@@ -287,7 +264,7 @@ func (a *ConfigAlteration) checkNames() error {
 	seen := make(map[string]struct{}, len(a.Changes))
 	for i := range a.Changes {
 		if !first(seen, a.Changes[i].Name) {
-			return errorf(InvalidRequest, "duplicate property %q", a.Changes[i].Name)
+			return kafkatype.Errorf(kafkatype.InvalidRequest, "duplicate property %q", a.Changes[i].Name)
 		}
 	}
 	return nil
@@ -314,7 +291,7 @@ func (c *conn) replaceConfigs(ctx context.Context, r *kmsg.AlterConfigsRequestRe
 	a := ConfigAlteration{Replace: true, ValidateOnly: validateOnly}
 	for _, p := range r.Configs {
 		if p.Value == nil {
-			return nil, errorf(InvalidRequest, "property %q has a null value", p.Name)
+			return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "property %q has a null value", p.Name)
 		}
 		a.Changes = append(a.Changes, ConfigChange{Name: p.Name, Op: ConfigSet, Value: *p.Value})
 	}
@@ -341,12 +318,12 @@ func (c *conn) changeConfigs(ctx context.Context, r *kmsg.IncrementalAlterConfig
 	a := ConfigAlteration{ValidateOnly: validateOnly}
 	for _, p := range r.Configs {
 		if p.Op < kmsg.IncrementalAlterConfigOpSet || p.Op > kmsg.IncrementalAlterConfigOpSubtract {
-			return nil, errorf(InvalidRequest, "property %q: unknown operation %d", p.Name, p.Op)
+			return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "property %q: unknown operation %d", p.Name, p.Op)
 		}
 		change := ConfigChange{Name: p.Name, Op: ConfigOp(p.Op)}
 		if change.Op != ConfigDelete {
 			if p.Value == nil {
-				return nil, errorf(InvalidRequest, "property %q has a null value", p.Name)
+				return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "property %q has a null value", p.Name)
 			}
 			change.Value = *p.Value
 		}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // controllerPoll is how often an idle connection checks for a controller after a failed lookup.
@@ -27,8 +29,8 @@ func (l *controllerLookup) identify(req *kmsg.ApiVersionsRequest) {
 }
 
 // record notes the outcome of a Metadata request. A lookup requests no topics.
-func (l *controllerLookup) record(req *kmsg.MetadataRequest, cluster *Cluster) {
-	l.failed = l.librdkafka && req.Topics != nil && len(req.Topics) == 0 && cluster.node(cluster.Controller) == nil
+func (l *controllerLookup) record(req *kmsg.MetadataRequest, cluster *kafkatype.Cluster) {
+	l.failed = l.librdkafka && req.Topics != nil && len(req.Topics) == 0 && cluster.Node(cluster.Controller) == nil
 }
 
 // awaitController waits for the request that follows a failed lookup. If a controller appears first, it returns
@@ -46,7 +48,7 @@ func (c *conn) awaitController() error {
 		if err := c.in.wait(); !errors.Is(err, os.ErrDeadlineExceeded) {
 			return err
 		}
-		if cluster := c.server.backend.Cluster(); cluster.node(cluster.Controller) != nil {
+		if cluster := c.server.backend.Cluster(); cluster.Node(cluster.Controller) != nil {
 			return errControllerKnown
 		}
 	}

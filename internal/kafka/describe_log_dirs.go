@@ -6,13 +6,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // describeLogDirs returns this node's disk usage and replica sizes (KIP-113, KIP-827).
 func describeLogDirs(ctx context.Context, c *conn, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
 	b := c.server.backend
-	var dir LogDir
+	var dir kafkatype.LogDir
 	err := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationDescribe))
 	if err == nil {
 		dir, err = b.LogDir(ctx)
@@ -24,7 +25,7 @@ func describeLogDirs(ctx context.Context, c *conn, req *kmsg.DescribeLogDirsRequ
 	o := kmsg.NewDescribeLogDirsResponseDir()
 	o.Dir, o.TotalBytes, o.UsableBytes = dir.Path, dir.TotalBytes, dir.UsableBytes
 	if dir.Err != nil {
-		o.ErrorCode = int16(StorageError)
+		o.ErrorCode = int16(kafkatype.StorageError)
 	}
 	var topics []Topic
 	wanted := make(map[string]map[int32]struct{}, len(req.Topics))
@@ -45,7 +46,7 @@ func describeLogDirs(ctx context.Context, c *conn, req *kmsg.DescribeLogDirsRequ
 	}
 	for _, t := range topics {
 		sizes, err := t.Sizes(ctx)
-		if err != nil && c.code(err) != UnknownTopicOrPartition { // ignore a concurrently deleted topic
+		if err != nil && c.code(err) != kafkatype.UnknownTopicOrPartition { // ignore a concurrently deleted topic
 			o.ErrorCode = int16(c.code(err))
 		}
 		out := kmsg.NewDescribeLogDirsResponseDirTopic()

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // electLeaders triggers leader elections (KIP-183, KIP-460).
@@ -16,13 +18,13 @@ func electLeaders(ctx context.Context, c *conn, req *kmsg.ElectLeadersRequest) k
 	for i := range req.Topics {
 		wanted.add(req.Topics[i].Topic, req.Topics[i].Partitions...)
 	}
-	kind := ElectionType(req.ElectionType)
-	var results []PartitionResult
+	kind := kafkatype.ElectionType(req.ElectionType)
+	var results []kafkatype.PartitionResult
 	err := c.authorizeNodes(ctx)
 	switch {
 	case err != nil:
-	case kind != PreferredElection && kind != UncleanElection:
-		err = errorf(InvalidRequest, "unknown election type %d", kind)
+	case kind != kafkatype.PreferredElection && kind != kafkatype.UncleanElection:
+		err = kafkatype.Errorf(kafkatype.InvalidRequest, "unknown election type %d", kind)
 	default:
 		results, err = c.server.backend.ElectLeaders(ctx, kind, wanted.list, requestTimeout(req.TimeoutMillis))
 	}
@@ -30,7 +32,7 @@ func electLeaders(ctx context.Context, c *conn, req *kmsg.ElectLeadersRequest) k
 		resp.ErrorCode = int16(c.code(err))
 		results = results[:0]
 		for _, p := range wanted.list { // version 0 has no top-level error code
-			results = append(results, PartitionResult{p, err})
+			results = append(results, kafkatype.PartitionResult{TopicPartition: p, Err: err})
 		}
 	}
 	at := make(map[string]int)

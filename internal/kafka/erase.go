@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
 
@@ -16,7 +17,7 @@ func (c *conn) pollErasure(ctx context.Context, id []byte) (kmsg.Response, error
 		return nil, err
 	}
 	if len(id) == 0 || len(id) > eraseapi.IDBytesMax {
-		return nil, errorf(InvalidRequest, "id of the erasure must have 1 to %d bytes", eraseapi.IDBytesMax)
+		return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "id of the erasure must have 1 to %d bytes", eraseapi.IDBytesMax)
 	}
 	nodes, err := c.server.backend.PollErasure(ctx, string(id))
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
@@ -14,7 +15,7 @@ import (
 
 // A fakeCluster has no tables, dead letters or tiered storage. The end-to-end tests cover them with a Log.
 
-func (*fakeNode) NodeState() []ConfigEntry                   { return nil }
+func (*fakeNode) NodeState() []kafkatype.ConfigEntry         { return nil }
 func (*fakeNode) CreatesDeadLetterTopic(string, string) bool { return false }
 
 func (*fakeNode) AdoptedDeadLetterTopic(context.Context, string) (string, error) { return "", nil }

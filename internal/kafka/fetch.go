@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -46,14 +47,14 @@ type fetched struct {
 	// client has usually seen it already and keeps retrying until it refreshes its metadata.
 	missing bool
 
-	replica   Replica // replica to read from, or nil
-	follows   bool    // the replica is a follower
-	ahead     bool    // from is past the replica's end, but the leader may have it
-	confirmed bool    // this node leads and has passed a read barrier
-	watched   Replica
-	code      Code
-	moved     Location // current leader, for NotLeaderOrFollower and similar codes
-	preferred int32    // preferred read replica, or NoNode
+	replica   kafkatype.Replica // replica to read from, or nil
+	follows   bool              // the replica is a follower
+	ahead     bool              // from is past the replica's end, but the leader may have it
+	confirmed bool              // this node leads and has passed a read barrier
+	watched   kafkatype.Replica
+	code      kafkatype.Code
+	moved     kafkatype.Location // current leader, for NotLeaderOrFollower and similar codes
+	preferred int32              // preferred read replica, or NoNode
 	fetch     storetype.Fetch
 	failed    error // read error
 	// remoteFailed reports that code is about tiered storage, which does not end the wait.
@@ -79,7 +80,7 @@ type fetcher struct {
 // fetch serves a Fetch request, waiting until enough data is available.
 func (c *conn) fetch(r *request, req *kmsg.FetchRequest) error {
 	session, incremental, code := c.server.sessions.begin(c, req)
-	if code != None {
+	if code != kafkatype.None {
 		return c.send(r, &response{failed: true, build: func() net.Buffers { return encodeFetch(c, r, code, 0, nil) }})
 	}
 	id := int32(0)
@@ -90,7 +91,7 @@ func (c *conn) fetch(r *request, req *kmsg.FetchRequest) error {
 	limit := c.fetchable(c.server.limits.FetchBytes)
 	if limit == 0 {
 		c.endUse(r)
-		return c.send(r, &response{build: func() net.Buffers { return encodeFetch(c, r, None, id, nil) }})
+		return c.send(r, &response{build: func() net.Buffers { return encodeFetch(c, r, kafkatype.None, id, nil) }})
 	}
 	f := &fetcher{conn: c, version: req.Version, limit: limit, near: c.nearNodes(req.Rack)}
 	f.leases = make([]lease, c.readers())
@@ -127,8 +128,8 @@ func (c *conn) fetch(r *request, req *kmsg.FetchRequest) error {
 	if session != nil {
 		session.recordResponse(f.parts, incremental)
 	}
-	bad := slices.ContainsFunc(f.parts, func(one fetched) bool { return one.code != None })
-	return c.send(r, &response{build: func() net.Buffers { return encodeFetch(c, r, None, id, f.parts) }, held: held, done: f.release, failed: bad})
+	bad := slices.ContainsFunc(f.parts, func(one fetched) bool { return one.code != kafkatype.None })
+	return c.send(r, &response{build: func() net.Buffers { return encodeFetch(c, r, kafkatype.None, id, f.parts) }, held: held, done: f.release, failed: bad})
 }
 
 // await reads until there are minBytes, a result must be returned immediately, or wait has elapsed.
@@ -243,7 +244,7 @@ func (f *fetcher) unwatch(wake chan struct{}) {
 // their end: a newly elected leader may not have applied records that its predecessor already
 // served. It reports whether it ran a barrier, in which case the caller must reread the partitions.
 func (f *fetcher) confirm() bool {
-	var replicas []Replica
+	var replicas []kafkatype.Replica
 	var of []*fetched
 	for i := range f.parts {
 		if one := &f.parts[i]; one.ahead && !one.follows {
@@ -259,7 +260,7 @@ func (f *fetcher) confirm() bool {
 	for i, one := range of {
 		one.confirmed = true
 		if errs != nil && errs[i] != nil { // leadership is lost or uncertain
-			one.replica, one.code, one.moved = nil, NotLeaderOrFollower, Location{Leader: NoNode}
+			one.replica, one.code, one.moved = nil, kafkatype.NotLeaderOrFollower, kafkatype.Location{Leader: kafkatype.NoNode}
 		}
 	}
 	return true
@@ -276,7 +277,7 @@ const confirmMax = 5 * time.Second
 func (f *fetcher) rejectAhead() {
 	for i := range f.parts {
 		if one := &f.parts[i]; one.ahead {
-			one.code, one.preferred = NotLeaderOrFollower, one.moved.Leader
+			one.code, one.preferred = kafkatype.NotLeaderOrFollower, one.moved.Leader
 		}
 	}
 }
@@ -308,7 +309,7 @@ func wantedParts(req *kmsg.FetchRequest) []fetched {
 				parts = append(parts, fetched{})
 			}
 			parts[at] = fetched{key: key, number: p.Partition, from: base.Offset(p.FetchOffset),
-				maxBytes: int(p.PartitionMaxBytes), epoch: p.CurrentLeaderEpoch, preferred: NoNode}
+				maxBytes: int(p.PartitionMaxBytes), epoch: p.CurrentLeaderEpoch, preferred: kafkatype.NoNode}
 		}
 	}
 	return parts
@@ -352,13 +353,13 @@ func (f *fetcher) resolve() {
 		}
 		switch {
 		case topic == nil && byID:
-			one.code, one.missing = UnknownTopicID, true
+			one.code, one.missing = kafkatype.UnknownTopicID, true
 		case topic == nil:
-			one.code, one.missing = UnknownTopicOrPartition, true
+			one.code, one.missing = kafkatype.UnknownTopicOrPartition, true
 		default:
 			one.topic = topic
 			f.locate(one)
-			one.missing = one.code == UnknownTopicOrPartition
+			one.missing = one.code == kafkatype.UnknownTopicOrPartition
 		}
 	}
 }
@@ -369,7 +370,7 @@ func (f *fetcher) locate(one *fetched) {
 	if one.topic == nil {
 		return
 	}
-	one.replica, one.follows, one.preferred, one.code = nil, false, NoNode, None
+	one.replica, one.follows, one.preferred, one.code = nil, false, kafkatype.NoNode, kafkatype.None
 	at, err := one.topic.Locate(one.number)
 	if err == nil {
 		err = checkEpoch(at.Epoch, one.epoch)
@@ -380,7 +381,7 @@ func (f *fetcher) locate(one *fetched) {
 		if one.within(at.Replica) {
 			one.preferred = f.prefer(one.number, at.InSync)
 		}
-		if one.preferred == NoNode {
+		if one.preferred == kafkatype.NoNode {
 			one.replica = at.Replica
 		}
 	case err == nil && !leads && at.Replica != nil && f.version >= fetchVersionFollower:
@@ -396,7 +397,7 @@ func (f *fetcher) locate(one *fetched) {
 // within reports whether the fetch offset is in the range of the leader's replica. If not, the
 // leader must return the error itself: after an error from a follower, clients ask the leader and
 // would be redirected again.
-func (one *fetched) within(r Replica) bool {
+func (one *fetched) within(r kafkatype.Replica) bool {
 	return one.from >= r.LogStart() && one.from <= r.HighWatermark()
 }
 
@@ -404,7 +405,7 @@ func (one *fetched) within(r Replica) bool {
 // NoNode if there is none.
 func (f *fetcher) prefer(partition int32, inSync func() []int32) int32 {
 	if f.near == nil || inSync == nil {
-		return NoNode
+		return kafkatype.NoNode
 	}
 	n, nodes := 0, inSync()
 	for _, id := range nodes {
@@ -413,7 +414,7 @@ func (f *fetcher) prefer(partition int32, inSync func() []int32) int32 {
 		}
 	}
 	if n == 0 {
-		return NoNode
+		return kafkatype.NoNode
 	}
 	n = int(partition) % n
 	for _, id := range nodes {
@@ -424,7 +425,7 @@ func (f *fetcher) prefer(partition int32, inSync func() []int32) int32 {
 			n--
 		}
 	}
-	return NoNode
+	return kafkatype.NoNode
 }
 
 // readAuthz is the decision whether a client may read a topic. A fetch session caches it while the
@@ -468,8 +469,8 @@ func (f *fetcher) authorize() {
 			one.authz = f.parts[i-1].authz
 		}
 		if one.authz.denied {
-			one.topic, one.replica, one.preferred = nil, nil, NoNode
-			one.code, one.missing = TopicAuthorizationFailed, true
+			one.topic, one.replica, one.preferred = nil, nil, kafkatype.NoNode
+			one.code, one.missing = kafkatype.TopicAuthorizationFailed, true
 		}
 	}
 }

@@ -3,6 +3,8 @@ package kafka
 import (
 	"encoding/binary"
 	"net"
+
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // copiedBytes is the largest batch that is copied into the response buffer, which is cheaper than
@@ -10,7 +12,7 @@ import (
 const copiedBytes = 1 << 10
 
 // encodeFetch encodes a Fetch response. Only small batches are copied.
-func encodeFetch(c *conn, r *request, code Code, session int32, parts []fetched) net.Buffers {
+func encodeFetch(c *conn, r *request, code kafkatype.Code, session int32, parts []fetched) net.Buffers {
 	e := fetchEncoder{flexible: r.api.Flexible(r.version)}
 	e.buf = r.appendHeader(nil)
 	e.int32(r.throttle)
@@ -120,20 +122,15 @@ func (e *fetchEncoder) partition(version int16, f *fetched) {
 		e.out = append(e.out, b)
 		e.size += len(b)
 	}
-	if !f.code.aboutLeader() || f.moved.Leader == NoNode {
+	if !f.code.AboutLeader() || f.moved.Leader == kafkatype.NoNode {
 		e.tags()
 		return
 	}
 	e.currentLeader(version, &f.moved)
 }
 
-// aboutLeader reports whether a response with this code includes the current leader.
-func (code Code) aboutLeader() bool {
-	return code == NotLeaderOrFollower || code == FencedLeaderEpoch
-}
-
 // currentLeader writes the tagged field that names the leader.
-func (e *fetchEncoder) currentLeader(version int16, at *Location) {
+func (e *fetchEncoder) currentLeader(version int16, at *kafkatype.Location) {
 	if !e.flexible {
 		return
 	}
@@ -151,7 +148,7 @@ func (e *fetchEncoder) currentLeader(version int16, at *Location) {
 }
 
 // endpoints ends the response with the tagged field for leader endpoints.
-func (e *fetchEncoder) endpoints(nodes []Node) {
+func (e *fetchEncoder) endpoints(nodes []kafkatype.Node) {
 	if len(nodes) == 0 {
 		e.tags()
 		return

@@ -6,6 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // remove deletes a topic from the cluster.
@@ -40,13 +42,13 @@ func TestFetchWithDeletedTopic(t *testing.T) {
 	for _, tt := range []struct {
 		version int16
 		session bool
-		want    Code // for the deleted topic
+		want    kafkatype.Code // for the deleted topic
 	}{
-		{4, false, UnknownTopicOrPartition},
-		{12, false, UnknownTopicOrPartition},
-		{12, true, UnknownTopicOrPartition},
-		{13, false, UnknownTopicID},
-		{18, true, UnknownTopicID},
+		{4, false, kafkatype.UnknownTopicOrPartition},
+		{12, false, kafkatype.UnknownTopicOrPartition},
+		{12, true, kafkatype.UnknownTopicOrPartition},
+		{13, false, kafkatype.UnknownTopicID},
+		{18, true, kafkatype.UnknownTopicID},
 	} {
 		goes := fc.addTopic(t, "goes", 1, 1)
 		replica := stays.parts[0].replicas[1]
@@ -74,11 +76,11 @@ func TestFetchWithDeletedTopic(t *testing.T) {
 			id = ask[*kmsg.FetchResponse](c, first).SessionID
 			require.Positive(t, id)
 		}
-		codes := func(req *kmsg.FetchRequest) (codes map[Code]int) {
-			codes = make(map[Code]int)
+		codes := func(req *kmsg.FetchRequest) (codes map[kafkatype.Code]int) {
+			codes = make(map[kafkatype.Code]int)
 			for _, rt := range c.Receive(req).(*kmsg.FetchResponse).Topics {
 				for _, rp := range rt.Partitions {
-					codes[Code(rp.ErrorCode)] += 1 + len(rp.RecordBatches)
+					codes[kafkatype.Code(rp.ErrorCode)] += 1 + len(rp.RecordBatches)
 				}
 			}
 			return codes
@@ -87,7 +89,7 @@ func TestFetchWithDeletedTopic(t *testing.T) {
 		c.Send(req)
 		awaitWatched(t, goes.parts[0].replicas[1])
 		fc.remove(goes)
-		require.Equal(t, 1, codes(req)[UnknownTopicOrPartition], "version %d", tt.version)
+		require.Equal(t, 1, codes(req)[kafkatype.UnknownTopicOrPartition], "version %d", tt.version)
 
 		for range 2 {
 			req = next()
@@ -96,7 +98,7 @@ func TestFetchWithDeletedTopic(t *testing.T) {
 			p.produce(stays, 0, 1)
 			got := codes(req)
 			require.Equal(t, 1, got[tt.want], "version %d: %v", tt.version, got)
-			require.Greater(t, got[None], 1, "version %d: it waited for the record", tt.version)
+			require.Greater(t, got[kafkatype.None], 1, "version %d: it waited for the record", tt.version)
 			if at++; tt.session { // send the new offset to the session
 				moved := fetchRequest(tt.version, stays, 0)
 				moved.Topics[0].Partitions[0].FetchOffset = at
@@ -109,7 +111,7 @@ func TestFetchWithDeletedTopic(t *testing.T) {
 		only := fetchRequest(tt.version, goes, 0)
 		only.MaxWaitMillis = int32(fetchWaitMax.Milliseconds())
 		c.Send(inSession(only, 0, -1))
-		require.Equal(t, map[Code]int{tt.want: 1}, codes(only))
+		require.Equal(t, map[kafkatype.Code]int{tt.want: 1}, codes(only))
 	}
 }
 
@@ -130,5 +132,5 @@ func TestFetchWithMissingPartition(t *testing.T) {
 	require.Len(t, parts, 2)
 	require.Zero(t, parts[0].ErrorCode)
 	require.NotEmpty(t, parts[0].RecordBatches)
-	require.EqualValues(t, UnknownTopicOrPartition, parts[1].ErrorCode)
+	require.EqualValues(t, kafkatype.UnknownTopicOrPartition, parts[1].ErrorCode)
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
@@ -44,10 +45,10 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 			}
 		}
 		if one.remoteFailed { // in the previous pass
-			one.code, one.remoteFailed = None, false
+			one.code, one.remoteFailed = kafkatype.None, false
 		}
 		if one.isAtHole() && f.conn.isNode() { // the node then asks the other replicas by itself
-			one.code, one.failed, urgent = CorruptMessage, nil, true
+			one.code, one.failed, urgent = kafkatype.CorruptMessage, nil, true
 		} else if one.isAtHole() {
 			f.readHole(one, capacity)
 		}

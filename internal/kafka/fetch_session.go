@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 const (
@@ -99,9 +100,9 @@ func newSessions(clock base.Clock, l *Limits) *sessions {
 
 // begin finds or creates the request's session and applies the request to it. No session and no
 // error means a full, sessionless fetch. A caller that receives a session must call end.
-func (ss *sessions) begin(c *conn, req *kmsg.FetchRequest) (s *fetchSession, incremental bool, code Code) {
+func (ss *sessions) begin(c *conn, req *kmsg.FetchRequest) (s *fetchSession, incremental bool, code kafkatype.Code) {
 	if req.Version < fetchVersionSession {
-		return nil, false, None
+		return nil, false, kafkatype.None
 	}
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
@@ -110,21 +111,21 @@ func (ss *sessions) begin(c *conn, req *kmsg.FetchRequest) (s *fetchSession, inc
 			ss.removeLocked(old)
 		}
 		if req.SessionEpoch == sessionEpochNone {
-			return nil, false, None
+			return nil, false, kafkatype.None
 		}
-		return ss.createLocked(c, req), false, None
+		return ss.createLocked(c, req), false, kafkatype.None
 	}
 	s = ss.byID[req.SessionID]
 	if s == nil {
-		return nil, false, FetchSessionIDNotFound
+		return nil, false, kafkatype.FetchSessionIDNotFound
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case req.SessionEpoch != s.epoch:
-		return nil, false, InvalidFetchSessionEpoch
+		return nil, false, kafkatype.InvalidFetchSessionEpoch
 	case s.ids != (req.Version >= fetchVersionIDs):
-		return nil, false, FetchSessionTopicIDError
+		return nil, false, kafkatype.FetchSessionTopicIDError
 	}
 	before := s.size
 	s.forget(req)
@@ -133,17 +134,17 @@ func (ss *sessions) begin(c *conn, req *kmsg.FetchRequest) (s *fetchSession, inc
 	switch {
 	case !fits: // the client falls back to a full, sessionless fetch
 		ss.removeLocked(s)
-		return nil, false, FetchSessionIDNotFound
+		return nil, false, kafkatype.FetchSessionIDNotFound
 	case s.size == 0: // as in Kafka, an empty session ends
 		ss.removeLocked(s)
-		return nil, false, None
+		return nil, false, kafkatype.None
 	}
 	s.epoch++
 	if s.epoch <= 0 {
 		s.epoch = 1
 	}
 	ss.useLocked(c, s)
-	return s, true, None
+	return s, true, kafkatype.None
 }
 
 // createLocked returns a new session, or nil if the cache is full or the request has no partitions.
@@ -336,7 +337,7 @@ func (s *fetchSession) wanted() []fetched {
 	defer s.mu.Unlock()
 	parts := make([]fetched, 0, s.size)
 	for p := s.list.next; p != &s.list; p = p.next {
-		parts = append(parts, fetched{key: p.topic.key, authz: p.topic.authz, number: p.number, from: p.from, maxBytes: int(p.maxBytes), epoch: p.epoch, preferred: NoNode})
+		parts = append(parts, fetched{key: p.topic.key, authz: p.topic.authz, number: p.number, from: p.from, maxBytes: int(p.maxBytes), epoch: p.epoch, preferred: kafkatype.NoNode})
 	}
 	return parts
 }
@@ -355,8 +356,8 @@ func (s *fetchSession) recordResponse(parts []fetched, incremental bool) {
 		if p == nil {
 			continue // removed by a concurrent request
 		}
-		failed := f.code != None
-		f.silent = incremental && !failed && f.preferred == NoNode && f.fetch.Bytes == 0 &&
+		failed := f.code != kafkatype.None
+		f.silent = incremental && !failed && f.preferred == kafkatype.NoNode && f.fetch.Bytes == 0 &&
 			p.high == f.fetch.HighWatermark && p.start == f.fetch.LogStart
 		p.high, p.start = f.fetch.HighWatermark, f.fetch.LogStart
 		if failed {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 )
 
@@ -104,37 +105,37 @@ func TestFetchSession(t *testing.T) {
 		// An unknown partition appears in every response, and the others are unaffected.
 		resp = ask[*kmsg.FetchResponse](c, inSession(fetchRequest(version, topic, 99), id, 9))
 		require.Equal(t, []int32{99}, responsePartitions(resp))
-		require.EqualValues(t, UnknownTopicOrPartition, resp.Topics[0].Partitions[0].ErrorCode)
+		require.EqualValues(t, kafkatype.UnknownTopicOrPartition, resp.Topics[0].Partitions[0].ErrorCode)
 		require.Equal(t, []int32{99}, responsePartitions(ask[*kmsg.FetchResponse](c, nothing(version, id, 10))))
 
 		// Invalid session epochs.
 		for _, epoch := range []int32{10, 12, math.MaxInt32, math.MinInt32} {
 			resp = ask[*kmsg.FetchResponse](c, nothing(version, id, epoch))
-			require.EqualValues(t, InvalidFetchSessionEpoch, resp.ErrorCode)
+			require.EqualValues(t, kafkatype.InvalidFetchSessionEpoch, resp.ErrorCode)
 			require.Zero(t, resp.SessionID)
 		}
 		for _, unknownID := range []int32{0, -1, id ^ 1} {
 			resp = ask[*kmsg.FetchResponse](c, nothing(version, unknownID, 11))
-			require.EqualValues(t, FetchSessionIDNotFound, resp.ErrorCode)
+			require.EqualValues(t, kafkatype.FetchSessionIDNotFound, resp.ErrorCode)
 		}
 		names := int16(12)
 		if version < 13 {
 			names = 13
 		}
 		resp = ask[*kmsg.FetchResponse](c, nothing(names, id, 11))
-		require.EqualValues(t, FetchSessionTopicIDError, resp.ErrorCode)
+		require.EqualValues(t, kafkatype.FetchSessionTopicIDError, resp.ErrorCode)
 		require.Zero(t, ask[*kmsg.FetchResponse](c, nothing(version, id, 11)).ErrorCode, "the session survives")
 
 		// A full request ends the session: epoch 0 creates a new one, and -1 does not.
 		resp = ask[*kmsg.FetchResponse](c, inSession(fetchRequest(version, topic, 3), id, 0))
 		require.Positive(t, resp.SessionID)
 		require.NotEqual(t, id, resp.SessionID)
-		require.EqualValues(t, FetchSessionIDNotFound, ask[*kmsg.FetchResponse](c, nothing(version, id, 12)).ErrorCode)
+		require.EqualValues(t, kafkatype.FetchSessionIDNotFound, ask[*kmsg.FetchResponse](c, nothing(version, id, 12)).ErrorCode)
 		id = resp.SessionID
 		resp = ask[*kmsg.FetchResponse](c, inSession(fetchRequest(version, topic, 3), id, -1))
 		require.Zero(t, resp.SessionID)
 		require.Equal(t, []int32{3}, responsePartitions(resp))
-		require.EqualValues(t, FetchSessionIDNotFound, ask[*kmsg.FetchResponse](c, nothing(version, id, 1)).ErrorCode)
+		require.EqualValues(t, kafkatype.FetchSessionIDNotFound, ask[*kmsg.FetchResponse](c, nothing(version, id, 1)).ErrorCode)
 
 		// A session whose last partition is removed, and one that never has any.
 		resp = ask[*kmsg.FetchResponse](c, inSession(fetchRequest(version, topic, 3), 0, 0))
@@ -220,7 +221,7 @@ func TestFetchSessionLimits(t *testing.T) {
 	require.Positive(t, begin(two, 5))
 	// A session that grows past the limit ends, and the client starts over.
 	resp := ask[*kmsg.FetchResponse](one, inSession(fetchRequest(12, topic, some[15:17]...), id, 1))
-	require.EqualValues(t, FetchSessionIDNotFound, resp.ErrorCode)
+	require.EqualValues(t, kafkatype.FetchSessionIDNotFound, resp.ErrorCode)
 	count, partitions := node.server.sessions.count()
 	require.Equal(t, 1, count)
 	require.Equal(t, 5, partitions)
@@ -238,9 +239,9 @@ func TestFetchSessionLimits(t *testing.T) {
 	count, _ = node.server.sessions.count()
 	require.Equal(t, sessionsPerConn, count)
 	for i, id := range ids {
-		want := None
+		want := kafkatype.None
 		if i < 2 {
-			want = FetchSessionIDNotFound
+			want = kafkatype.FetchSessionIDNotFound
 		}
 		require.EqualValues(t, want, ask[*kmsg.FetchResponse](one, nothing(12, id, 1)).ErrorCode)
 	}
@@ -271,7 +272,7 @@ func TestFetchSessionEviction(t *testing.T) {
 		conns[i] = &conn{}
 		s, incremental, code := ss.begin(conns[i], inSession(fetchRequest(12, topic, 0, 1), 0, 0))
 		require.False(t, incremental)
-		require.Equal(t, None, code)
+		require.Equal(t, kafkatype.None, code)
 		if s == nil {
 			return 0
 		}
@@ -286,16 +287,16 @@ func TestFetchSessionEviction(t *testing.T) {
 	clock.Advance(sessionIdleMin - time.Second)
 	s, incremental, code := ss.begin(conns[1], nothing(12, b, 1)) // b stays busy for a long time
 	require.True(t, incremental)
-	require.Equal(t, None, code)
+	require.Equal(t, kafkatype.None, code)
 	d := begin(3)
 	require.Positive(t, d, "the oldest session is evicted")
 	_, _, code = ss.begin(conns[0], nothing(12, a, 1))
-	require.Equal(t, FetchSessionIDNotFound, code)
+	require.Equal(t, kafkatype.FetchSessionIDNotFound, code)
 	require.Zero(t, begin(4), "the next is not idle for long enough")
 	clock.Advance(time.Second)
 	require.Positive(t, begin(4))
 	_, _, code = ss.begin(conns[2], nothing(12, c, 1))
-	require.Equal(t, FetchSessionIDNotFound, code)
+	require.Equal(t, kafkatype.FetchSessionIDNotFound, code)
 	ss.end(s)
 	for _, c := range conns {
 		ss.drop(c)

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // Coordinator types. Type 2, the share coordinator, is used only between Kafka's brokers.
@@ -51,8 +52,8 @@ func findCoordinator(ctx context.Context, c *conn, req *kmsg.FindCoordinatorRequ
 
 // coordinator returns the coordinator for key, with the address at which the client reaches it, or
 // NoNode on error. denied is the authorization error for key, if any.
-func (c *conn) coordinator(ctx context.Context, kind int8, key string, denied error) (Node, error) {
-	none := Node{ID: NoNode, Port: -1}
+func (c *conn) coordinator(ctx context.Context, kind int8, key string, denied error) (kafkatype.Node, error) {
+	none := kafkatype.Node{ID: kafkatype.NoNode, Port: -1}
 	if denied != nil {
 		return none, denied
 	}
@@ -62,7 +63,7 @@ func (c *conn) coordinator(ctx context.Context, kind int8, key string, denied er
 	case kind == coordinatorGroup:
 		id, err = c.server.backend.Coordinator(ctx, key)
 	case kind != coordinatorTransaction:
-		err = errorf(InvalidRequest, "unsupported coordinator type: only groups and transactions are supported")
+		err = kafkatype.Errorf(kafkatype.InvalidRequest, "unsupported coordinator type: only groups and transactions are supported")
 	case transactions == nil:
 		err = errNoTransactions
 	default:
@@ -72,9 +73,9 @@ func (c *conn) coordinator(ctx context.Context, kind int8, key string, denied er
 		return none, err
 	}
 	cluster := c.server.backend.Cluster()
-	n := cluster.node(id)
+	n := cluster.Node(id)
 	if n == nil { // the node just went down, and another will take over
-		return none, ErrCoordinatorNotAvailable
+		return none, kafkatype.ErrCoordinatorNotAvailable
 	}
 	found := *n
 	found.Host, found.Port = c.endpoint(n)

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -36,7 +37,7 @@ type firstBatches struct {
 type sequenceKey uint64
 
 type firstBatch struct {
-	code   Code // None while the batch is in flight
+	code   kafkatype.Code // None while the batch is in flight
 	failed time.Time
 }
 
@@ -63,7 +64,7 @@ func (f *firstBatches) set(key sequenceKey, b firstBatch) {
 }
 
 // finish records the result of a first batch.
-func (f *firstBatches) finish(key sequenceKey, code Code) {
+func (f *firstBatches) finish(key sequenceKey, code kafkatype.Code) {
 	if kerr.IsRetriable(kerr.ErrorForCode(int16(code))) {
 		f.set(key, firstBatch{code, time.Now()})
 		return
@@ -103,15 +104,15 @@ func (c *conn) orderAfterFirst(one *produced, version int16, t *kmsg.ProduceRequ
 	if err := c.pipeline.awaitResponses(c.ctx); err != nil {
 		return err
 	}
-	if first, _ := c.firsts.get(key); first.code != None && time.Since(first.failed) < firstBatchRetryMax {
+	if first, _ := c.firsts.get(key); first.code != kafkatype.None && time.Since(first.failed) < firstBatchRetryMax {
 		known, err := one.append.Replica.Producers(c.ctx) // the retry may have used another connection
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(known, func(s ProducerState) bool { return s.ID == h.ProducerID }) {
-			return errorf(first.code, "the first batch of producer %d has failed; retry from sequence 0", h.ProducerID)
+		if !slices.ContainsFunc(known, func(s kafkatype.ProducerState) bool { return s.ID == h.ProducerID }) {
+			return kafkatype.Errorf(first.code, "the first batch of producer %d has failed; retry from sequence 0", h.ProducerID)
 		}
 	}
-	c.firsts.finish(key, None)
+	c.firsts.finish(key, kafkatype.None)
 	return nil
 }

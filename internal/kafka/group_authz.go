@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // serveGroup passes the authorized parts of a request to the group coordinator, and adds errors for
@@ -205,7 +206,7 @@ func (c *conn) authorizeMemberTopics(ctx context.Context, topics []string) error
 	if len(visible(ctx, c, topics, describesTopic)) == len(topics) {
 		return nil
 	}
-	return errorf(TopicAuthorizationFailed, "Topic authorization failed. Members of the group use topics that %s may not describe", access.Principal(c.currentIdentity().User))
+	return kafkatype.Errorf(kafkatype.TopicAuthorizationFailed, "Topic authorization failed. Members of the group use topics that %s may not describe", access.Principal(c.currentIdentity().User))
 }
 
 func describesTopic(name *string) access.Action {
@@ -239,7 +240,7 @@ func (c *conn) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsRequest) 
 
 func (c *conn) commitOffsets(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
 	rejected := kmsg.NewPtrOffsetCommitResponse()
-	reject := func(topics []kmsg.OffsetCommitRequestTopic, code Code) {
+	reject := func(topics []kmsg.OffsetCommitRequestTopic, code kafkatype.Code) {
 		for i := range topics {
 			t := kmsg.NewOffsetCommitResponseTopic()
 			t.Topic, t.TopicID = topics[i].Topic, topics[i].TopicID
@@ -252,7 +253,7 @@ func (c *conn) commitOffsets(ctx context.Context, req *kmsg.OffsetCommitRequest)
 		}
 	}
 	if !c.isAllowed(ctx, access.OnGroup(kmsg.ACLOperationRead, req.Group)) {
-		reject(req.Topics, GroupAuthorizationFailed)
+		reject(req.Topics, kafkatype.GroupAuthorizationFailed)
 		return rejected
 	}
 	use, not := split(req.Topics, c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(req.Topics), func(i int) string {
@@ -261,7 +262,7 @@ func (c *conn) commitOffsets(ctx context.Context, req *kmsg.OffsetCommitRequest)
 		}
 		return req.Topics[i].Topic
 	}))
-	reject(not, TopicAuthorizationFailed)
+	reject(not, kafkatype.TopicAuthorizationFailed)
 	if len(not) > 0 && len(use) == 0 {
 		return rejected
 	}
@@ -276,7 +277,7 @@ func (c *conn) commitOffsets(ctx context.Context, req *kmsg.OffsetCommitRequest)
 
 func (c *conn) commitInTransaction(ctx context.Context, req *kmsg.TxnOffsetCommitRequest) kmsg.Response {
 	rejected := kmsg.NewPtrTxnOffsetCommitResponse()
-	reject := func(topics []kmsg.TxnOffsetCommitRequestTopic, code Code) {
+	reject := func(topics []kmsg.TxnOffsetCommitRequestTopic, code kafkatype.Code) {
 		for i := range topics {
 			t := kmsg.NewTxnOffsetCommitResponseTopic()
 			t.Topic = topics[i].Topic
@@ -293,11 +294,11 @@ func (c *conn) commitInTransaction(ctx context.Context, req *kmsg.TxnOffsetCommi
 		return rejected
 	}
 	if !c.isAllowed(ctx, access.OnGroup(kmsg.ACLOperationRead, req.Group)) {
-		reject(req.Topics, GroupAuthorizationFailed)
+		reject(req.Topics, kafkatype.GroupAuthorizationFailed)
 		return rejected
 	}
 	use, not := split(req.Topics, c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(req.Topics), func(i int) string { return req.Topics[i].Topic }))
-	reject(not, TopicAuthorizationFailed)
+	reject(not, kafkatype.TopicAuthorizationFailed)
 	if len(not) > 0 && len(use) == 0 {
 		return rejected
 	}
@@ -357,7 +358,7 @@ func (c *conn) fetchOffsets(ctx context.Context, req *kmsg.OffsetFetchRequest) k
 			o.Topic, o.TopicID = t.Topic, t.TopicID
 			for _, n := range t.Partitions {
 				p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
-				p.Partition, p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode = n, -1, -1, new(string), int16(TopicAuthorizationFailed)
+				p.Partition, p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode = n, -1, -1, new(string), int16(kafkatype.TopicAuthorizationFailed)
 				o.Partitions = append(o.Partitions, p)
 			}
 			g.Topics = append(g.Topics, o)
@@ -368,7 +369,7 @@ func (c *conn) fetchOffsets(ctx context.Context, req *kmsg.OffsetFetchRequest) k
 			continue
 		}
 		o := kmsg.NewOffsetFetchResponseGroup()
-		o.Group, o.ErrorCode = notGroups[i].Group, int16(GroupAuthorizationFailed)
+		o.Group, o.ErrorCode = notGroups[i].Group, int16(kafkatype.GroupAuthorizationFailed)
 		resp.Groups = append(resp.Groups, o)
 	}
 	return resp
@@ -376,7 +377,7 @@ func (c *conn) fetchOffsets(ctx context.Context, req *kmsg.OffsetFetchRequest) k
 
 // fetchOffsetsOfOne implements fetchOffsets for the single-group versions.
 func (c *conn) fetchOffsetsOfOne(ctx context.Context, req *kmsg.OffsetFetchRequest) kmsg.Response {
-	reject := func(resp *kmsg.OffsetFetchResponse, topics []kmsg.OffsetFetchRequestTopic, code Code) {
+	reject := func(resp *kmsg.OffsetFetchResponse, topics []kmsg.OffsetFetchRequestTopic, code kafkatype.Code) {
 		for _, t := range topics {
 			o := kmsg.NewOffsetFetchResponseTopic()
 			o.Topic = t.Topic
@@ -390,9 +391,9 @@ func (c *conn) fetchOffsetsOfOne(ctx context.Context, req *kmsg.OffsetFetchReque
 	}
 	if !c.isAllowed(ctx, access.OnGroup(kmsg.ACLOperationDescribe, req.Group)) {
 		resp := kmsg.NewPtrOffsetFetchResponse()
-		resp.ErrorCode = int16(GroupAuthorizationFailed)
+		resp.ErrorCode = int16(kafkatype.GroupAuthorizationFailed)
 		if req.Version < 2 { // only per-partition error codes exist
-			reject(resp, req.Topics, GroupAuthorizationFailed)
+			reject(resp, req.Topics, kafkatype.GroupAuthorizationFailed)
 		}
 		return resp
 	}
@@ -404,7 +405,7 @@ func (c *conn) fetchOffsetsOfOne(ctx context.Context, req *kmsg.OffsetFetchReque
 		resp.Topics = visible(ctx, c, resp.Topics, func(t *kmsg.OffsetFetchResponseTopic) access.Action { return describesTopic(&t.Topic) })
 	}
 	if resp.ErrorCode == 0 {
-		reject(resp, not, TopicAuthorizationFailed)
+		reject(resp, not, kafkatype.TopicAuthorizationFailed)
 	}
 	return resp
 }
@@ -412,7 +413,7 @@ func (c *conn) fetchOffsetsOfOne(ctx context.Context, req *kmsg.OffsetFetchReque
 func (c *conn) deleteOffsets(ctx context.Context, req *kmsg.OffsetDeleteRequest) kmsg.Response {
 	if !c.isAllowed(ctx, access.OnGroup(kmsg.ACLOperationDelete, req.Group)) {
 		resp := kmsg.NewPtrOffsetDeleteResponse()
-		resp.ErrorCode = int16(GroupAuthorizationFailed)
+		resp.ErrorCode = int16(kafkatype.GroupAuthorizationFailed)
 		return resp
 	}
 	var not []kmsg.OffsetDeleteRequestTopic
@@ -429,7 +430,7 @@ func (c *conn) deleteOffsets(ctx context.Context, req *kmsg.OffsetDeleteRequest)
 		o.Topic = t.Topic
 		for i := range t.Partitions {
 			p := kmsg.NewOffsetDeleteResponseTopicPartition()
-			p.Partition, p.ErrorCode = t.Partitions[i].Partition, int16(TopicAuthorizationFailed)
+			p.Partition, p.ErrorCode = t.Partitions[i].Partition, int16(kafkatype.TopicAuthorizationFailed)
 			o.Partitions = append(o.Partitions, p)
 		}
 		resp.Topics = append(resp.Topics, o)

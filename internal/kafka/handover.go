@@ -13,7 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/dial/handover"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -21,7 +21,7 @@ import (
 
 // isHandover reports whether a frame is the first one of a dialed Log's own protocol.
 func (c *conn) isHandover(frame []byte) bool {
-	return c.server.opts.Dial != nil && binary.BigEndian.Uint16(frame) == handover.Key
+	return c.server.opts.Dial != nil && binary.BigEndian.Uint16(frame) == kafkatype.HandoverKey
 }
 
 // isFreeFrame reports whether a frame is read without memory from the budget. A dialed Log's acknowledgements and
@@ -39,10 +39,10 @@ func (c *conn) handOver(frame []byte) error {
 	return cmp.Or(c.server.opts.Dial.Serve(c.server.ctx, h, frame[2:]), io.EOF)
 }
 
-// handedConn implements handover.Conn.
+// handedConn implements kafkatype.DialConn.
 type handedConn struct{ c *conn }
 
-var _ handover.Conn = handedConn{}
+var _ kafkatype.DialConn = handedConn{}
 
 func (h handedConn) checkLogin() error {
 	if h.c.server.auth == nil {
@@ -52,16 +52,16 @@ func (h handedConn) checkLogin() error {
 	return err
 }
 
-func (h handedConn) Read(wait time.Duration) (handover.Frame, error) {
+func (h handedConn) Read(wait time.Duration) (kafkatype.Frame, error) {
 	f, err := h.c.readFrame(wait)
 	if err = cmp.Or(err, h.checkLogin()); err != nil {
 		h.c.requests.release(f.held)
-		return handover.Frame{}, err
+		return kafkatype.Frame{}, err
 	}
-	return handover.Frame{Bytes: f.bytes, Memory: f.memory(), Held: f.held}, nil
+	return kafkatype.Frame{Bytes: f.bytes, Memory: f.memory(), Held: f.held}, nil
 }
 
-func (h handedConn) Admit(ctx context.Context, f handover.Frame, n int64) (int64, error) {
+func (h handedConn) Admit(ctx context.Context, f kafkatype.Frame, n int64) (int64, error) {
 	if f.Held == 0 {
 		return h.c.requests.acquire(ctx, n)
 	}
@@ -78,8 +78,8 @@ func (h handedConn) Close(why error) {
 	}
 }
 
-func (h handedConn) Requests() handover.Budget  { return handedBudget{&h.c.requests} }
-func (h handedConn) Responses() handover.Budget { return handedBudget{&h.c.responses} }
+func (h handedConn) Requests() kafkatype.Budget  { return handedBudget{&h.c.requests} }
+func (h handedConn) Responses() kafkatype.Budget { return handedBudget{&h.c.responses} }
 
 func (h handedConn) Limits() (requestBytes, fetchBytes int) {
 	return h.c.server.limits.RequestBytes, h.c.server.limits.FetchBytes
@@ -156,7 +156,7 @@ func (h handedConn) Charge(k access.QuotaKey, amount float64) {
 	}
 }
 
-func (h handedConn) Prepare(ctx context.Context, topic [16]byte, partition int32, rows handover.RowChecker, records []byte) (storetype.Append, error) {
+func (h handedConn) Prepare(ctx context.Context, topic [16]byte, partition int32, rows kafkatype.RowChecker, records []byte) (storetype.Append, error) {
 	t := h.c.server.backend.TopicByID(topic)
 	if t == nil {
 		return storetype.Append{}, storetype.ErrPartitionDropped
@@ -180,7 +180,7 @@ func (h handedConn) DecompressedBytes(ctx context.Context, a *storetype.Append) 
 	return len(records), err
 }
 
-// handedBudget implements handover.Budget.
+// handedBudget implements kafkatype.Budget.
 type handedBudget struct{ s *budgetShare }
 
 func (b handedBudget) Acquire(ctx context.Context, n int64) (int64, error) {

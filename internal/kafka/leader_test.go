@@ -6,6 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // port returns the port that the node listens on.
@@ -23,7 +25,7 @@ func TestClusterMetadata(t *testing.T) {
 	fc.lead(topic, 1, 2)
 	fc.mu.Lock()
 	topic.parts[1].InSync, topic.parts[1].Offline = []int32{1, 2}, []int32{3}
-	topic.parts[2].Leader = NoNode
+	topic.parts[2].Leader = kafkatype.NoNode
 	fc.mu.Unlock()
 	for _, n := range fc.nodes {
 		c := n.dial(t)
@@ -47,8 +49,8 @@ func TestClusterMetadata(t *testing.T) {
 		require.Equal(t, []int32{1, 2, 3}, parts[1].Replicas)
 		require.Equal(t, []int32{1, 2}, parts[1].ISR)
 		require.Equal(t, []int32{3}, parts[1].OfflineReplicas)
-		require.EqualValues(t, LeaderNotAvailable, parts[2].ErrorCode)
-		require.EqualValues(t, NoNode, parts[2].Leader)
+		require.EqualValues(t, kafkatype.LeaderNotAvailable, parts[2].ErrorCode)
+		require.EqualValues(t, kafkatype.NoNode, parts[2].Leader)
 
 		describe := kmsg.NewPtrDescribeClusterRequest()
 		describe.Version = 1
@@ -57,7 +59,7 @@ func TestClusterMetadata(t *testing.T) {
 		require.Len(t, cluster.Brokers, 3)
 		require.Equal(t, fc.nodes[2].port(t), cluster.Brokers[2].Port)
 		require.Equal(t, "c", *cluster.Brokers[2].Rack)
-		for endpoint, want := range map[int8]Code{endpointControllers: MismatchedEndpointType, 3: UnsupportedEndpointType} {
+		for endpoint, want := range map[int8]kafkatype.Code{endpointControllers: kafkatype.MismatchedEndpointType, 3: kafkatype.UnsupportedEndpointType} {
 			describe.EndpointType = endpoint
 			require.EqualValues(t, want, ask[*kmsg.DescribeClusterResponse](c, describe).ErrorCode)
 		}
@@ -69,10 +71,10 @@ func TestClusterMetadata(t *testing.T) {
 func TestLeaderHintOmittedWithoutLeader(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
 	topic := fc.addTopic(t, "t", 2, 3)
-	fc.lead(topic, 0, NoNode)
+	fc.lead(topic, 0, kafkatype.NoNode)
 	resp := ask[*kmsg.ProduceResponse](fc.nodes[0].dial(t), produceRequest(13, topic, 0, testBatch(t, 1, 1)))
 	p := resp.Topics[0].Partitions[0]
-	require.EqualValues(t, NotLeaderOrFollower, p.ErrorCode)
+	require.EqualValues(t, kafkatype.NotLeaderOrFollower, p.ErrorCode)
 	require.EqualValues(t, -1, p.CurrentLeader.LeaderID)
 	require.EqualValues(t, -1, p.CurrentLeader.LeaderEpoch)
 	require.Empty(t, resp.Brokers)
@@ -82,7 +84,7 @@ func TestLeaderHintOmittedWithoutLeader(t *testing.T) {
 		fetch.Topics[0].Partitions[0].CurrentLeaderEpoch = 0
 		resp := ask[*kmsg.FetchResponse](fc.nodes[0].dial(t), fetch)
 		p := resp.Topics[0].Partitions[0]
-		require.EqualValues(t, FencedLeaderEpoch, p.ErrorCode)
+		require.EqualValues(t, kafkatype.FencedLeaderEpoch, p.ErrorCode)
 		require.EqualValues(t, -1, p.CurrentLeader.LeaderID)
 		require.EqualValues(t, -1, p.CurrentLeader.LeaderEpoch, "version %d", version)
 		require.Empty(t, resp.Brokers)
@@ -99,7 +101,7 @@ func TestNotLeader(t *testing.T) {
 	for version := int16(3); version <= 13; version++ {
 		resp := ask[*kmsg.ProduceResponse](c, produceRequest(version, topic, 0, testBatch(t, 1, 1)))
 		p := resp.Topics[0].Partitions[0]
-		require.EqualValues(t, NotLeaderOrFollower, p.ErrorCode, "version %d", version)
+		require.EqualValues(t, kafkatype.NotLeaderOrFollower, p.ErrorCode, "version %d", version)
 		require.EqualValues(t, -1, p.BaseOffset)
 		if version < 10 {
 			continue
@@ -116,7 +118,7 @@ func TestNotLeader(t *testing.T) {
 
 	for version := int16(1); version <= 10; version++ {
 		parts := ask[*kmsg.ListOffsetsResponse](c, listRequest(version, offsetLatest, topic, 0, 1)).Topics[0].Partitions
-		require.EqualValues(t, NotLeaderOrFollower, parts[0].ErrorCode)
+		require.EqualValues(t, kafkatype.NotLeaderOrFollower, parts[0].ErrorCode)
 		require.EqualValues(t, -1, parts[0].Offset)
 		require.Zero(t, parts[1].ErrorCode)
 		require.Zero(t, parts[1].Offset)
@@ -127,13 +129,13 @@ func TestNotLeader(t *testing.T) {
 	et.Topic = "t"
 	et.Partitions = append(et.Partitions, kmsg.NewOffsetForLeaderEpochRequestTopicPartition())
 	end.Topics = append(end.Topics, et)
-	require.EqualValues(t, NotLeaderOrFollower, ask[*kmsg.OffsetForLeaderEpochResponse](c, end).Topics[0].Partitions[0].ErrorCode)
+	require.EqualValues(t, kafkatype.NotLeaderOrFollower, ask[*kmsg.OffsetForLeaderEpochResponse](c, end).Topics[0].Partitions[0].ErrorCode)
 	del := kmsg.NewPtrDeleteRecordsRequest()
 	dt := kmsg.NewDeleteRecordsRequestTopic()
 	dt.Topic = "t"
 	dt.Partitions = append(dt.Partitions, kmsg.NewDeleteRecordsRequestTopicPartition())
 	del.Topics = append(del.Topics, dt)
-	require.EqualValues(t, NotLeaderOrFollower, ask[*kmsg.DeleteRecordsResponse](c, del).Topics[0].Partitions[0].ErrorCode)
+	require.EqualValues(t, kafkatype.NotLeaderOrFollower, ask[*kmsg.DeleteRecordsResponse](c, del).Topics[0].Partitions[0].ErrorCode)
 
 	// The leader serves the requests that this node rejects.
 	leader := fc.nodes[1].dial(t)
@@ -150,7 +152,7 @@ func TestNotLeader(t *testing.T) {
 	for version := int16(4); version <= 18; version++ {
 		resp := ask[*kmsg.FetchResponse](other, fetchRequest(version, alone, 0))
 		p := resp.Topics[0].Partitions[0]
-		require.EqualValues(t, NotLeaderOrFollower, p.ErrorCode)
+		require.EqualValues(t, kafkatype.NotLeaderOrFollower, p.ErrorCode)
 		if version >= 12 {
 			require.EqualValues(t, 1, p.CurrentLeader.LeaderID)
 			require.EqualValues(t, 0, p.CurrentLeader.LeaderEpoch)
@@ -164,9 +166,9 @@ func TestNotLeader(t *testing.T) {
 			require.Empty(t, resp.Brokers)
 		}
 		resp = ask[*kmsg.FetchResponse](c, fetchRequest(version, topic, 0))
-		want := None
+		want := kafkatype.None
 		if version < 11 {
-			want = NotLeaderOrFollower
+			want = kafkatype.NotLeaderOrFollower
 		}
 		require.EqualValues(t, want, resp.Topics[0].Partitions[0].ErrorCode)
 	}
@@ -176,12 +178,12 @@ func TestNotLeader(t *testing.T) {
 	fc.deposed[1] = true
 	fc.mu.Unlock()
 	late := ask[*kmsg.ProduceResponse](c, produceRequest(12, topic, 1, testBatch(t, 1, 1)))
-	require.EqualValues(t, NotLeaderOrFollower, late.Topics[0].Partitions[0].ErrorCode)
+	require.EqualValues(t, kafkatype.NotLeaderOrFollower, late.Topics[0].Partitions[0].ErrorCode)
 	require.EqualValues(t, 2, late.Topics[0].Partitions[0].CurrentLeader.LeaderID)
 	require.EqualValues(t, 9, late.Topics[0].Partitions[0].CurrentLeader.LeaderEpoch)
 	require.Len(t, late.Brokers, 1)
 	for _, p := range ask[*kmsg.ListOffsetsResponse](c, listRequest(7, offsetLatest, topic, 0, 1)).Topics[0].Partitions {
-		require.EqualValues(t, NotLeaderOrFollower, p.ErrorCode)
+		require.EqualValues(t, kafkatype.NotLeaderOrFollower, p.ErrorCode)
 	}
 }
 
@@ -193,18 +195,18 @@ func TestLeaderEpochs(t *testing.T) {
 	c.produce(topic, 0, 2)
 	fc.lead(topic, 0, 2)
 	fc.lead(topic, 0, 1) // in epoch 2
-	for epoch, want := range map[int32]Code{-1: None, 0: FencedLeaderEpoch, 1: FencedLeaderEpoch, 2: None, 3: UnknownLeaderEpoch} {
+	for epoch, want := range map[int32]kafkatype.Code{-1: kafkatype.None, 0: kafkatype.FencedLeaderEpoch, 1: kafkatype.FencedLeaderEpoch, 2: kafkatype.None, 3: kafkatype.UnknownLeaderEpoch} {
 		for version := int16(9); version <= 18; version++ {
 			req := fetchRequest(version, topic, 0)
 			req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
 			resp := ask[*kmsg.FetchResponse](c, req)
 			p := resp.Topics[0].Partitions[0]
 			require.EqualValues(t, want, p.ErrorCode, "epoch %d", epoch)
-			if want == FencedLeaderEpoch && version >= 12 {
+			if want == kafkatype.FencedLeaderEpoch && version >= 12 {
 				require.EqualValues(t, 1, p.CurrentLeader.LeaderID)
 				require.EqualValues(t, 2, p.CurrentLeader.LeaderEpoch)
 			}
-			if want == FencedLeaderEpoch && version >= 16 {
+			if want == kafkatype.FencedLeaderEpoch && version >= 16 {
 				require.Len(t, resp.Brokers, 1)
 				require.Equal(t, fc.nodes[0].port(t), resp.Brokers[0].Port)
 			}
@@ -219,7 +221,7 @@ func TestLeaderEpochs(t *testing.T) {
 		list.Topics = append(list.Topics, lt)
 		o := ask[*kmsg.ListOffsetsResponse](c, list).Topics[0].Partitions[0]
 		require.EqualValues(t, want, o.ErrorCode)
-		if want == None {
+		if want == kafkatype.None {
 			require.EqualValues(t, 2, o.Offset)
 			require.EqualValues(t, 2, o.LeaderEpoch)
 		}
@@ -256,7 +258,7 @@ func TestFetchFromFollower(t *testing.T) {
 		req := fetchRequest(11, topic, 0)
 		req.Rack, req.Topics[0].Partitions[0].FetchOffset = "b", offset
 		p := ask[*kmsg.FetchResponse](leader, req).Topics[0].Partitions[0]
-		require.EqualValues(t, OffsetOutOfRange, p.ErrorCode, "clients trust this error only from the leader")
+		require.EqualValues(t, kafkatype.OffsetOutOfRange, p.ErrorCode, "clients trust this error only from the leader")
 		require.EqualValues(t, -1, p.PreferredReadReplica)
 	}
 	fc.mu.Lock()
@@ -276,7 +278,7 @@ func TestFetchFromFollower(t *testing.T) {
 	require.Empty(t, p.RecordBatches)
 	require.Zero(t, p.HighWatermark)
 	p = ask[*kmsg.FetchResponse](follower, at(2, 50)).Topics[0].Partitions[0]
-	require.EqualValues(t, NotLeaderOrFollower, p.ErrorCode)
+	require.EqualValues(t, kafkatype.NotLeaderOrFollower, p.ErrorCode)
 	wait := at(1, 300_000) // beyond the deadline of the connection
 	follower.Send(wait)
 	fc.replicate(t, topic, 0, 2)
@@ -292,7 +294,7 @@ func TestLaggingFollowerRedirectsToLeader(t *testing.T) {
 	topic := fc.addTopic(t, "t", 1, 3)
 	leader, follower := fc.nodes[0].dial(t), fc.nodes[1].dial(t)
 	leader.produce(topic, 0, 2)
-	for offset, atLeader := range map[int64]Code{1: None, 2: None, 3: OffsetOutOfRange} {
+	for offset, atLeader := range map[int64]kafkatype.Code{1: kafkatype.None, 2: kafkatype.None, 3: kafkatype.OffsetOutOfRange} {
 		for version := int16(fetchVersionFollower); version <= findAPI(int16(kmsg.Fetch)).Max; version++ {
 			for _, tt := range []struct {
 				isolation int8
@@ -301,7 +303,7 @@ func TestLaggingFollowerRedirectsToLeader(t *testing.T) {
 				req := fetchRequest(version, topic, 0)
 				req.IsolationLevel, req.MaxWaitMillis, req.Topics[0].Partitions[0].FetchOffset = tt.isolation, tt.wait, offset
 				p := ask[*kmsg.FetchResponse](follower, req).Topics[0].Partitions[0]
-				require.EqualValues(t, NotLeaderOrFollower, p.ErrorCode, "offset %d, version %d, %+v", offset, version, tt)
+				require.EqualValues(t, kafkatype.NotLeaderOrFollower, p.ErrorCode, "offset %d, version %d, %+v", offset, version, tt)
 				require.EqualValues(t, 1, p.PreferredReadReplica)
 				if req.IsFlexible() {
 					require.EqualValues(t, 1, p.CurrentLeader.LeaderID)
@@ -339,12 +341,12 @@ func TestFetchFromANewLeader(t *testing.T) {
 	require.Zero(t, code)
 	require.EqualValues(t, 2, resp.Topics[0].Partitions[0].HighWatermark)
 	_, code = at(3)
-	require.EqualValues(t, OffsetOutOfRange, code)
+	require.EqualValues(t, kafkatype.OffsetOutOfRange, code)
 	fc.mu.Lock()
 	fc.deposed = map[int32]bool{2: true}
 	fc.mu.Unlock()
 	_, code = at(3)
-	require.EqualValues(t, NotLeaderOrFollower, code)
+	require.EqualValues(t, kafkatype.NotLeaderOrFollower, code)
 }
 
 // An out-of-range offset is reported together with another partition's error. That error may be in
@@ -356,8 +358,8 @@ func TestFetchOutOfRangeWithOtherError(t *testing.T) {
 	req := fetchRequest(12, topic, 0, 7)
 	req.Topics[0].Partitions[0].FetchOffset = 3
 	parts := ask[*kmsg.FetchResponse](c, req).Topics[0].Partitions
-	require.EqualValues(t, OffsetOutOfRange, parts[0].ErrorCode)
-	require.EqualValues(t, UnknownTopicOrPartition, parts[1].ErrorCode)
+	require.EqualValues(t, kafkatype.OffsetOutOfRange, parts[0].ErrorCode)
+	require.EqualValues(t, kafkatype.UnknownTopicOrPartition, parts[1].ErrorCode)
 }
 
 // A waiting Fetch completes immediately when the leader changes.
@@ -378,7 +380,7 @@ func TestFetchLeaderMoves(t *testing.T) {
 		}, 10*time.Second, time.Millisecond)
 		fc.lead(topic, 0, 2)
 		p := c.Receive(req).(*kmsg.FetchResponse).Topics[0].Partitions[0]
-		require.EqualValues(t, FencedLeaderEpoch, p.ErrorCode)
+		require.EqualValues(t, kafkatype.FencedLeaderEpoch, p.ErrorCode)
 		r.mu.Lock()
 		watchers := len(r.watchers)
 		r.mu.Unlock()
@@ -406,9 +408,9 @@ func TestClusterCoordinator(t *testing.T) {
 			require.Equal(t, fc.nodes[1].port(t), o.Port)
 		}
 		require.EqualValues(t, 2, ask[*kmsg.FindCoordinatorResponse](c, old).NodeID)
-		want := NotCoordinator
+		want := kafkatype.NotCoordinator
 		if i == 1 {
-			want = None
+			want = kafkatype.None
 		}
 		require.EqualValues(t, want, ask[*kmsg.HeartbeatResponse](c, beat).ErrorCode)
 	}
@@ -416,18 +418,18 @@ func TestClusterCoordinator(t *testing.T) {
 	fc.loading = true
 	fc.mu.Unlock()
 	c := fc.nodes[1].dial(t)
-	require.EqualValues(t, CoordinatorLoadInProgress, ask[*kmsg.HeartbeatResponse](c, beat).ErrorCode)
-	for _, nobody := range []int32{NoNode, 17} { // no coordinator, and a node that just went down
+	require.EqualValues(t, kafkatype.CoordinatorLoadInProgress, ask[*kmsg.HeartbeatResponse](c, beat).ErrorCode)
+	for _, nobody := range []int32{kafkatype.NoNode, 17} { // no coordinator, and a node that just went down
 		fc.mu.Lock()
 		fc.coordinator = nobody
 		fc.mu.Unlock()
 		resp := ask[*kmsg.FindCoordinatorResponse](c, find)
-		require.EqualValues(t, CoordinatorNotAvailable, resp.Coordinators[0].ErrorCode)
-		require.EqualValues(t, NoNode, resp.Coordinators[0].NodeID)
-		require.EqualValues(t, CoordinatorNotAvailable, ask[*kmsg.FindCoordinatorResponse](c, old).ErrorCode)
+		require.EqualValues(t, kafkatype.CoordinatorNotAvailable, resp.Coordinators[0].ErrorCode)
+		require.EqualValues(t, kafkatype.NoNode, resp.Coordinators[0].NodeID)
+		require.EqualValues(t, kafkatype.CoordinatorNotAvailable, ask[*kmsg.FindCoordinatorResponse](c, old).ErrorCode)
 	}
 	find.CoordinatorType = 1
-	require.EqualValues(t, TransactionalIDAuthorization, ask[*kmsg.FindCoordinatorResponse](c, find).Coordinators[0].ErrorCode, "clients treat this code as fatal")
+	require.EqualValues(t, kafkatype.TransactionalIDAuthorization, ask[*kmsg.FindCoordinatorResponse](c, find).Coordinators[0].ErrorCode, "clients treat this code as fatal")
 	find.CoordinatorType = 2
-	require.EqualValues(t, InvalidRequest, ask[*kmsg.FindCoordinatorResponse](c, find).Coordinators[0].ErrorCode)
+	require.EqualValues(t, kafkatype.InvalidRequest, ask[*kmsg.FindCoordinatorResponse](c, find).Coordinators[0].ErrorCode)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base/bufpool"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/test/kafkatest"
@@ -164,7 +165,7 @@ type locateHook struct {
 	locate func()
 }
 
-func (t locateHook) Locate(partition int32) (Location, error) {
+func (t locateHook) Locate(partition int32) (kafkatype.Location, error) {
 	t.locate()
 	return t.nodeTopic.Locate(partition)
 }

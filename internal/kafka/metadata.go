@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base/fanout"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -131,7 +132,7 @@ func countHidden(topics, shown []Topic) (h wire.HiddenPartitions) {
 			if len(at.InSync) < len(at.Replicas) {
 				h.UnderReplicated++
 			}
-			if at.Leader == NoNode {
+			if at.Leader == kafkatype.NoNode {
 				h.WithoutLeader++
 			}
 		}
@@ -141,14 +142,14 @@ func countHidden(topics, shown []Topic) (h wire.HiddenPartitions) {
 
 // hideLeaders reports an error for the partitions whose leader the client has no address for.
 func hideLeaders(resp *kmsg.MetadataResponse, unlisted []int32, version int16) {
-	code := ListenerNotFound
+	code := kafkatype.ListenerNotFound
 	if version < 6 { // older clients do not know that code
-		code = LeaderNotAvailable
+		code = kafkatype.LeaderNotAvailable
 	}
 	for _, t := range resp.Topics {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; slices.Contains(unlisted, p.Leader) {
-				p.Leader, p.ErrorCode = NoNode, int16(code)
+				p.Leader, p.ErrorCode = kafkatype.NoNode, int16(code)
 			}
 		}
 	}
@@ -165,7 +166,7 @@ func (c *conn) findForMetadata(want *kmsg.MetadataRequestTopic, denied error) (_
 	case denied != nil:
 		missing.ErrorCode = int16(c.code(denied))
 	case want.Topic == nil:
-		t, missing.ErrorCode = c.server.backend.TopicByID(want.TopicID), int16(UnknownTopicID)
+		t, missing.ErrorCode = c.server.backend.TopicByID(want.TopicID), int16(kafkatype.UnknownTopicID)
 	default:
 		t, unknown = c.server.backend.Topic(*want.Topic), true
 	}
@@ -187,8 +188,8 @@ func describeTopic(t Topic) kmsg.MetadataResponseTopic {
 		p := kmsg.NewMetadataResponseTopicPartition()
 		p.Partition, p.Leader, p.LeaderEpoch = int32(i), at.Leader, int32(at.Epoch)
 		p.Replicas, p.ISR, p.OfflineReplicas = at.Replicas, at.InSync, at.Offline
-		if at.Leader == NoNode {
-			p.ErrorCode = int16(LeaderNotAvailable) // clients retry soon
+		if at.Leader == kafkatype.NoNode {
+			p.ErrorCode = int16(kafkatype.LeaderNotAvailable) // clients retry soon
 		}
 		m.Partitions[i] = p
 	}
@@ -196,7 +197,7 @@ func describeTopic(t Topic) kmsg.MetadataResponseTopic {
 }
 
 // rackOf returns a node's rack as a nullable string.
-func rackOf(n *Node) *string {
+func rackOf(n *kafkatype.Node) *string {
 	if n.Rack == "" {
 		return nil
 	}
@@ -254,13 +255,13 @@ func describeTopicPartitions(ctx context.Context, c *conn, req *kmsg.DescribeTop
 		o.Topic, o.AuthorizedOperations = &name, c.operations(ctx, true, topicOperations, kmsg.ACLResourceTypeTopic, name)
 		switch {
 		case denied.of(i) != nil:
-			o.ErrorCode = int16(TopicAuthorizationFailed)
+			o.ErrorCode = int16(kafkatype.TopicAuthorizationFailed)
 			remaining--
 		case t == nil:
-			o.ErrorCode = int16(UnknownTopicOrPartition)
+			o.ErrorCode = int16(kafkatype.UnknownTopicOrPartition)
 			remaining-- // keeps the response bounded for any number of names
 		case begin < 0:
-			o.ErrorCode = int16(InvalidRequest)
+			o.ErrorCode = int16(kafkatype.InvalidRequest)
 			remaining--
 		default:
 			o.TopicID, o.IsInternal = t.UniqueID(), t.IsInternal()
@@ -280,14 +281,14 @@ func describeTopicPartitions(ctx context.Context, c *conn, req *kmsg.DescribeTop
 	return resp
 }
 
-func describedPartition(n int32, at *Placement) kmsg.DescribeTopicPartitionsResponseTopicPartition {
+func describedPartition(n int32, at *kafkatype.Placement) kmsg.DescribeTopicPartitionsResponseTopicPartition {
 	p := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
 	p.Partition, p.LeaderID, p.LeaderEpoch = n, at.Leader, int32(at.Epoch)
 	p.Replicas, p.ISR, p.OfflineReplicas = at.Replicas, at.InSync, at.Offline
 	// Empty rather than null, on which Kafka's Java client fails.
 	p.EligibleLeaderReplicas, p.LastKnownELR = []int32{}, []int32{}
-	if at.Leader == NoNode {
-		p.ErrorCode = int16(LeaderNotAvailable)
+	if at.Leader == kafkatype.NoNode {
+		p.ErrorCode = int16(kafkatype.LeaderNotAvailable)
 	}
 	return p
 }
@@ -304,7 +305,7 @@ func (c *conn) advertised() (host string, port int32) {
 }
 
 // endpoint returns the address at which the client reaches a node.
-func (c *conn) endpoint(n *Node) (host string, port int32) {
+func (c *conn) endpoint(n *kafkatype.Node) (host string, port int32) {
 	if n.Host == "" {
 		return c.advertised()
 	}
@@ -312,13 +313,13 @@ func (c *conn) endpoint(n *Node) (host string, port int32) {
 }
 
 // endpoints returns the known nodes among ids, with the addresses at which the client reaches them.
-func (c *conn) endpoints(ids map[int32]struct{}) (nodes []Node) {
+func (c *conn) endpoints(ids map[int32]struct{}) (nodes []kafkatype.Node) {
 	if len(ids) == 0 {
 		return nil
 	}
 	cluster := c.server.backend.Cluster()
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
-		if n := cluster.node(id); n != nil {
+		if n := cluster.Node(id); n != nil {
 			found := *n
 			found.Host, found.Port = c.endpoint(n)
 			nodes = append(nodes, found)

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // LatencyUnit is the upper bound of the first request latency bucket. Each further bucket is twice
@@ -139,7 +140,7 @@ func hasError(resp kmsg.Response) bool {
 }
 
 // setError sets a response's top-level error code and reports whether the response has that field.
-func setError(resp kmsg.Response, code Code) bool {
+func setError(resp kmsg.Response, code kafkatype.Code) bool {
 	f := reflect.ValueOf(resp).Elem().FieldByName("ErrorCode")
 	if !f.IsValid() {
 		return false

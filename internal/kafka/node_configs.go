@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access/sasl"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -24,32 +25,21 @@ const factorProperty = "default.replication.factor"
 var clusterProperties = []string{properties.Draining, properties.NodeShards, properties.DrainObstacle, properties.RaftAddress}
 
 // member resolves the name of a broker config resource to a node.
-func (c *conn) member(members Membership, name string) (node int32, m Member, err error) {
+func (c *conn) member(members kafkatype.Membership, name string) (node int32, m kafkatype.Member, err error) {
 	n, err := strconv.ParseInt(name, 10, 32)
 	if err != nil || strconv.FormatInt(n, 10) != name {
-		return 0, Member{}, errorf(InvalidRequest, "invalid node ID %q", name)
+		return 0, kafkatype.Member{}, kafkatype.Errorf(kafkatype.InvalidRequest, "invalid node ID %q", name)
 	}
 	m, ok := members.Member(int32(n))
 	if !ok {
-		return 0, Member{}, errorf(BrokerIDNotRegistered, "node %d is not in the cluster", n)
+		return 0, kafkatype.Member{}, kafkatype.Errorf(kafkatype.BrokerIDNotRegistered, "node %d is not in the cluster", n)
 	}
 	return int32(n), m, nil
 }
 
-// StaticConfig returns a read-only entry for a property of a node's static configuration. def is
-// the property's default.
-func StaticConfig(name, value, def string) ConfigEntry {
-	e := ConfigEntry{Name: name, ReadOnly: true}
-	if value != def {
-		e.Values = append(e.Values, ConfigValue{name, value, kmsg.ConfigSourceStaticBrokerConfig})
-	}
-	e.Values = append(e.Values, ConfigValue{name, def, kmsg.ConfigSourceDefaultConfig})
-	return e
-}
-
 // ownConfigs returns this node's static configuration, and the broker properties that Kafka
 // consoles require before they show anything.
-func (c *conn) ownConfigs() []ConfigEntry {
+func (c *conn) ownConfigs() []kafkatype.ConfigEntry {
 	cluster, protocol := c.server.backend.Cluster(), c.server.securityProtocol()+"://"
 	host, port := c.advertised()
 	for _, n := range slices.Concat(cluster.Nodes, cluster.Down) {
@@ -57,7 +47,7 @@ func (c *conn) ownConfigs() []ConfigEntry {
 			host, port = c.endpoint(&n)
 		}
 	}
-	own := []ConfigValue{
+	own := []kafkatype.ConfigValue{
 		{Name: "inter.broker.protocol.version", Value: "4.0"},
 		{Name: "node.id", Value: strconv.Itoa(int(c.server.self))},
 		{Name: "group.coordinator.rebalance.protocols", Value: "classic,consumer"},
@@ -65,9 +55,9 @@ func (c *conn) ownConfigs() []ConfigEntry {
 		{Name: "listeners", Value: protocol + c.server.ln.Addr().String()},
 		{Name: "advertised.listeners", Value: protocol + net.JoinHostPort(host, strconv.Itoa(int(port)))},
 	}
-	var all []ConfigEntry
+	var all []kafkatype.ConfigEntry
 	for _, v := range own {
-		e := NewConfigEntry(v.Name, v.Value, kmsg.ConfigSourceStaticBrokerConfig)
+		e := kafkatype.NewConfigEntry(v.Name, v.Value, kmsg.ConfigSourceStaticBrokerConfig)
 		e.ReadOnly = true
 		all = append(all, e)
 	}
@@ -78,10 +68,10 @@ func (c *conn) ownConfigs() []ConfigEntry {
 }
 
 // describeSettings returns the entries for the fields of config; see properties.Describe.
-func describeSettings(prefix string, config, defaults any) (all []ConfigEntry) {
+func describeSettings(prefix string, config, defaults any) (all []kafkatype.ConfigEntry) {
 	unset := maps.Collect(properties.Describe(prefix, defaults))
 	for name, value := range properties.Describe(prefix, config) {
-		all = append(all, StaticConfig(name, value, unset[name]))
+		all = append(all, kafkatype.StaticConfig(name, value, unset[name]))
 	}
 	return all
 }
@@ -123,9 +113,9 @@ func describeAccess(d *authenticator) accessSettings {
 }
 
 // addStatic adds static entries to the dynamic ones. A property that can be both keeps its static value as a synonym.
-func addStatic(dynamic, static []ConfigEntry) []ConfigEntry {
+func addStatic(dynamic, static []kafkatype.ConfigEntry) []kafkatype.ConfigEntry {
 	for _, e := range static {
-		i := slices.IndexFunc(dynamic, func(d ConfigEntry) bool { return d.Name == e.Name })
+		i := slices.IndexFunc(dynamic, func(d kafkatype.ConfigEntry) bool { return d.Name == e.Name })
 		if i >= 0 {
 			dynamic[i].Values = append(dynamic[i].Values, e.Values...)
 			continue
@@ -139,7 +129,7 @@ func addStatic(dynamic, static []ConfigEntry) []ConfigEntry {
 // nodeConfigs returns the properties of a node; an empty wanted requests all of them. For another
 // node only the properties in the cluster metadata are known, so the request must name only those.
 // A request for everything fails, so that the client asks that node instead.
-func (c *conn) nodeConfigs(name string, wanted []string) ([]ConfigEntry, error) {
+func (c *conn) nodeConfigs(name string, wanted []string) ([]kafkatype.ConfigEntry, error) {
 	members := c.server.backend.Membership()
 	set, err := c.server.backend.Configs(kmsg.ConfigResourceTypeBroker, name)
 	if err != nil {
@@ -147,7 +137,7 @@ func (c *conn) nodeConfigs(name string, wanted []string) ([]ConfigEntry, error) 
 	}
 	if name == "" { // cluster-wide defaults
 		if members != nil {
-			set = append(set, NewConfigEntry(factorProperty, strconv.Itoa(members.ReplicationFactor()), kmsg.ConfigSourceDynamicDefaultBrokerConfig))
+			set = append(set, kafkatype.NewConfigEntry(factorProperty, strconv.Itoa(members.ReplicationFactor()), kmsg.ConfigSourceDynamicDefaultBrokerConfig))
 		}
 		return set, nil
 	}
@@ -156,12 +146,12 @@ func (c *conn) nodeConfigs(name string, wanted []string) ([]ConfigEntry, error) 
 		return !slices.Contains(clusterProperties, p) && properties.Node(p) == nil
 	})
 	if !self && !known {
-		return nil, errorf(InvalidRequest, "node %d cannot describe the config of node %q: send the request to that node", c.server.self, name)
+		return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "node %d cannot describe the config of node %q: send the request to that node", c.server.self, name)
 	}
 	if self {
 		set = addStatic(set, c.ownConfigs())
 		if slices.Contains(wanted, properties.HoldCommits) {
-			set = append(set, NewConfigEntry(properties.HoldCommits, "", kmsg.ConfigSourceDefaultConfig))
+			set = append(set, kafkatype.NewConfigEntry(properties.HoldCommits, "", kmsg.ConfigSourceDefaultConfig))
 		}
 	}
 	if members != nil {
@@ -169,33 +159,17 @@ func (c *conn) nodeConfigs(name string, wanted []string) ([]ConfigEntry, error) 
 		if err != nil && !self { // this node may still be running after its removal
 			return nil, err
 		}
-		set = append(set, m.configs()...)
+		set = append(set, m.Configs()...)
 	}
 	return set, nil
 }
 
-func (m *Member) configs() []ConfigEntry {
-	draining := NewConfigEntry(properties.Draining, "false", kmsg.ConfigSourceDefaultConfig)
-	if m.Draining {
-		draining.Values = append([]ConfigValue{{properties.Draining, "true", kmsg.ConfigSourceDynamicBrokerConfig}}, draining.Values...)
-	}
-	all := []ConfigEntry{draining}
-	for _, v := range []ConfigValue{
-		{Name: properties.NodeShards, Value: strconv.Itoa(m.Shards)}, {Name: properties.DrainObstacle, Value: m.Obstacle}, {Name: properties.RaftAddress, Value: m.RaftAddr},
-	} {
-		e := NewConfigEntry(v.Name, v.Value, kmsg.ConfigSourceStaticBrokerConfig)
-		e.ReadOnly = true
-		all = append(all, e)
-	}
-	return all
-}
-
 // alterNodes applies a change of factorProperty, the cluster-wide property that has an effect
 // beyond being stored.
-func alterNodes(ctx context.Context, members Membership, p ConfigChange, validateOnly bool) error {
+func alterNodes(ctx context.Context, members kafkatype.Membership, p ConfigChange, validateOnly bool) error {
 	factor, err := strconv.ParseInt(p.Value, 10, 16)
 	if p.Op != ConfigSet || err != nil || factor < 1 {
-		return errorf(InvalidConfig, "%s can only be set to a positive integer, got %q", factorProperty, p.Value)
+		return kafkatype.Errorf(kafkatype.InvalidConfig, "%s can only be set to a positive integer, got %q", factorProperty, p.Value)
 	}
 	if validateOnly {
 		return nil
@@ -204,12 +178,12 @@ func alterNodes(ctx context.Context, members Membership, p ConfigChange, validat
 }
 
 // drainNode applies a change of properties.Draining.
-func drainNode(ctx context.Context, members Membership, node int32, p ConfigChange, validateOnly bool) error {
+func drainNode(ctx context.Context, members kafkatype.Membership, node int32, p ConfigChange, validateOnly bool) error {
 	switch {
 	case p.Op != ConfigSet && p.Op != ConfigDelete:
-		return errorf(InvalidConfig, "%s is not a list: APPEND and SUBTRACT are not supported", properties.Draining)
+		return kafkatype.Errorf(kafkatype.InvalidConfig, "%s is not a list: APPEND and SUBTRACT are not supported", properties.Draining)
 	case p.Op == ConfigSet && p.Value != "true" && p.Value != "false":
-		return errorf(InvalidConfig, "%s must be true or false, not %q", properties.Draining, p.Value)
+		return kafkatype.Errorf(kafkatype.InvalidConfig, "%s must be true or false, not %q", properties.Draining, p.Value)
 	case validateOnly:
 		return nil
 	}
@@ -221,11 +195,11 @@ func (c *conn) holdCommits(ctx context.Context, name string, a ConfigAlteration)
 	transactions := c.server.backend.Transactions()
 	switch p := a.Changes[0]; {
 	case len(a.Changes) > 1 || a.Replace:
-		return errorf(InvalidRequest, "%s is not stored: alter it on its own, with IncrementalAlterConfigs", properties.HoldCommits)
+		return kafkatype.Errorf(kafkatype.InvalidRequest, "%s is not stored: alter it on its own, with IncrementalAlterConfigs", properties.HoldCommits)
 	case name != strconv.Itoa(int(c.server.self)):
-		return errorf(InvalidRequest, "node %d cannot alter %s of node %q: send the request to that node", c.server.self, properties.HoldCommits, name)
+		return kafkatype.Errorf(kafkatype.InvalidRequest, "node %d cannot alter %s of node %q: send the request to that node", c.server.self, properties.HoldCommits, name)
 	case p.Op != ConfigSet || p.Value != "true" && p.Value != "false":
-		return errorf(InvalidConfig, "%s can only be set to true or false, got %q", properties.HoldCommits, p.Value)
+		return kafkatype.Errorf(kafkatype.InvalidConfig, "%s can only be set to true or false, got %q", properties.HoldCommits, p.Value)
 	case a.ValidateOnly || transactions == nil:
 		return nil
 	}
@@ -244,7 +218,7 @@ func (c *conn) alterNode(ctx context.Context, name string, a ConfigAlteration) e
 	a.Changes = slices.DeleteFunc(a.Changes, func(p ConfigChange) bool {
 		return p.Op == ConfigDelete && !slices.Contains(clusterProperties, p.Name) && p.Name != factorProperty &&
 			(properties.Node(p.Name) != nil || properties.OfNode(p.Name) == nil) &&
-			!slices.ContainsFunc(set, func(e ConfigEntry) bool { return e.Name == p.Name })
+			!slices.ContainsFunc(set, func(e kafkatype.ConfigEntry) bool { return e.Name == p.Name })
 	})
 	members := c.server.backend.Membership()
 	var node int32
@@ -256,7 +230,7 @@ func (c *conn) alterNode(ctx context.Context, name string, a ConfigAlteration) e
 			return err
 		}
 	case name != strconv.Itoa(int(c.server.self)):
-		return errorf(InvalidRequest, "this Log is standalone: its only node is %d, not %q", c.server.self, name)
+		return kafkatype.Errorf(kafkatype.InvalidRequest, "this Log is standalone: its only node is %d, not %q", c.server.self, name)
 	}
 	if len(a.Changes) == 0 && !a.Replace {
 		return nil
@@ -279,9 +253,9 @@ func (c *conn) alterNode(ctx context.Context, name string, a ConfigAlteration) e
 		}
 		switch {
 		case members == nil:
-			return errorf(InvalidRequest, "%s cannot be altered: this Log is standalone and has no other node to move partitions to", p.Name)
+			return kafkatype.Errorf(kafkatype.InvalidRequest, "%s cannot be altered: this Log is standalone and has no other node to move partitions to", p.Name)
 		case len(a.Changes) > 1:
-			return errorf(InvalidRequest, "%s moves replicas and must be altered on its own", p.Name)
+			return kafkatype.Errorf(kafkatype.InvalidRequest, "%s moves replicas and must be altered on its own", p.Name)
 		case name == "":
 			return alterNodes(ctx, members, p, a.ValidateOnly)
 		}

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -36,16 +37,16 @@ func (c *testClient) nodeConfigs(node string, names ...string) *kmsg.DescribeCon
 func TestHoldCommits(t *testing.T) {
 	c := newFakeCluster(t, Limits{}).nodes[1].dial(t)
 	const set = kmsg.IncrementalAlterConfigOpSet
-	code := func(node string, changes ...kmsg.IncrementalAlterConfigsRequestResourceConfig) Code {
-		return Code(ask[*kmsg.IncrementalAlterConfigsResponse](c, drainRequest(node, false, changes...)).Resources[0].ErrorCode)
+	code := func(node string, changes ...kmsg.IncrementalAlterConfigsRequestResourceConfig) kafkatype.Code {
+		return kafkatype.Code(ask[*kmsg.IncrementalAlterConfigsResponse](c, drainRequest(node, false, changes...)).Resources[0].ErrorCode)
 	}
 	hold := nodeChange(set, properties.HoldCommits, "true")
-	require.Equal(t, None, code("2", hold))
-	require.Equal(t, InvalidRequest, code("1", hold), "of another node")
-	require.Equal(t, InvalidRequest, code("", hold), "of all nodes")
-	require.Equal(t, InvalidRequest, code("2", nodeChange(set, "num.io.threads", "1"), hold))
-	require.Equal(t, InvalidConfig, code("2", nodeChange(set, properties.HoldCommits, "1000")))
-	require.Equal(t, InvalidConfig, code("2", nodeChange(kmsg.IncrementalAlterConfigOpAppend, properties.HoldCommits, "true")))
+	require.Equal(t, kafkatype.None, code("2", hold))
+	require.Equal(t, kafkatype.InvalidRequest, code("1", hold), "of another node")
+	require.Equal(t, kafkatype.InvalidRequest, code("", hold), "of all nodes")
+	require.Equal(t, kafkatype.InvalidRequest, code("2", nodeChange(set, "num.io.threads", "1"), hold))
+	require.Equal(t, kafkatype.InvalidConfig, code("2", nodeChange(set, properties.HoldCommits, "1000")))
+	require.Equal(t, kafkatype.InvalidConfig, code("2", nodeChange(kmsg.IncrementalAlterConfigOpAppend, properties.HoldCommits, "true")))
 }
 
 func TestNodeConfigs(t *testing.T) {
@@ -56,36 +57,36 @@ func TestNodeConfigs(t *testing.T) {
 	for i, tt := range []struct {
 		node    string
 		changes []kmsg.IncrementalAlterConfigsRequestResourceConfig
-		code    Code
+		code    kafkatype.Code
 		want    bool // whether node 3 is draining afterwards
 	}{
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(set, properties.Draining, "yes")}, InvalidConfig, false},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(add, properties.Draining, "true")}, InvalidConfig, false},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining, nodeChange(set, "log.retention.ms", "1")}, InvalidRequest, false},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(set, properties.NodeShards, "0")}, InvalidRequest, false},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining, draining}, InvalidRequest, false},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: properties.Draining}}, InvalidRequest, false},
-		{"", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, InvalidRequest, false},
-		{"03", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, InvalidRequest, false},
-		{"4294967299", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, InvalidRequest, false},
-		{"9", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, BrokerIDNotRegistered, false},
-		{"-3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, BrokerIDNotRegistered, false},
-		{"3", nil, None, false},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, "leader.replication.throttled.rate", "")}, None, false},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, properties.NodeShards, "")}, InvalidRequest, false},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, "fetch.max.bytes", "")}, InvalidRequest, false},
-		{"9", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, "leader.replication.throttled.rate", "")}, BrokerIDNotRegistered, false},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, None, true},
-		{"3", nil, None, true},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, properties.Draining, "")}, None, false},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, None, true},
-		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(set, properties.Draining, "false")}, None, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(set, properties.Draining, "yes")}, kafkatype.InvalidConfig, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(add, properties.Draining, "true")}, kafkatype.InvalidConfig, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining, nodeChange(set, "log.retention.ms", "1")}, kafkatype.InvalidRequest, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(set, properties.NodeShards, "0")}, kafkatype.InvalidRequest, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining, draining}, kafkatype.InvalidRequest, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: properties.Draining}}, kafkatype.InvalidRequest, false},
+		{"", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, kafkatype.InvalidRequest, false},
+		{"03", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, kafkatype.InvalidRequest, false},
+		{"4294967299", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, kafkatype.InvalidRequest, false},
+		{"9", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, kafkatype.BrokerIDNotRegistered, false},
+		{"-3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, kafkatype.BrokerIDNotRegistered, false},
+		{"3", nil, kafkatype.None, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, "leader.replication.throttled.rate", "")}, kafkatype.None, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, properties.NodeShards, "")}, kafkatype.InvalidRequest, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, "fetch.max.bytes", "")}, kafkatype.InvalidRequest, false},
+		{"9", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, "leader.replication.throttled.rate", "")}, kafkatype.BrokerIDNotRegistered, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, kafkatype.None, true},
+		{"3", nil, kafkatype.None, true},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(remove, properties.Draining, "")}, kafkatype.None, false},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{draining}, kafkatype.None, true},
+		{"3", []kmsg.IncrementalAlterConfigsRequestResourceConfig{nodeChange(set, properties.Draining, "false")}, kafkatype.None, false},
 	} {
 		was, _ := fc.Member(3)
 		for _, validate := range []bool{true, false} {
 			o := ask[*kmsg.IncrementalAlterConfigsResponse](c, drainRequest(tt.node, validate, tt.changes...)).Resources[0]
 			require.EqualValues(t, tt.code, o.ErrorCode, "case %d", i)
-			require.Equal(t, tt.code != None, o.ErrorMessage != nil, "case %d", i)
+			require.Equal(t, tt.code != kafkatype.None, o.ErrorMessage != nil, "case %d", i)
 			m, _ := fc.Member(3)
 			if validate {
 				require.Equal(t, was, m, "case %d", i)
@@ -121,9 +122,9 @@ func TestNodeConfigs(t *testing.T) {
 		}
 		return false
 	}(), "included when all properties are requested")
-	require.EqualValues(t, InvalidRequest, c.nodeConfigs("3").ErrorCode)
-	require.EqualValues(t, InvalidRequest, c.nodeConfigs("3", properties.Draining, "log.dirs").ErrorCode)
-	require.EqualValues(t, BrokerIDNotRegistered, c.nodeConfigs("9", properties.Draining).ErrorCode)
+	require.EqualValues(t, kafkatype.InvalidRequest, c.nodeConfigs("3").ErrorCode)
+	require.EqualValues(t, kafkatype.InvalidRequest, c.nodeConfigs("3", properties.Draining, "log.dirs").ErrorCode)
+	require.EqualValues(t, kafkatype.BrokerIDNotRegistered, c.nodeConfigs("9", properties.Draining).ErrorCode)
 }
 
 // TestDefaultReplicationFactor alters the cluster-wide default.replication.factor.
@@ -135,20 +136,20 @@ func TestDefaultReplicationFactor(t *testing.T) {
 	for i, tt := range []struct {
 		node   string
 		change kmsg.IncrementalAlterConfigsRequestResourceConfig
-		code   Code
+		code   kafkatype.Code
 		want   int
 	}{
-		{"", nodeChange(set, factorProperty, "0"), InvalidConfig, 1},
-		{"", nodeChange(set, factorProperty, "all"), InvalidConfig, 1},
-		{"", nodeChange(add, factorProperty, "2"), InvalidConfig, 1},
-		{"", nodeChange(remove, factorProperty, ""), InvalidConfig, 1},
-		{"", nodeChange(set, "min.insync.replicas", "2"), InvalidRequest, 1},
-		{"1", nodeChange(set, factorProperty, "2"), InvalidRequest, 1},
-		{"", nodeChange(set, factorProperty, "3"), None, 3},
-		{"", nodeChange(set, factorProperty, "4"), InvalidReplicationFactor, 3},
+		{"", nodeChange(set, factorProperty, "0"), kafkatype.InvalidConfig, 1},
+		{"", nodeChange(set, factorProperty, "all"), kafkatype.InvalidConfig, 1},
+		{"", nodeChange(add, factorProperty, "2"), kafkatype.InvalidConfig, 1},
+		{"", nodeChange(remove, factorProperty, ""), kafkatype.InvalidConfig, 1},
+		{"", nodeChange(set, "min.insync.replicas", "2"), kafkatype.InvalidRequest, 1},
+		{"1", nodeChange(set, factorProperty, "2"), kafkatype.InvalidRequest, 1},
+		{"", nodeChange(set, factorProperty, "3"), kafkatype.None, 3},
+		{"", nodeChange(set, factorProperty, "4"), kafkatype.InvalidReplicationFactor, 3},
 	} {
 		was := fc.ReplicationFactor()
-		if tt.code != InvalidReplicationFactor { // detected only when the change is applied
+		if tt.code != kafkatype.InvalidReplicationFactor { // detected only when the change is applied
 			o := ask[*kmsg.IncrementalAlterConfigsResponse](c, drainRequest(tt.node, true, tt.change)).Resources[0]
 			require.EqualValues(t, tt.code, o.ErrorCode, "case %d", i)
 			require.Equal(t, was, fc.ReplicationFactor(), "case %d", i)
@@ -170,12 +171,12 @@ func TestUnregisterBroker(t *testing.T) {
 	c := fc.nodes[0].dial(t)
 	require.True(t, serves(c, kmsg.UnregisterBroker))
 	require.NoError(t, fc.SetDraining(t.Context(), 3, true)) // the fake node is then empty
-	for node, want := range map[int32]Code{2: InvalidRequest, 3: None, 9: BrokerIDNotRegistered, -1: BrokerIDNotRegistered} {
+	for node, want := range map[int32]kafkatype.Code{2: kafkatype.InvalidRequest, 3: kafkatype.None, 9: kafkatype.BrokerIDNotRegistered, -1: kafkatype.BrokerIDNotRegistered} {
 		req := kmsg.NewPtrUnregisterBrokerRequest()
 		req.BrokerID = node
 		resp := ask[*kmsg.UnregisterBrokerResponse](c, req)
 		require.EqualValues(t, want, resp.ErrorCode)
-		require.Equal(t, want != None, resp.ErrorMessage != nil)
+		require.Equal(t, want != kafkatype.None, resp.ErrorMessage != nil)
 	}
 }
 
@@ -193,17 +194,17 @@ func serves(c *testClient, key kmsg.Key) bool {
 // nothing else.
 func TestNodesNeedAuthorization(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
-	fc.refusal = errorf(ClusterAuthorizationFailed, "not you")
+	fc.refusal = kafkatype.Errorf(kafkatype.ClusterAuthorizationFailed, "not you")
 	c := fc.nodes[1].dial(t)
 	const set, remove = kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete
 	for i, tt := range []struct {
 		node   string
 		change kmsg.IncrementalAlterConfigsRequestResourceConfig
-		code   Code
+		code   kafkatype.Code
 	}{
-		{"3", nodeChange(set, properties.Draining, "true"), ClusterAuthorizationFailed},
-		{"", nodeChange(set, factorProperty, "2"), ClusterAuthorizationFailed},
-		{"3", nodeChange(remove, "leader.replication.throttled.rate", ""), None}, // as Kafka's reassignment tool does
+		{"3", nodeChange(set, properties.Draining, "true"), kafkatype.ClusterAuthorizationFailed},
+		{"", nodeChange(set, factorProperty, "2"), kafkatype.ClusterAuthorizationFailed},
+		{"3", nodeChange(remove, "leader.replication.throttled.rate", ""), kafkatype.None}, // as Kafka's reassignment tool does
 	} {
 		for _, validate := range []bool{true, false} {
 			o := ask[*kmsg.IncrementalAlterConfigsResponse](c, drainRequest(tt.node, validate, tt.change)).Resources[0]
@@ -213,7 +214,7 @@ func TestNodesNeedAuthorization(t *testing.T) {
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = 3
 	resp := ask[*kmsg.UnregisterBrokerResponse](c, req)
-	require.EqualValues(t, ClusterAuthorizationFailed, resp.ErrorCode)
+	require.EqualValues(t, kafkatype.ClusterAuthorizationFailed, resp.ErrorCode)
 	require.Equal(t, "not you", *resp.ErrorMessage)
 	require.Zero(t, c.nodeConfigs("3", properties.Draining).ErrorCode)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -31,10 +32,10 @@ func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kms
 	for i := range req.Topics {
 		named += len(req.Topics[i].Partitions)
 	}
-	times := make(map[TopicPartition]int, named)
+	times := make(map[kafkatype.TopicPartition]int, named)
 	for i := range req.Topics {
 		for j := range req.Topics[i].Partitions {
-			times[TopicPartition{req.Topics[i].Topic, req.Topics[i].Partitions[j].Partition}]++
+			times[kafkatype.TopicPartition{Topic: req.Topics[i].Topic, Partition: req.Topics[i].Partitions[j].Partition}]++
 		}
 	}
 	denied := c.authorizeTopics(ctx, kmsg.ACLOperationDescribe, len(req.Topics), func(i int) string { return req.Topics[i].Topic })
@@ -49,15 +50,15 @@ func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kms
 			o := kmsg.NewListOffsetsResponseTopicPartition()
 			o.Partition, o.Offset, o.Timestamp, o.LeaderEpoch = p.Partition, -1, -1, -1
 			out.Partitions = append(out.Partitions, o)
-			var at Location
+			var at kafkatype.Location
 			var err error
-			switch n := times[TopicPartition{t.Topic, p.Partition}]; {
+			switch n := times[kafkatype.TopicPartition{Topic: t.Topic, Partition: p.Partition}]; {
 			case denied.of(i) != nil:
 				err = denied.of(i)
 			case n > 1:
-				err = errorf(InvalidRequest, "topic %q partition %d appears %d times in the request", t.Topic, p.Partition, n)
+				err = kafkatype.Errorf(kafkatype.InvalidRequest, "topic %q partition %d appears %d times in the request", t.Topic, p.Partition, n)
 			case topic == nil:
-				err = errorf(UnknownTopicOrPartition, "topic does not exist")
+				err = kafkatype.Errorf(kafkatype.UnknownTopicOrPartition, "topic does not exist")
 			case listUnopened(topic, p, req.IsolationLevel, &out.Partitions[j]):
 				continue
 			default:
@@ -73,7 +74,7 @@ func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kms
 		err := one.err
 		timestamp := req.Topics[one.topic].Partitions[one.partition].Timestamp
 		if since := listOffsetsSince[timestamp]; err == nil && req.Version < since {
-			err = errorf(UnsupportedVersion, "timestamp %d requires version %d or later", timestamp, since)
+			err = kafkatype.Errorf(kafkatype.UnsupportedVersion, "timestamp %d requires version %d or later", timestamp, since)
 		}
 		if err == nil && (timestamp != offsetPendingUpload || isTiered(c.server.backend.Topic(req.Topics[one.topic].Topic))) {
 			err = c.listOffset(ctx, one.at.Replica, timestamp, one.at.Epoch, o)
@@ -112,7 +113,7 @@ func listUnopened(t Topic, p *kmsg.ListOffsetsRequestTopicPartition, isolation i
 
 // listOffset fills in the offset for a timestamp and the leader epoch of its record. At the end of
 // the log it uses epoch, the current leader epoch.
-func (c *conn) listOffset(ctx context.Context, r Replica, timestamp int64, epoch base.LeaderEpoch, o *kmsg.ListOffsetsResponseTopicPartition) error {
+func (c *conn) listOffset(ctx context.Context, r kafkatype.Replica, timestamp int64, epoch base.LeaderEpoch, o *kmsg.ListOffsetsResponseTopicPartition) error {
 	switch timestamp {
 	case offsetLatest:
 		o.Offset, o.LeaderEpoch = int64(r.HighWatermark()), int32(epoch)
@@ -132,7 +133,7 @@ func (c *conn) listOffset(ctx context.Context, r Replica, timestamp int64, epoch
 		return c.offsetOfMaxTimestamp(ctx, r, o)
 	default:
 		if timestamp < 0 {
-			return errorf(UnsupportedVersion, "unknown special timestamp %d", timestamp)
+			return kafkatype.Errorf(kafkatype.UnsupportedVersion, "unknown special timestamp %d", timestamp)
 		}
 		return c.offsetForTime(ctx, r, timestamp, o)
 	}
@@ -140,7 +141,7 @@ func (c *conn) listOffset(ctx context.Context, r Replica, timestamp int64, epoch
 }
 
 // countRecords responds to wire.AskCount.
-func countRecords(r Replica, p *kmsg.ListOffsetsRequestTopicPartition, isolation int8, o *kmsg.ListOffsetsResponseTopicPartition) error {
+func countRecords(r kafkatype.Replica, p *kmsg.ListOffsetsRequestTopicPartition, isolation int8, o *kmsg.ListOffsetsResponseTopicPartition) error {
 	from, to, asked := wire.AskedCount(p)
 	if !asked {
 		return nil
@@ -153,7 +154,7 @@ func countRecords(r Replica, p *kmsg.ListOffsetsRequestTopicPartition, isolation
 }
 
 // onlyStable adjusts a result for read_committed, where the log ends at the last stable offset.
-func onlyStable(r Replica, timestamp int64, o *kmsg.ListOffsetsResponseTopicPartition) {
+func onlyStable(r kafkatype.Replica, timestamp int64, o *kmsg.ListOffsetsResponseTopicPartition) {
 	stable := int64(r.LastStable())
 	switch {
 	case timestamp == offsetLatest:
@@ -165,7 +166,7 @@ func onlyStable(r Replica, timestamp int64, o *kmsg.ListOffsetsResponseTopicPart
 
 // setOffset fills in an offset and its record's leader epoch, or now if there is no record at the
 // offset.
-func setOffset(r Replica, at base.Offset, now base.LeaderEpoch, o *kmsg.ListOffsetsResponseTopicPartition) error {
+func setOffset(r kafkatype.Replica, at base.Offset, now base.LeaderEpoch, o *kmsg.ListOffsetsResponseTopicPartition) error {
 	epoch := now
 	if at < r.HighWatermark() {
 		var err error
@@ -180,7 +181,7 @@ func setOffset(r Replica, at base.Offset, now base.LeaderEpoch, o *kmsg.ListOffs
 
 // offsetForTime looks up the first offset at or after ms. It waits for a decompressor to search the
 // batch, and for the download of a tiered one.
-func (c *conn) offsetForTime(ctx context.Context, r Replica, ms int64, o *kmsg.ListOffsetsResponseTopicPartition) error {
+func (c *conn) offsetForTime(ctx context.Context, r kafkatype.Replica, ms int64, o *kmsg.ListOffsetsResponseTopicPartition) error {
 	return storetype.AwaitDownloads(ctx, r, func() error {
 		d, err := c.server.acquireDecompressor(ctx)
 		if err != nil {
@@ -198,7 +199,7 @@ func (c *conn) offsetForTime(ctx context.Context, r Replica, ms int64, o *kmsg.L
 
 // offsetOfMaxTimestamp looks up the first record with the largest timestamp. If that record is deleted meanwhile, it
 // repeats the lookup with the next largest.
-func (c *conn) offsetOfMaxTimestamp(ctx context.Context, r Replica, o *kmsg.ListOffsetsResponseTopicPartition) error {
+func (c *conn) offsetOfMaxTimestamp(ctx context.Context, r kafkatype.Replica, o *kmsg.ListOffsetsResponseTopicPartition) error {
 	for tried := int64(-1); o.Offset < 0; {
 		ms, err := r.AwaitMaxTimestamp(ctx)
 		if err != nil || ms == -1 || ms == tried {
@@ -230,8 +231,8 @@ func offsetForLeaderEpoch(ctx context.Context, c *conn, req *kmsg.OffsetForLeade
 			o := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 			o.Partition, o.EndOffset, o.LeaderEpoch = p.Partition, -1, -1
 			out.Partitions = append(out.Partitions, o)
-			var at Location
-			err := error(&Error{Code: UnknownTopicOrPartition, Text: "topic does not exist"})
+			var at kafkatype.Location
+			err := error(&kafkatype.Error{Code: kafkatype.UnknownTopicOrPartition, Text: "topic does not exist"})
 			if denied.of(i) != nil {
 				err = denied.of(i)
 			} else if topic != nil {

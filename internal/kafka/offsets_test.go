@@ -6,6 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // listRequest returns a ListOffsets request for a timestamp in each of the partitions.
@@ -43,11 +45,11 @@ func TestListOffsetsRejectsDuplicates(t *testing.T) {
 	req.Topics = append(req.Topics, listRequest(1, 1, topic, 0).Topics...)
 	resp := ask[*kmsg.ListOffsetsResponse](c, req)
 	require.EqualValues(t, 1, lookups.Load())
-	for i, want := range []Code{InvalidRequest, None, InvalidRequest} {
+	for i, want := range []kafkatype.Code{kafkatype.InvalidRequest, kafkatype.None, kafkatype.InvalidRequest} {
 		require.EqualValues(t, want, resp.Topics[0].Partitions[i].ErrorCode)
 	}
 	require.Zero(t, resp.Topics[0].Partitions[1].Offset)
-	require.EqualValues(t, InvalidRequest, resp.Topics[1].Partitions[0].ErrorCode)
+	require.EqualValues(t, kafkatype.InvalidRequest, resp.Topics[1].Partitions[0].ErrorCode)
 }
 
 // A special timestamp from a later Kafka version is rejected with UNSUPPORTED_VERSION.
@@ -56,7 +58,7 @@ func TestListOffsetsUnknownSpecialTimestamp(t *testing.T) {
 	req := listRequest(1, 1, fc.addTopic(t, "t", 1, 1), 0)
 	req.Topics[0].Partitions[0].Timestamp = -7
 	resp := ask[*kmsg.ListOffsetsResponse](fc.nodes[0].dial(t), req)
-	require.EqualValues(t, UnsupportedVersion, resp.Topics[0].Partitions[0].ErrorCode)
+	require.EqualValues(t, kafkatype.UnsupportedVersion, resp.Topics[0].Partitions[0].ErrorCode)
 }
 
 // A lookup holds one of the decompressors, and no further lookup starts once the listener is

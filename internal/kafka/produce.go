@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
@@ -37,11 +38,11 @@ const (
 
 // produced is the state and result of one partition in a Produce request.
 type produced struct {
-	of        TopicPartition
+	of        kafkatype.TopicPartition
 	partition *kmsg.ProduceResponseTopicPartition
-	append    *Append     // nil if the batch was rejected before the append
-	grown     int64       // bytes acquired from Server.recompressed
-	first     sequenceKey // not 0 if conn.firsts tracks the batch
+	append    *kafkatype.Append // nil if the batch was rejected before the append
+	grown     int64             // bytes acquired from Server.recompressed
+	first     sequenceKey       // not 0 if conn.firsts tracks the batch
 }
 
 // produce appends the batches of a Produce request. It returns once they are ordered relative to
@@ -119,8 +120,8 @@ func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 
 // appendsOf returns a request's appends and its frame's memory. The batches stay in the frame if
 // they fill most of it.
-func (c *conn) appendsOf(req *kmsg.ProduceRequest, all []produced, f frame) ([]*Append, *storetype.Memory) {
-	appends, bytes := make([]*Append, 0, len(all)), 0
+func (c *conn) appendsOf(req *kmsg.ProduceRequest, all []produced, f frame) ([]*kafkatype.Append, *storetype.Memory) {
+	appends, bytes := make([]*kafkatype.Append, 0, len(all)), 0
 	for _, one := range all {
 		if one.append != nil {
 			one.append.AcksAll = req.Acks == -1
@@ -162,7 +163,7 @@ func (c *conn) addEndpoints(resp *kmsg.ProduceResponse) {
 	var leaders map[int32]struct{}
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
-			if id := resp.Topics[i].Partitions[j].CurrentLeader.LeaderID; id != NoNode {
+			if id := resp.Topics[i].Partitions[j].CurrentLeader.LeaderID; id != kafkatype.NoNode {
 				if leaders == nil {
 					leaders = make(map[int32]struct{})
 				}
@@ -198,7 +199,7 @@ func (c *conn) finishProduce(version int16, all []produced, failed error) bool {
 			}
 		}
 		if one.first != 0 {
-			c.firsts.finish(one.first, Code(p.ErrorCode))
+			c.firsts.finish(one.first, kafkatype.Code(p.ErrorCode))
 		}
 		ok = ok && p.ErrorCode == 0
 	}
@@ -225,7 +226,7 @@ func (c *conn) prepareProduce(req *kmsg.ProduceRequest) (*kmsg.ProduceResponse, 
 		out.Partitions = make([]kmsg.ProduceResponseTopicPartition, len(t.Partitions))
 		topic, code := c.produceTopic(req, t)
 		if denied.of(i) != nil {
-			code = TopicAuthorizationFailed
+			code = kafkatype.TopicAuthorizationFailed
 		}
 		if rejected != nil {
 			code = c.code(rejected)
@@ -237,9 +238,9 @@ func (c *conn) prepareProduce(req *kmsg.ProduceRequest) (*kmsg.ProduceResponse, 
 			p.BaseOffset, p.LogAppendTime, p.LogStartOffset = -1, -1, -1
 			one := produced{partition: p}
 			if topic != nil {
-				one.of = TopicPartition{topic.Name(), p.Partition}
+				one.of = kafkatype.TopicPartition{Topic: topic.Name(), Partition: p.Partition}
 			}
-			if code != None {
+			if code != kafkatype.None {
 				p.ErrorCode = int16(code)
 			} else if err := c.prepare(&one, req, topic, &t.Partitions[j], errorsLeft); err != nil {
 				c.rejectBatch(req.Version, p, err)
@@ -256,17 +257,17 @@ func (c *conn) prepareProduce(req *kmsg.ProduceRequest) (*kmsg.ProduceResponse, 
 }
 
 // produceTopic resolves a topic of a request, or returns the error code for all of its partitions.
-func (c *conn) produceTopic(req *kmsg.ProduceRequest, t *kmsg.ProduceRequestTopic) (Topic, Code) {
+func (c *conn) produceTopic(req *kmsg.ProduceRequest, t *kmsg.ProduceRequestTopic) (Topic, kafkatype.Code) {
 	switch {
 	case req.Version < produceVersionMin:
-		return nil, UnsupportedVersion
+		return nil, kafkatype.UnsupportedVersion
 	case req.Acks < -1 || req.Acks > 1:
-		return nil, InvalidRequiredAcks
+		return nil, kafkatype.InvalidRequiredAcks
 	}
 	var topic Topic
-	missing := UnknownTopicOrPartition
+	missing := kafkatype.UnknownTopicOrPartition
 	if req.Version >= produceVersionIDs {
-		topic, missing = c.server.backend.TopicByID(t.TopicID), UnknownTopicID
+		topic, missing = c.server.backend.TopicByID(t.TopicID), kafkatype.UnknownTopicID
 	} else {
 		topic = c.server.backend.Topic(t.Topic)
 	}
@@ -274,13 +275,13 @@ func (c *conn) produceTopic(req *kmsg.ProduceRequest, t *kmsg.ProduceRequestTopi
 	case topic == nil:
 		return nil, missing
 	case topic.IsInternal():
-		return nil, InvalidTopic
+		return nil, kafkatype.InvalidTopic
 	}
-	return topic, None
+	return topic, kafkatype.None
 }
 
 // rowChecker implements recordbatch.Limits.Rows.
-type rowChecker struct{ Replica }
+type rowChecker struct{ kafkatype.Replica }
 
 func (r rowChecker) HasRow(key []byte) (bool, error) {
 	_, exists, err := r.Row(key)
@@ -303,7 +304,7 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 	case err != nil:
 		return err
 	case h.IsTransactional() && req.TransactionID == nil:
-		return errorf(TransactionalIDAuthorization, "a transactional batch requires a transactional ID in the request")
+		return kafkatype.Errorf(kafkatype.TransactionalIDAuthorization, "a transactional batch requires a transactional ID in the request")
 	case h.Codec() == recordbatch.Zstd && req.Version < produceVersionZstd:
 		return &recordbatch.CodecError{Codec: h.Codec()}
 	}
@@ -319,12 +320,12 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 	}
 	if grown := min(int64(len(a.Batch)-len(p.Records)), c.server.recompressed.total); grown > 0 {
 		if !c.server.recompressed.try(grown) {
-			return errorf(RequestTimedOut, "not enough memory to recompress the batch to the topic's compression.type; retry")
+			return kafkatype.Errorf(kafkatype.RequestTimedOut, "not enough memory to recompress the batch to the topic's compression.type; retry")
 		}
 		one.grown = grown
 	}
 	a.Epoch = at.Epoch
-	one.append = &Append{Replica: at.Replica, Append: a}
+	one.append = &kafkatype.Append{Replica: at.Replica, Append: a}
 	return nil
 }
 
@@ -421,8 +422,8 @@ func (c *conn) rejectBatch(version int16, p *kmsg.ProduceResponseTopicPartition,
 	} else if errors.As(err, &invalid) && invalid.Record != recordbatch.NoRecord {
 		name(invalid.Record, &invalid.Rule)
 	}
-	var moved *NotLeaderError
-	if version >= produceVersionLeader && errors.As(err, &moved) && moved.Leader != NoNode {
+	var moved *kafkatype.NotLeaderError
+	if version >= produceVersionLeader && errors.As(err, &moved) && moved.Leader != kafkatype.NoNode {
 		p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = moved.Leader, moved.Epoch
 	}
 }

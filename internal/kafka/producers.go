@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
@@ -47,7 +48,7 @@ func describeProducers(ctx context.Context, c *conn, req *kmsg.DescribeProducers
 		return resp
 	}
 	resp := kmsg.NewPtrDescribeProducersResponse()
-	seen := make(map[TopicPartition]struct{})
+	seen := make(map[kafkatype.TopicPartition]struct{})
 	denied := c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(req.Topics), func(i int) string { return req.Topics[i].Topic })
 	for i := range req.Topics {
 		t := &req.Topics[i]
@@ -55,12 +56,12 @@ func describeProducers(ctx context.Context, c *conn, req *kmsg.DescribeProducers
 		out.Topic = t.Topic
 		topic := c.server.backend.Topic(t.Topic)
 		for _, n := range t.Partitions {
-			if !first(seen, TopicPartition{t.Topic, n}) {
+			if !first(seen, kafkatype.TopicPartition{Topic: t.Topic, Partition: n}) {
 				continue
 			}
 			o := kmsg.NewDescribeProducersResponseTopicPartition()
 			o.Partition = n
-			var list []ProducerState
+			var list []kafkatype.ProducerState
 			err := denied.of(i)
 			if err == nil {
 				list, err = c.producers(ctx, topic, n)
@@ -79,9 +80,9 @@ func describeProducers(ctx context.Context, c *conn, req *kmsg.DescribeProducers
 	return resp
 }
 
-func (c *conn) producers(ctx context.Context, t Topic, partition int32) ([]ProducerState, error) {
+func (c *conn) producers(ctx context.Context, t Topic, partition int32) ([]kafkatype.ProducerState, error) {
 	if t == nil {
-		return nil, errorf(UnknownTopicOrPartition, "topic does not exist")
+		return nil, kafkatype.Errorf(kafkatype.UnknownTopicOrPartition, "topic does not exist")
 	}
 	at, err := c.leading(t, partition, noEpoch)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -18,7 +19,7 @@ import (
 func (c *conn) redrive(ctx context.Context, req *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {
 	resp := kmsg.NewPtrAlterShareGroupOffsetsResponse()
 	if len(req.Topics) > 0 {
-		resp.ErrorCode, resp.ErrorMessage = c.describe(errorf(InvalidRequest, "a redrive names no offsets"))
+		resp.ErrorCode, resp.ErrorMessage = c.describe(kafkatype.Errorf(kafkatype.InvalidRequest, "a redrive names no offsets"))
 		return resp
 	}
 	var jobs int
@@ -90,7 +91,7 @@ func (c *conn) authorizeQueueTopics(ctx context.Context, topics []string) error 
 	if len(visible(ctx, c, topics, describesTopic)) == len(topics) {
 		return nil
 	}
-	return errorf(TopicAuthorizationFailed, "Topic authorization failed. The queue uses topics that %s may not describe", access.Principal(c.currentIdentity().User))
+	return kafkatype.Errorf(kafkatype.TopicAuthorizationFailed, "Topic authorization failed. The queue uses topics that %s may not describe", access.Principal(c.currentIdentity().User))
 }
 
 // shareExportBytesMax limits a backup's request, and so the memory for decoding it.
@@ -121,12 +122,12 @@ func (c *conn) authorizedExport(ctx context.Context, message []byte) (none share
 	}
 	var req share.ExportRequest
 	if len(message) > shareExportBytesMax || json.Unmarshal(message, &req) != nil {
-		return none, errorf(InvalidRequest, "request for queue state is malformed, or exceeds %d bytes", shareExportBytesMax)
+		return none, kafkatype.Errorf(kafkatype.InvalidRequest, "request for queue state is malformed, or exceeds %d bytes", shareExportBytesMax)
 	}
 	for _, t := range req.Pin {
 		name := c.topicName(t.ID)
 		if name == "" {
-			return none, errorf(UnknownTopicOrPartition, "topic does not exist")
+			return none, kafkatype.Errorf(kafkatype.UnknownTopicOrPartition, "topic does not exist")
 		}
 		if err := c.authorize(ctx, access.OnTopic(kmsg.ACLOperationRead, name)); err != nil {
 			return none, err

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -28,7 +29,7 @@ func operateQueue(ctx context.Context, c *conn, req *queueapi.Request, malformed
 	var result queueapi.Response
 	var err error
 	if malformed != nil {
-		err = errorf(InvalidRequest, "%v", malformed)
+		err = kafkatype.Errorf(kafkatype.InvalidRequest, "%v", malformed)
 	} else {
 		result, err = c.authorizedOperation(ctx, func(ctx context.Context, req *queueapi.Request, authorize queueapi.Authorize) (resp queueapi.Response, err error) {
 			if req.Op == queueapi.ListJobs || req.Op == queueapi.ListSchedules {

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/test/batchtest"
@@ -146,5 +147,5 @@ func TestProduceOutsideOpenTransaction(t *testing.T) {
 	fc.transactional(t, topic, 7, 0, 1)
 	batch := batchtest.OfValues(t, recordbatch.FinishOptions{ProducerID: 7, BaseSequence: 1}, 1, "v")
 	resp := ask[*kmsg.ProduceResponse](fc.nodes[0].dial(t), produceRequest(12, topic, 0, batch))
-	require.EqualValues(t, InvalidTxnState, resp.Topics[0].Partitions[0].ErrorCode)
+	require.EqualValues(t, kafkatype.InvalidTxnState, resp.Topics[0].Partitions[0].ErrorCode)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // alterPartitionReassignments starts or cancels partition reassignments (KIP-455).
@@ -16,13 +17,13 @@ func alterPartitionReassignments(ctx context.Context, c *conn, req *kmsg.AlterPa
 		resp.ErrorCode, resp.ErrorMessage = c.describe(err)
 		return resp
 	}
-	times := make(map[TopicPartition]int)
+	times := make(map[kafkatype.TopicPartition]int)
 	for i := range req.Topics {
 		for j := range req.Topics[i].Partitions {
-			times[TopicPartition{req.Topics[i].Topic, req.Topics[i].Partitions[j].Partition}]++
+			times[kafkatype.TopicPartition{Topic: req.Topics[i].Topic, Partition: req.Topics[i].Partitions[j].Partition}]++
 		}
 	}
-	var list []Reassignment
+	var list []kafkatype.Reassignment
 	var results []*kmsg.AlterPartitionAssignmentsResponseTopicPartition // parallel to list
 	resp.Topics = make([]kmsg.AlterPartitionAssignmentsResponseTopic, len(req.Topics))
 	for i := range req.Topics {
@@ -32,12 +33,12 @@ func alterPartitionReassignments(ctx context.Context, c *conn, req *kmsg.AlterPa
 		for j := range t.Partitions {
 			o := &out.Partitions[j]
 			o.Partition = t.Partitions[j].Partition
-			p := TopicPartition{t.Topic, o.Partition}
+			p := kafkatype.TopicPartition{Topic: t.Topic, Partition: o.Partition}
 			replicas := t.Partitions[j].Replicas
 			var err error
 			switch {
 			case times[p] > 1:
-				err = errorf(InvalidRequest, "topic %q partition %d appears %d times in the request", p.Topic, p.Partition, times[p])
+				err = kafkatype.Errorf(kafkatype.InvalidRequest, "topic %q partition %d appears %d times in the request", p.Topic, p.Partition, times[p])
 			case replicas != nil:
 				err = checkReplicas(replicas)
 			}
@@ -45,14 +46,14 @@ func alterPartitionReassignments(ctx context.Context, c *conn, req *kmsg.AlterPa
 				o.ErrorCode, o.ErrorMessage = c.describe(err)
 				continue
 			}
-			list = append(list, Reassignment{p, replicas})
+			list = append(list, kafkatype.Reassignment{TopicPartition: p, Replicas: replicas})
 			results = append(results, o)
 		}
 	}
 	if len(list) == 0 {
 		return resp
 	}
-	o := ReassignOptions{FixedReplicationFactor: req.Version >= 1 && !req.AllowReplicationFactorChange}
+	o := kafkatype.ReassignOptions{FixedReplicationFactor: req.Version >= 1 && !req.AllowReplicationFactorChange}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout(req.TimeoutMillis))
 	defer cancel()
 	each, err := c.server.backend.AlterReassignments(ctx, list, o)

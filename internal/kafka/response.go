@@ -7,6 +7,8 @@ import (
 	"os"
 	"sync/atomic"
 	"time"
+
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // response is a response that is queued to be written in request order.
@@ -106,17 +108,17 @@ func (c *conn) writeBuffers(bufs net.Buffers) error {
 
 // partitionList collects the distinct partitions of a request.
 type partitionList struct {
-	list []TopicPartition
-	seen map[TopicPartition]struct{}
+	list []kafkatype.TopicPartition
+	seen map[kafkatype.TopicPartition]struct{}
 }
 
 func (l *partitionList) add(topic string, partitions ...int32) {
 	if l.seen == nil {
-		l.seen = make(map[TopicPartition]struct{})
-		l.list = []TopicPartition{} // nil would mean all partitions
+		l.seen = make(map[kafkatype.TopicPartition]struct{})
+		l.list = []kafkatype.TopicPartition{} // nil would mean all partitions
 	}
 	for _, n := range partitions {
-		if p := (TopicPartition{topic, n}); first(l.seen, p) {
+		if p := (kafkatype.TopicPartition{Topic: topic, Partition: n}); first(l.seen, p) {
 			l.list = append(l.list, p)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // Without an authorizer, all operations are reported as authorized on request, in Kafka's encoding
@@ -82,7 +84,7 @@ func TestOffsetsIncludeLeaderEpoch(t *testing.T) {
 		require.Equal(t, want, [2]int64{o.Offset, int64(o.LeaderEpoch)}, "timestamp %d", timestamp)
 	}
 	for timestamp, since := range map[int64]int16{offsetMaxTimestamp: 7, offsetEarliestLocal: 8, offsetLatestTiered: 9, offsetPendingUpload: 11} {
-		require.EqualValues(t, UnsupportedVersion, list(since-1, timestamp).ErrorCode)
+		require.EqualValues(t, kafkatype.UnsupportedVersion, list(since-1, timestamp).ErrorCode)
 		require.Zero(t, list(since, timestamp).ErrorCode)
 	}
 

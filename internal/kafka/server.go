@@ -19,7 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/bufpool"
 	"github.com/leatlog/leat/internal/base/openfiles"
-	"github.com/leatlog/leat/internal/dial/handover"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -50,7 +50,7 @@ type Options struct {
 	// Meter collects metrics. If nil, the server creates its own.
 	Meter *Meter
 	// Dial serves the connections of leat.Dial. If nil, they are rejected.
-	Dial handover.Server
+	Dial kafkatype.DialServer
 }
 
 // Validate returns a *[LimitError] for invalid limits, and another error for an invalid advertised

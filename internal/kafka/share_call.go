@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire"
@@ -61,10 +62,10 @@ func newShareCall(ctx context.Context, c *conn, group, member *string) (*shareCa
 	}
 	config, renewable, err := c.server.backend.ShareConfig(s.key.group)
 	if err != nil {
-		return nil, errorf(InvalidRequest, "%s", c.server.backend.Text(err))
+		return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "%s", c.server.backend.Text(err))
 	}
 	if s.key.member == "" || len(s.key.member) > shareMemberBytesMax {
-		return nil, errorf(InvalidRequest, "the member ID must have 1 to %d bytes", shareMemberBytesMax)
+		return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "the member ID must have 1 to %d bytes", shareMemberBytesMax)
 	}
 	s.lockMillis, s.renewable = int32(config.LockMillis), renewable
 	return s, nil
@@ -119,7 +120,7 @@ func (s *shareCall) prepare(ctx context.Context, parts []*sharePart, renews bool
 	s.locate(parts)
 }
 
-var errUnknownShareTopic = &Error{UnknownTopicID, "This server does not host this topic ID."}
+var errUnknownShareTopic = &kafkatype.Error{Code: kafkatype.UnknownTopicID, Text: "This server does not host this topic ID."}
 
 // fail ends the request for a partition, including acknowledgements that have not been sent.
 func (p *sharePart) fail(err error) {
@@ -240,29 +241,29 @@ func (s *shareCall) describe(err error) (code int16, text *string) {
 	var transient interface{ Retriable() bool }
 	switch {
 	case errors.Is(err, share.ErrNoState): // the coordinator has not assigned it, or not yet
-		return int16(UnknownTopicOrPartition), text
+		return int16(kafkatype.UnknownTopicOrPartition), text
 	case errors.Is(err, queue.ErrNotAcquired), errors.Is(err, queue.ErrHeld):
-		return int16(InvalidRecordState), text
+		return int16(kafkatype.InvalidRecordState), text
 	case errors.As(err, &transient) && transient.Retriable():
-		return int16(NotLeaderOrFollower), text
+		return int16(kafkatype.NotLeaderOrFollower), text
 	}
-	switch Code(code) {
-	case None, UnknownServerError, UnknownTopicOrPartition, UnknownTopicID, TopicAuthorizationFailed, StorageError, InvalidRequest, InvalidRecordState:
+	switch kafkatype.Code(code) {
+	case kafkatype.None, kafkatype.UnknownServerError, kafkatype.UnknownTopicOrPartition, kafkatype.UnknownTopicID, kafkatype.TopicAuthorizationFailed, kafkatype.StorageError, kafkatype.InvalidRequest, kafkatype.InvalidRecordState:
 		return code, text
 	}
-	return int16(NotLeaderOrFollower), text
+	return int16(kafkatype.NotLeaderOrFollower), text
 }
 
 // leader returns the CurrentLeader of a partition's response with a code, and adds it to ids. It is -1
 // unless the client should move, because franz-go does so after any error that names a leader.
 func (s *shareCall) leader(p *sharePart, code int16, ids map[int32]struct{}) (id, epoch int32) {
-	if Code(code) == NotLeaderOrFollower {
-		if at, err := p.topic.Locate(p.number); err == nil && at.Leader != NoNode && at.Leader != s.conn.server.self {
+	if kafkatype.Code(code) == kafkatype.NotLeaderOrFollower {
+		if at, err := p.topic.Locate(p.number); err == nil && at.Leader != kafkatype.NoNode && at.Leader != s.conn.server.self {
 			ids[at.Leader] = struct{}{}
 			return at.Leader, int32(at.Epoch)
 		}
 	}
-	return NoNode, noEpoch
+	return kafkatype.NoNode, noEpoch
 }
 
 // byTopic groups partitions by topic, in the order of their first occurrence.
@@ -291,7 +292,7 @@ func shareAcknowledge(ctx context.Context, c *conn, req *kmsg.ShareAcknowledgeRe
 		return fail(err)
 	}
 	if req.ShareSessionEpoch == sessionEpochFirst {
-		return fail(errorf(InvalidShareSessionEpoch, "only ShareFetch opens a share session"))
+		return fail(kafkatype.Errorf(kafkatype.InvalidShareSessionEpoch, "only ShareFetch opens a share session"))
 	}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
@@ -339,9 +340,9 @@ func convertAcks(batches []ackBatch, renews, renewable bool) (acks []queue.Ack, 
 		each := len(b.AcknowledgeTypes) != 1
 		switch {
 		case b.FirstOffset < 0 || b.LastOffset < b.FirstOffset || i > 0 && b.FirstOffset <= batches[i-1].LastOffset:
-			return nil, errorf(InvalidRequest, "acknowledged offsets %d to %d are out of order", b.FirstOffset, b.LastOffset)
+			return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "acknowledged offsets %d to %d are out of order", b.FirstOffset, b.LastOffset)
 		case each && int64(len(b.AcknowledgeTypes)-1) != b.LastOffset-b.FirstOffset:
-			return nil, errorf(InvalidRequest, "offsets %d to %d have %d acknowledgement types", b.FirstOffset, b.LastOffset, len(b.AcknowledgeTypes))
+			return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "offsets %d to %d have %d acknowledgement types", b.FirstOffset, b.LastOffset, len(b.AcknowledgeTypes))
 		}
 		for j, number := range b.AcknowledgeTypes {
 			a := queue.Ack{First: base.Offset(b.FirstOffset) + base.Offset(j), Last: base.Offset(b.LastOffset), Type: queue.AckType(number)}
@@ -352,11 +353,11 @@ func convertAcks(batches []ackBatch, renews, renewable bool) (acks []queue.Ack, 
 			case number == ackGap: // every acquired offset has a record, which must not vanish silently
 				a.Type, a.Error = queue.Reject, "acknowledged as a gap"
 			case a.Type < queue.Accept || a.Type > queue.Renew:
-				return nil, errorf(InvalidRequest, "unknown acknowledgement type %d", number)
+				return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "unknown acknowledgement type %d", number)
 			case a.Type == queue.Renew && !renews:
-				return nil, errorf(InvalidRequest, "renewing a lock needs IsRenewAck")
+				return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "renewing a lock needs IsRenewAck")
 			case a.Type == queue.Renew && !renewable:
-				return nil, errorf(InvalidRecordState, "the group does not allow renewing locks (share.renew.acknowledge.enable)")
+				return nil, kafkatype.Errorf(kafkatype.InvalidRecordState, "the group does not allow renewing locks (share.renew.acknowledge.enable)")
 			}
 			if j > 0 && number == b.AcknowledgeTypes[j-1] {
 				acks[len(acks)-1].Last = a.Last

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
 )
@@ -47,12 +48,12 @@ func shareAcknowledgeRequest(n *guardedNode) kmsg.Request {
 func TestShareAcknowledgeNeedsReadOnTopic(t *testing.T) {
 	n := newGuarded(t, &access.Policy{})
 	c := n.dial(t)
-	for permission, want := range map[string]Code{"read on topic:t": None, "describe on topic:t": TopicAuthorizationFailed} {
+	for permission, want := range map[string]kafkatype.Code{"read on topic:t": kafkatype.None, "describe on topic:t": kafkatype.TopicAuthorizationFailed} {
 		n.storeRules(t, []access.Rule{parsePermission(t, "read on group:g"), parsePermission(t, permission)})
 		c.RoundTrip(shareFetchRequest(n))
 		n.did()
 		require.EqualValues(t, want, ask[*kmsg.ShareAcknowledgeResponse](c, shareAcknowledgeRequest(n)).Topics[0].Partitions[0].ErrorCode)
-		require.Equal(t, want == None, len(n.did()) > 0)
+		require.Equal(t, want == kafkatype.None, len(n.did()) > 0)
 	}
 }
 
@@ -64,12 +65,12 @@ func TestShareRequestsNameTheLeader(t *testing.T) {
 	c := n.dial(t)
 	fetched := ask[*kmsg.ShareFetchResponse](c, shareFetchRequest(n))
 	p, epoch := fetched.Topics[0].Partitions[0], int32(n.topic.parts[0].Epoch)
-	require.EqualValues(t, NotLeaderOrFollower, p.ErrorCode)
+	require.EqualValues(t, kafkatype.NotLeaderOrFollower, p.ErrorCode)
 	require.Equal(t, kmsg.ShareFetchResponseTopicPartitionCurrentLeader{LeaderID: 2, LeaderEpoch: epoch}, p.CurrentLeader)
 	require.EqualValues(t, 2, fetched.NodeEndpoints[0].NodeID)
 
 	acked := ask[*kmsg.ShareAcknowledgeResponse](c, shareAcknowledgeRequest(n))
-	require.EqualValues(t, NotLeaderOrFollower, acked.Topics[0].Partitions[0].ErrorCode)
+	require.EqualValues(t, kafkatype.NotLeaderOrFollower, acked.Topics[0].Partitions[0].ErrorCode)
 	require.Equal(t, kmsg.ShareAcknowledgeResponseTopicPartitionCurrentLeader{LeaderID: 2, LeaderEpoch: epoch}, acked.Topics[0].Partitions[0].CurrentLeader)
 	require.Equal(t, fetched.NodeEndpoints[0].Port, acked.NodeEndpoints[0].Port)
 	require.Empty(t, n.did())

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire"
@@ -42,7 +43,7 @@ func shareFetch(ctx context.Context, c *conn, req *kmsg.ShareFetchRequest) kmsg.
 	if err != nil {
 		resp = kmsg.NewPtrShareFetchResponse()
 		resp.ErrorCode, resp.ErrorMessage = c.describe(err)
-		if Code(resp.ErrorCode) == ShareSessionLimitReached {
+		if kafkatype.Code(resp.ErrorCode) == kafkatype.ShareSessionLimitReached {
 			poll.wait(nil, nil) // the Java client retries at once
 		}
 	}
@@ -56,12 +57,12 @@ func (c *conn) shareFetch(ctx context.Context, req *kmsg.ShareFetchRequest, poll
 	}
 	epoch := req.ShareSessionEpoch
 	if req.IsRenewAck && req.MaxBytes|req.MinBytes|req.MaxRecords|req.MaxWaitMillis != 0 {
-		return nil, errorf(InvalidRequest, "with IsRenewAck, MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0")
+		return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "with IsRenewAck, MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0")
 	}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			if epoch == sessionEpochFirst && len(p.AcknowledgementBatches) > 0 {
-				return nil, errorf(InvalidRequest, "the first request of a share session must have no acknowledgements")
+				return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "the first request of a share session must have no acknowledgements")
 			}
 			s.name(sharePlace{t.TopicID, p.Partition}, p.AcknowledgementBatches)
 		}
@@ -73,7 +74,7 @@ func (c *conn) shareFetch(ctx context.Context, req *kmsg.ShareFetchRequest, poll
 	s.prepare(ctx, s.parts, req.IsRenewAck)
 	for _, p := range s.parts {
 		code, _ := s.describe(p.err)
-		p.rejected = slices.Contains([]Code{UnknownTopicID, UnknownTopicOrPartition, TopicAuthorizationFailed}, Code(code))
+		p.rejected = slices.Contains([]kafkatype.Code{kafkatype.UnknownTopicID, kafkatype.UnknownTopicOrPartition, kafkatype.TopicAuthorizationFailed}, kafkatype.Code(code))
 	}
 	if epoch != sessionEpochNone {
 		if err := s.session.update(c, s.parts, req.ForgottenTopicsData, epoch == sessionEpochFirst); err != nil {
@@ -174,8 +175,8 @@ func (f *shareFetcher) isUrgent(p *sharePart) bool {
 	if p.err == nil {
 		return len(p.deliveries) > 0
 	}
-	if code, _ := f.describe(p.err); Code(code) != NotLeaderOrFollower {
-		return Code(code) != p.code
+	if code, _ := f.describe(p.err); kafkatype.Code(code) != kafkatype.NotLeaderOrFollower {
+		return kafkatype.Code(code) != p.code
 	}
 	return !f.isLeaderless(p)
 }
@@ -187,7 +188,7 @@ func (f *shareFetcher) isLeaderless(p *sharePart) bool {
 	}
 	code, _ := f.describe(p.err)
 	leader, _ := f.leader(p, code, make(map[int32]struct{}))
-	return Code(code) == NotLeaderOrFollower && leader == NoNode
+	return kafkatype.Code(code) == kafkatype.NotLeaderOrFollower && leader == kafkatype.NoNode
 }
 
 // divide divides the limits among the next partitions that may have records, and returns their number.
@@ -223,7 +224,7 @@ func (f *shareFetcher) response() *kmsg.ShareFetchResponse {
 	resp.AcquisitionLockTimeoutMillis = f.lockMillis
 	var included []*sharePart
 	for _, p := range f.parts {
-		p.code = None
+		p.code = kafkatype.None
 		if p.named || p.err != nil || len(p.deliveries) > 0 {
 			included = append(included, p)
 		}
@@ -239,7 +240,7 @@ func (f *shareFetcher) response() *kmsg.ShareFetchResponse {
 			o.ErrorCode, o.ErrorMessage = f.describe(p.err)
 			o.AcknowledgeErrorCode, o.AcknowledgeErrorMessage = f.describe(p.ackErr)
 			o.CurrentLeader.LeaderID, o.CurrentLeader.LeaderEpoch = f.leader(p, cmp.Or(o.ErrorCode, o.AcknowledgeErrorCode), leaders)
-			p.code, bytes = Code(o.ErrorCode), bytes+len(o.Records)
+			p.code, bytes = kafkatype.Code(o.ErrorCode), bytes+len(o.Records)
 			t.Partitions = append(t.Partitions, o)
 		}
 		resp.Topics = append(resp.Topics, t)

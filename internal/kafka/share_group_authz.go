@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -95,7 +96,7 @@ func describeShareGroupOffsets(ctx context.Context, c *conn, req *kmsg.DescribeS
 			o := kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Topic: t.Topic}
 			for _, p := range t.Partitions {
 				o.Partitions = append(o.Partitions, kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition{Partition: p,
-					StartOffset: -1, LeaderEpoch: -1, Lag: -1, ErrorCode: int16(TopicAuthorizationFailed)})
+					StartOffset: -1, LeaderEpoch: -1, Lag: -1, ErrorCode: int16(kafkatype.TopicAuthorizationFailed)})
 			}
 			rejected[g.GroupID] = append(rejected[g.GroupID], o)
 		}
@@ -151,7 +152,7 @@ func alterShareGroupOffsets(ctx context.Context, c *conn, req *kmsg.AlterShareGr
 	for _, t := range not {
 		o := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
-			o.Partitions = append(o.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: int16(TopicAuthorizationFailed)})
+			o.Partitions = append(o.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: int16(kafkatype.TopicAuthorizationFailed)})
 		}
 		resp.Topics = append(resp.Topics, o)
 	}
@@ -172,7 +173,7 @@ func deleteShareGroupOffsets(ctx context.Context, c *conn, req *kmsg.DeleteShare
 	}
 	if resp.ErrorCode == 0 {
 		for _, t := range not {
-			resp.Topics = append(resp.Topics, kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: t.Topic, ErrorCode: int16(TopicAuthorizationFailed)})
+			resp.Topics = append(resp.Topics, kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: t.Topic, ErrorCode: int16(kafkatype.TopicAuthorizationFailed)})
 		}
 	}
 	return resp

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
 )
@@ -57,7 +58,7 @@ type sharePartition struct {
 	used     bool             // the leader may have locks or a Notify function of the member
 	alone    bool             // its next record is a suspect, or needs more than a part of a response
 	epoch    base.LeaderEpoch // of the last request
-	code     Code             // of the last ShareFetch response
+	code     kafkatype.Code   // of the last ShareFetch response
 	// lockedUntil is when the member's last lock in the partition expires, by the Backend's clock.
 	lockedUntil time.Time
 }
@@ -99,7 +100,7 @@ type shareSessions struct {
 	entries int // partitions of all sessions
 }
 
-var errShareSessionNotFound = &Error{ShareSessionNotFound, "The share session was not found."}
+var errShareSessionNotFound = &kafkatype.Error{Code: kafkatype.ShareSessionNotFound, Text: "The share session was not found."}
 
 // take checks a request's epoch, and queues its use of the session. The first epoch opens a session,
 // or restarts it with its locks. With the final epoch, the caller must call release.
@@ -110,11 +111,11 @@ func (ss *shareSessions) take(c *conn, key shareKey, epoch int32) (*sessionUse, 
 	switch {
 	case epoch == sessionEpochFirst:
 		if (s == nil || s.owner != c) && len(c.shareSessions) >= sessionsPerConn { // eviction would lose locks
-			return nil, errorf(ShareSessionLimitReached, "the connection has %d share sessions", sessionsPerConn)
+			return nil, kafkatype.Errorf(kafkatype.ShareSessionLimitReached, "the connection has %d share sessions", sessionsPerConn)
 		} else if s != nil {
 			delete(s.owner.shareSessions, s)
 		} else if len(ss.byKey) >= ss.limits.ShareSessions {
-			return nil, errorf(ShareSessionLimitReached, "the listener has %d share sessions (Limits.ShareSessions)", len(ss.byKey))
+			return nil, kafkatype.Errorf(kafkatype.ShareSessionLimitReached, "the listener has %d share sessions (Limits.ShareSessions)", len(ss.byKey))
 		} else {
 			s = &shareSession{key: key, member: queue.Member{ID: key.member + "/" + strconv.FormatUint(rand.Uint64(), 36)},
 				wake: make(chan struct{}, 1), parts: make(map[sharePlace]*sharePartition)}
@@ -129,7 +130,7 @@ func (ss *shareSessions) take(c *conn, key shareKey, epoch int32) (*sessionUse, 
 	case epoch == sessionEpochNone:
 		ss.removeLocked(s)
 	case epoch != s.epoch:
-		return nil, errorf(InvalidShareSessionEpoch, "the share session expects epoch %d, not %d", s.epoch, epoch)
+		return nil, kafkatype.Errorf(kafkatype.InvalidShareSessionEpoch, "the share session expects epoch %d, not %d", s.epoch, epoch)
 	}
 	s.epoch = max(epoch+1, 1) // wraps around
 	return s.queueUseLocked(), nil
@@ -217,7 +218,7 @@ func (s *shareSession) update(c *conn, named []*sharePart, forgotten []kmsg.Shar
 		}
 	}
 	if !ss.resize(added) {
-		return errorf(ShareSessionLimitReached, "the listener's share sessions have too many partitions (Limits.FetchSessionPartitions)")
+		return kafkatype.Errorf(kafkatype.ShareSessionLimitReached, "the listener's share sessions have too many partitions (Limits.FetchSessionPartitions)")
 	}
 	if restart {
 		for _, p := range s.fetched {

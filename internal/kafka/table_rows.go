@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
 
@@ -45,7 +46,7 @@ func (c *conn) extensionError(err error) *kmsg.DescribeProducersResponse {
 func (c *conn) readRows(ctx context.Context, field []byte) (*tableapi.Builder, error) {
 	req, err := tableapi.ParseRequest(field)
 	if err != nil {
-		return nil, errorf(InvalidRequest, "%v", err)
+		return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "%v", err)
 	}
 	// A client that may only write needs the shape of the keys too.
 	if req.Op != tableapi.Check || !c.isAllowedQuietly(ctx, access.OnTopic(kmsg.ACLOperationWrite, req.Topic)) {
@@ -55,7 +56,7 @@ func (c *conn) readRows(ctx context.Context, field []byte) (*tableapi.Builder, e
 	}
 	topic := c.server.backend.Topic(req.Topic)
 	if topic == nil {
-		return nil, errorf(UnknownTopicOrPartition, "topic does not exist")
+		return nil, kafkatype.Errorf(kafkatype.UnknownTopicOrPartition, "topic does not exist")
 	}
 	if req.Op == tableapi.Check {
 		page := tableapi.NewBuilder(0, 0)
@@ -63,7 +64,7 @@ func (c *conn) readRows(ctx context.Context, field []byte) (*tableapi.Builder, e
 	}
 	limit := c.fetchable(min(rowsPageBytes, c.server.limits.FetchBytes))
 	if limit == 0 {
-		return nil, errorf(ThrottlingQuotaExceeded, "consumer_byte_rate is exceeded")
+		return nil, kafkatype.Errorf(kafkatype.ThrottlingQuotaExceeded, "consumer_byte_rate is exceeded")
 	}
 	need := int64(limit)
 	if req.Op == tableapi.Scan {

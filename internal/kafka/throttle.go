@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // quotaUse is the quota usage of the current request. A client over its quota gets an immediate
@@ -162,7 +163,7 @@ func (s *Server) mayConnect(host string) bool {
 var strictMutations = map[kmsg.Key]int16{kmsg.CreateTopics: 6, kmsg.DeleteTopics: 5, kmsg.CreatePartitions: 3}
 
 // errMutations uses Kafka's message.
-var errMutations = &Error{Code: ThrottlingQuotaExceeded, Text: "The throttling quota has been exceeded."}
+var errMutations = &kafkatype.Error{Code: kafkatype.ThrottlingQuotaExceeded, Text: "The throttling quota has been exceeded."}
 
 // mutate charges created or deleted partitions to the mutation quota, or returns errMutations.
 func (c *conn) mutate(partitions int) error {

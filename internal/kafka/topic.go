@@ -1,7 +1,7 @@
 package kafka
 
 import (
-	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -23,7 +23,7 @@ type CreatedTopic struct {
 	Partitions        int
 	ReplicationFactor int
 	// Configs is as returned by Topic.Configs.
-	Configs []ConfigEntry
+	Configs []kafkatype.ConfigEntry
 }
 
 // Rules holds the constraints that a topic's config places on produced batches.
@@ -80,20 +80,4 @@ type ConfigAlteration struct {
 	Changes []ConfigChange
 	// ValidateOnly validates the result without storing it.
 	ValidateOnly bool
-}
-
-// Append is a batch to append to a partition.
-type Append struct {
-	// Replica is the partition's Location.Replica.
-	Replica Replica
-	// AcksAll is true for acks=all, the only setting to which min.insync.replicas applies.
-	AcksAll bool
-	// Updater is the transactional id of an update from another node, and otherwise empty.
-	Updater string
-	// Append holds the batch, its decoded Header, the Location's leader epoch and the result. The
-	// backend owns the batch. Partition is nil; a backend sets it when it passes the batch to a
-	// store.
-	//
-	// Err may be a *NotLeaderError if leadership has changed in the meantime.
-	storetype.Append
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // createTopics creates topics.
@@ -34,7 +35,7 @@ func createTopics(ctx context.Context, c *conn, req *kmsg.CreateTopicsRequest) k
 		batch.Add(collisionKey(want.Topic), func() (fanout.Step, error) {
 			if times[want.Topic] > 1 {
 				times[want.Topic] = 0
-				return nil, errorf(InvalidRequest, "Duplicate topic name.")
+				return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "Duplicate topic name.")
 			}
 			if err := denied.of(i); err != nil {
 				return nil, err
@@ -70,7 +71,7 @@ func (c *conn) describeCreated(ctx context.Context, name string, created Created
 	o.Topic, o.NumPartitions, o.ReplicationFactor = name, -1, -1
 	o.ErrorCode, o.ErrorMessage = c.describe(err)
 	if err == nil && !c.isAllowedQuietly(ctx, access.OnTopic(kmsg.ACLOperationDescribeConfigs, name)) {
-		o.TopicID, o.ConfigErrorCode = created.ID, int16(TopicAuthorizationFailed)
+		o.TopicID, o.ConfigErrorCode = created.ID, int16(kafkatype.TopicAuthorizationFailed)
 	} else if err == nil {
 		o.TopicID, o.NumPartitions, o.ReplicationFactor = created.ID, int32(created.Partitions), int16(created.ReplicationFactor)
 		for _, e := range created.Configs {
@@ -90,13 +91,13 @@ func (c *conn) newTopic(want *kmsg.CreateTopicsRequestTopic) (t NewTopic, err er
 	t = NewTopic{Name: want.Topic, Partitions: want.NumPartitions, ReplicationFactor: want.ReplicationFactor}
 	if len(want.ReplicaAssignment) > 0 {
 		if t.Partitions != -1 || t.ReplicationFactor != -1 {
-			return t, errorf(InvalidRequest, "A manual partition assignment was specified, but the number of partitions or the replication factor was not set to -1.")
+			return t, kafkatype.Errorf(kafkatype.InvalidRequest, "A manual partition assignment was specified, but the number of partitions or the replication factor was not set to -1.")
 		}
 		n := len(want.ReplicaAssignment)
 		t.Assignment = make([][]int32, n)
 		for _, a := range want.ReplicaAssignment {
 			if a.Partition < 0 || int(a.Partition) >= n || t.Assignment[a.Partition] != nil {
-				return t, errorf(InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence: the assignment must name 0 to %d once each", n-1)
+				return t, kafkatype.Errorf(kafkatype.InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence: the assignment must name 0 to %d once each", n-1)
 			}
 			if err := checkReplicas(a.Replicas); err != nil {
 				return t, err
@@ -104,10 +105,10 @@ func (c *conn) newTopic(want *kmsg.CreateTopicsRequestTopic) (t NewTopic, err er
 			t.Assignment[a.Partition] = a.Replicas
 		}
 	} else if t.ReplicationFactor != -1 && t.ReplicationFactor < 1 {
-		return t, errorf(InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
+		return t, kafkatype.Errorf(kafkatype.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
 	}
 	if t.Partitions != -1 && t.Partitions < 1 {
-		return t, errorf(InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
+		return t, kafkatype.Errorf(kafkatype.InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
 	}
 	for _, p := range want.Configs {
 		t.Configs = append(t.Configs, Config{p.Name, p.Value})
@@ -117,13 +118,13 @@ func (c *conn) newTopic(want *kmsg.CreateTopicsRequestTopic) (t NewTopic, err er
 
 // unknownBrokerError returns the error for a replica assigned to an unknown node.
 func unknownBrokerError(id int32) error {
-	return errorf(InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but no such broker is registered.", id)
+	return kafkatype.Errorf(kafkatype.InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but no such broker is registered.", id)
 }
 
 // checkReplicas validates a replica list without consulting the cluster.
 func checkReplicas(replicas []int32) error {
 	if len(replicas) == 0 {
-		return errorf(InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
+		return kafkatype.Errorf(kafkatype.InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
 	}
 	seen := make(map[int32]struct{}, len(replicas))
 	for _, id := range replicas {
@@ -131,7 +132,7 @@ func checkReplicas(replicas []int32) error {
 			return unknownBrokerError(id)
 		}
 		if !first(seen, id) {
-			return errorf(InvalidReplicaAssignment, "The manual partition assignment includes the broker %d more than once.", id)
+			return kafkatype.Errorf(kafkatype.InvalidReplicaAssignment, "The manual partition assignment includes the broker %d more than once.", id)
 		}
 	}
 	return nil
@@ -173,13 +174,13 @@ func createPartitions(ctx context.Context, c *conn, req *kmsg.CreatePartitionsRe
 func (c *conn) newPartitions(t *kmsg.CreatePartitionsRequestTopic) (assignment [][]int32, err error) {
 	topic := c.server.backend.Topic(t.Topic)
 	if topic == nil {
-		return nil, errorf(UnknownTopicOrPartition, noSuchTopic)
+		return nil, kafkatype.Errorf(kafkatype.UnknownTopicOrPartition, noSuchTopic)
 	}
 	switch n := topic.NumPartitions(); {
 	case int(t.Count) == n:
-		return nil, errorf(InvalidPartitions, "Topic already has %d partition(s).", n)
+		return nil, kafkatype.Errorf(kafkatype.InvalidPartitions, "Topic already has %d partition(s).", n)
 	case int(t.Count) < n:
-		return nil, errorf(InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.", t.Topic, n, t.Count)
+		return nil, kafkatype.Errorf(kafkatype.InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.", t.Topic, n, t.Count)
 	}
 	for _, a := range t.Assignment {
 		if err := checkReplicas(a.Replicas); err != nil {
@@ -241,13 +242,13 @@ func (c *conn) deleteTopic(ctx context.Context, o *kmsg.DeleteTopicsResponseTopi
 	var err error
 	switch byID := id != [16]byte{}; {
 	case name != nil && byID:
-		err = errorf(InvalidRequest, "You may not specify both topic name and topic id.")
+		err = kafkatype.Errorf(kafkatype.InvalidRequest, "You may not specify both topic name and topic id.")
 	case name != nil:
-		t, err = b.Topic(*name), errorf(UnknownTopicOrPartition, noSuchTopic)
+		t, err = b.Topic(*name), kafkatype.Errorf(kafkatype.UnknownTopicOrPartition, noSuchTopic)
 	case byID:
-		t, err = b.TopicByID(id), errorf(UnknownTopicID, noSuchTopicID)
+		t, err = b.TopicByID(id), kafkatype.Errorf(kafkatype.UnknownTopicID, noSuchTopicID)
 	default:
-		err = errorf(InvalidRequest, "Neither topic name nor id were specified.")
+		err = kafkatype.Errorf(kafkatype.InvalidRequest, "Neither topic name nor id were specified.")
 	}
 	if t == nil {
 		return nil, err
@@ -269,17 +270,17 @@ func deleteRecords(ctx context.Context, c *conn, req *kmsg.DeleteRecordsRequest)
 		topic := c.server.backend.Topic(t.Topic)
 		for _, p := range t.Partitions {
 			var start base.Offset
-			batch.Add(TopicPartition{t.Topic, p.Partition}, func() (fanout.Step, error) {
+			batch.Add(kafkatype.TopicPartition{Topic: t.Topic, Partition: p.Partition}, func() (fanout.Step, error) {
 				switch {
 				case denied.of(i) != nil:
-					return nil, &Error{Code: TopicAuthorizationFailed}
+					return nil, &kafkatype.Error{Code: kafkatype.TopicAuthorizationFailed}
 				case topic == nil:
-					return nil, &Error{Code: UnknownTopicOrPartition}
+					return nil, &kafkatype.Error{Code: kafkatype.UnknownTopicOrPartition}
 				}
 				at, err := c.leading(topic, p.Partition, noEpoch)
 				return func() (err error) {
 					if p.Offset < 0 || base.Offset(p.Offset) > at.Replica.HighWatermark() {
-						if errs := c.server.backend.ReadBarrier(ctx, []Replica{at.Replica}); errs != nil && errs[0] != nil {
+						if errs := c.server.backend.ReadBarrier(ctx, []kafkatype.Replica{at.Replica}); errs != nil && errs[0] != nil {
 							return errs[0]
 						}
 					}

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -26,7 +27,7 @@ type Transactions interface {
 	// Admit is called before the first batch of a transaction is appended to a local partition. If
 	// add is set, it adds the partitions to the transaction. Otherwise it returns an error if a
 	// partition is not part of the transaction.
-	Admit(ctx context.Context, p TransactionalProducer, add bool, partitions []TopicPartition) error
+	Admit(ctx context.Context, p TransactionalProducer, add bool, partitions []kafkatype.TopicPartition) error
 	// Hold suspends this node's commits of transactions and updates for one second, or resumes them
 	// if on is false. Backups use it.
 	Hold(ctx context.Context, on bool) error
@@ -85,7 +86,7 @@ func (c *conn) forwardToTxnCoordinator(ctx context.Context, req kmsg.Request) km
 }
 
 // rejectedMarkers returns a response with the same error code for all markers of a request.
-func rejectedMarkers(req *kmsg.WriteTxnMarkersRequest, code Code) kmsg.Response {
+func rejectedMarkers(req *kmsg.WriteTxnMarkersRequest, code kafkatype.Code) kmsg.Response {
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
 	for i := range req.Markers {
 		m := kmsg.NewWriteTxnMarkersResponseMarker()
@@ -110,7 +111,7 @@ func rejectedMarkers(req *kmsg.WriteTxnMarkersRequest, code Code) kmsg.Response 
 func (c *conn) addPartitionsToTxn(ctx context.Context, req *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 	failed := false
-	respond := func(t *kmsg.AddPartitionsToTxnRequestTopic, code func(partition int32) Code) {
+	respond := func(t *kmsg.AddPartitionsToTxnRequestTopic, code func(partition int32) kafkatype.Code) {
 		o := kmsg.NewAddPartitionsToTxnResponseTopic()
 		o.Topic = t.Topic
 		for _, n := range t.Partitions {
@@ -128,7 +129,7 @@ func (c *conn) addPartitionsToTxn(ctx context.Context, req *kmsg.AddPartitionsTo
 	}
 	if err := c.authorize(ctx, action); err != nil {
 		for i := range req.Topics {
-			respond(&req.Topics[i], func(int32) Code { return c.code(err) })
+			respond(&req.Topics[i], func(int32) kafkatype.Code { return c.code(err) })
 		}
 		return resp
 	}
@@ -138,14 +139,14 @@ func (c *conn) addPartitionsToTxn(ctx context.Context, req *kmsg.AddPartitionsTo
 	denied := c.authorizeTopics(ctx, kmsg.ACLOperationWrite, len(req.Topics), func(i int) string { return req.Topics[i].Topic })
 	for i := range req.Topics {
 		topic := c.server.backend.Topic(req.Topics[i].Topic)
-		respond(&req.Topics[i], func(n int32) Code {
+		respond(&req.Topics[i], func(n int32) kafkatype.Code {
 			switch {
 			case denied.of(i) != nil, topic != nil && topic.IsInternal():
-				return TopicAuthorizationFailed
+				return kafkatype.TopicAuthorizationFailed
 			case topic == nil || n < 0 || int(n) >= topic.NumPartitions():
-				return UnknownTopicOrPartition
+				return kafkatype.UnknownTopicOrPartition
 			}
-			return None
+			return kafkatype.None
 		})
 	}
 	if !failed {
@@ -154,7 +155,7 @@ func (c *conn) addPartitionsToTxn(ctx context.Context, req *kmsg.AddPartitionsTo
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
 			if p := &resp.Topics[i].Partitions[j]; p.ErrorCode == 0 {
-				p.ErrorCode = int16(OperationNotAttempted)
+				p.ErrorCode = int16(kafkatype.OperationNotAttempted)
 			}
 		}
 	}
@@ -176,14 +177,14 @@ func (c *conn) describeTransactions(ctx context.Context, req *kmsg.DescribeTrans
 	}
 	for _, id := range not {
 		t := kmsg.NewDescribeTransactionsResponseTransactionState()
-		t.TransactionalID, t.ErrorCode = id, int16(TransactionalIDAuthorization)
+		t.TransactionalID, t.ErrorCode = id, int16(kafkatype.TransactionalIDAuthorization)
 		resp.TransactionStates = append(resp.TransactionStates, t)
 	}
 	return resp
 }
 
 // errNoTransactions uses a code that every client treats as fatal.
-var errNoTransactions = errorf(TransactionalIDAuthorization, "transactions are not supported by this server: unset transactional.id")
+var errNoTransactions = kafkatype.Errorf(kafkatype.TransactionalIDAuthorization, "transactions are not supported by this server: unset transactional.id")
 
 // authorizeTransaction returns an error if the client cannot write with a transactional ID. A nil
 // id is always allowed.
@@ -206,15 +207,15 @@ const produceVersionAbortable = 11
 
 // admissionCode translates a transaction verification error for a Produce response. As in Kafka,
 // transient errors map to a code on which every client retries the batch.
-func admissionCode(version int16, code Code) Code {
+func admissionCode(version int16, code kafkatype.Code) kafkatype.Code {
 	switch {
-	case code == ProducerFenced:
-		return InvalidProducerEpoch
-	case code == TransactionAbortable && version < produceVersionAbortable:
-		return InvalidTxnState
-	case code == ConcurrentTransactions && version < produceVersionAdds,
-		code == CoordinatorNotAvailable, code == CoordinatorLoadInProgress, code == NotCoordinator:
-		return NotEnoughReplicas
+	case code == kafkatype.ProducerFenced:
+		return kafkatype.InvalidProducerEpoch
+	case code == kafkatype.TransactionAbortable && version < produceVersionAbortable:
+		return kafkatype.InvalidTxnState
+	case code == kafkatype.ConcurrentTransactions && version < produceVersionAdds,
+		code == kafkatype.CoordinatorNotAvailable, code == kafkatype.CoordinatorLoadInProgress, code == kafkatype.NotCoordinator:
+		return kafkatype.NotEnoughReplicas
 	}
 	return code
 }
@@ -252,13 +253,13 @@ func (c *conn) admitTransactions(ctx context.Context, req *kmsg.ProduceRequest, 
 		first[w] = append(first[w], &all[i])
 	}
 	for w, list := range first {
-		partitions := make([]TopicPartition, len(list))
+		partitions := make([]kafkatype.TopicPartition, len(list))
 		for i, one := range list {
 			partitions[i] = one.of
 		}
 		b := c.server.backend
 		id := strings.Clone(*req.TransactionID) // the coordinator may outlast the request frame
-		err := eventloop.AfterLastTransaction(ctx, b.Clock(), func(err error) bool { return b.Code(err) == ConcurrentTransactions }, func() error {
+		err := eventloop.AfterLastTransaction(ctx, b.Clock(), func(err error) bool { return b.Code(err) == kafkatype.ConcurrentTransactions }, func() error {
 			// The previous transaction's marker can arrive while the coordinator is asked. So can this
 			// transaction's, and only another verification tells the two apart.
 			noteMarkers(list)
@@ -272,7 +273,7 @@ func (c *conn) admitTransactions(ctx context.Context, req *kmsg.ProduceRequest, 
 		if err == nil {
 			continue
 		}
-		err = &Error{admissionCode(req.Version, c.code(err)), err.Error()}
+		err = &kafkatype.Error{Code: admissionCode(req.Version, c.code(err)), Text: err.Error()}
 		for _, one := range list {
 			one.append = nil
 			c.rejectBatch(req.Version, one.partition, err)

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -21,7 +22,7 @@ func (g guardedTransactions) CoordinatorOf(context.Context, string) (int32, erro
 	return g.n.id, nil
 }
 
-func (g guardedTransactions) Admit(context.Context, TransactionalProducer, bool, []TopicPartition) error {
+func (g guardedTransactions) Admit(context.Context, TransactionalProducer, bool, []kafkatype.TopicPartition) error {
 	g.n.do("admit")
 	return nil
 }
@@ -73,26 +74,26 @@ func init() {
 		return req
 	}
 	for key, cases := range map[kmsg.Key][]guarded{
-		kmsg.InitProducerID: {{name: "transactional", permissions: writesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
+		kmsg.InitProducerID: {{name: "transactional", permissions: writesX, code: kafkatype.TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
 			req := kmsg.NewPtrInitProducerIDRequest()
 			req.TransactionalID = &x
 			return req
 		}}},
-		kmsg.FindCoordinator: {{name: "of transactions", permissions: describesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
+		kmsg.FindCoordinator: {{name: "of transactions", permissions: describesX, code: kafkatype.TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
 			req := kmsg.NewPtrFindCoordinatorRequest()
 			req.Version, req.CoordinatorType, req.CoordinatorKeys = 4, coordinatorTransaction, []string{x}
 			return req
 		}}},
-		kmsg.Produce: {{name: "in a transaction", with: "write on topic:t", permissions: writesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
+		kmsg.Produce: {{name: "in a transaction", with: "write on topic:t", permissions: writesX, code: kafkatype.TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
 			req := kmsg.NewPtrProduceRequest()
 			req.Version, req.TransactionID, req.Acks = 9, &x, 1
 			req.Topics = []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: emptyBatch}}}}
 			return req
 		}}},
 		kmsg.AddPartitionsToTxn: {
-			{name: "by the id", with: "write on topic:t", permissions: writesX, code: TransactionalIDAuthorization, req: addPartitions},
-			{name: "by the topic", with: writesX, permissions: "write on topic:t", code: TopicAuthorizationFailed, req: addPartitions},
-			{name: "by a node", permissions: "cluster-action on cluster", code: ClusterAuthorizationFailed, req: func(n *guardedNode) kmsg.Request {
+			{name: "by the id", with: "write on topic:t", permissions: writesX, code: kafkatype.TransactionalIDAuthorization, req: addPartitions},
+			{name: "by the topic", with: writesX, permissions: "write on topic:t", code: kafkatype.TopicAuthorizationFailed, req: addPartitions},
+			{name: "by a node", permissions: "cluster-action on cluster", code: kafkatype.ClusterAuthorizationFailed, req: func(n *guardedNode) kmsg.Request {
 				req := addPartitions(n).(*kmsg.AddPartitionsToTxnRequest)
 				req.Version = 3 // the first version with tagged fields
 				wire.Admit(req, true)
@@ -100,26 +101,26 @@ func init() {
 			}},
 		},
 		kmsg.AddOffsetsToTxn: {
-			{name: "by the id", with: "read on group:g", permissions: writesX, code: TransactionalIDAuthorization, req: addOffsets},
-			{name: "by the group", with: writesX, permissions: "read on group:g", code: GroupAuthorizationFailed, req: addOffsets},
+			{name: "by the id", with: "read on group:g", permissions: writesX, code: kafkatype.TransactionalIDAuthorization, req: addOffsets},
+			{name: "by the group", with: writesX, permissions: "read on group:g", code: kafkatype.GroupAuthorizationFailed, req: addOffsets},
 		},
-		kmsg.EndTxn: {{permissions: writesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
+		kmsg.EndTxn: {{permissions: writesX, code: kafkatype.TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
 			req := kmsg.NewPtrEndTxnRequest()
 			req.TransactionalID = x
 			return req
 		}}},
-		kmsg.WriteTxnMarkers: {{permissions: "alter on cluster, cluster-action on cluster", code: ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
+		kmsg.WriteTxnMarkers: {{permissions: "alter on cluster, cluster-action on cluster", code: kafkatype.ClusterAuthorizationFailed, req: func(*guardedNode) kmsg.Request {
 			req := kmsg.NewPtrWriteTxnMarkersRequest()
 			req.Markers = []kmsg.WriteTxnMarkersRequestMarker{{Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{0}}}}}
 			return req
 		}}},
 		kmsg.TxnOffsetCommit: {
-			{name: "by the id", with: "read on group:g, read on topic:t", permissions: writesX, code: TransactionalIDAuthorization, req: commitOffsets},
-			{name: "by the group", with: writesX + ", read on topic:t", permissions: "read on group:g", code: GroupAuthorizationFailed, req: commitOffsets},
-			{name: "by the topic", with: writesX + ", read on group:g", permissions: "read on topic:t", code: TopicAuthorizationFailed, req: commitOffsets},
+			{name: "by the id", with: "read on group:g, read on topic:t", permissions: writesX, code: kafkatype.TransactionalIDAuthorization, req: commitOffsets},
+			{name: "by the group", with: writesX + ", read on topic:t", permissions: "read on group:g", code: kafkatype.GroupAuthorizationFailed, req: commitOffsets},
+			{name: "by the topic", with: writesX + ", read on group:g", permissions: "read on topic:t", code: kafkatype.TopicAuthorizationFailed, req: commitOffsets},
 		},
 		kmsg.DescribeTransactions: {
-			{name: "by the id", permissions: describesX, code: TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
+			{name: "by the id", permissions: describesX, code: kafkatype.TransactionalIDAuthorization, req: func(*guardedNode) kmsg.Request {
 				req := kmsg.NewPtrDescribeTransactionsRequest()
 				req.TransactionalIDs = []string{x}
 				return req
@@ -140,20 +141,20 @@ func init() {
 // that triggers the right recovery.
 func TestAdmissionCodes(t *testing.T) {
 	for _, c := range []struct {
-		code             Code
-		oldCode, newCode Code // before Produce v12, and from v12 on
+		code             kafkatype.Code
+		oldCode, newCode kafkatype.Code // before Produce v12, and from v12 on
 	}{
-		{ProducerFenced, InvalidProducerEpoch, InvalidProducerEpoch},
-		{InvalidProducerEpoch, InvalidProducerEpoch, InvalidProducerEpoch},
-		{InvalidTxnState, InvalidTxnState, InvalidTxnState},
-		{ConcurrentTransactions, NotEnoughReplicas, ConcurrentTransactions},
-		{CoordinatorNotAvailable, NotEnoughReplicas, NotEnoughReplicas},
-		{CoordinatorLoadInProgress, NotEnoughReplicas, NotEnoughReplicas},
-		{NotCoordinator, NotEnoughReplicas, NotEnoughReplicas},
+		{kafkatype.ProducerFenced, kafkatype.InvalidProducerEpoch, kafkatype.InvalidProducerEpoch},
+		{kafkatype.InvalidProducerEpoch, kafkatype.InvalidProducerEpoch, kafkatype.InvalidProducerEpoch},
+		{kafkatype.InvalidTxnState, kafkatype.InvalidTxnState, kafkatype.InvalidTxnState},
+		{kafkatype.ConcurrentTransactions, kafkatype.NotEnoughReplicas, kafkatype.ConcurrentTransactions},
+		{kafkatype.CoordinatorNotAvailable, kafkatype.NotEnoughReplicas, kafkatype.NotEnoughReplicas},
+		{kafkatype.CoordinatorLoadInProgress, kafkatype.NotEnoughReplicas, kafkatype.NotEnoughReplicas},
+		{kafkatype.NotCoordinator, kafkatype.NotEnoughReplicas, kafkatype.NotEnoughReplicas},
 	} {
 		require.Equal(t, c.oldCode, admissionCode(produceVersionAdds-1, c.code), "%v", c.code)
 		require.Equal(t, c.newCode, admissionCode(produceVersionAdds, c.code), "%v", c.code)
 	}
-	require.Equal(t, InvalidTxnState, admissionCode(produceVersionAbortable-1, TransactionAbortable))
-	require.Equal(t, TransactionAbortable, admissionCode(produceVersionAbortable, TransactionAbortable))
+	require.Equal(t, kafkatype.InvalidTxnState, admissionCode(produceVersionAbortable-1, kafkatype.TransactionAbortable))
+	require.Equal(t, kafkatype.TransactionAbortable, admissionCode(produceVersionAbortable, kafkatype.TransactionAbortable))
 }

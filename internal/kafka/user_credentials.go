@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/sasl"
 	"github.com/leatlog/leat/internal/base/fanout"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -18,7 +19,7 @@ var scramMechanisms = []string{sasl.ScramSHA256, sasl.ScramSHA512}
 
 func scramMechanism(number int8) (string, error) {
 	if number < 1 || int(number) > len(scramMechanisms) {
-		return "", errorf(UnsupportedSASLMechanism, "Unknown SCRAM mechanism")
+		return "", kafkatype.Errorf(kafkatype.UnsupportedSASLMechanism, "Unknown SCRAM mechanism")
 	}
 	return scramMechanisms[number-1], nil
 }
@@ -32,7 +33,7 @@ func (c *conn) storesCredentials() (bool, error) {
 	case d.policy.Users != nil && d.policy.Keys == nil && d.policy.Login == nil:
 		return false, nil
 	}
-	return false, errorf(PolicyViolation, "the users of this listener are managed by an application callback")
+	return false, kafkatype.Errorf(kafkatype.PolicyViolation, "the users of this listener are managed by an application callback")
 }
 
 // credentials returns the keys of the named users, or of all users if there are no names.
@@ -93,9 +94,9 @@ func describeUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.Descri
 		switch {
 		case times[name] > 1:
 			r.CredentialInfos = nil
-			r.ErrorCode, r.ErrorMessage = c.describe(errorf(DuplicateResource, "Cannot describe SCRAM credentials for the same user twice in a single request: %s", name))
+			r.ErrorCode, r.ErrorMessage = c.describe(kafkatype.Errorf(kafkatype.DuplicateResource, "Cannot describe SCRAM credentials for the same user twice in a single request: %s", name))
 		case len(r.CredentialInfos) == 0:
-			r.ErrorCode, r.ErrorMessage = c.describe(errorf(ResourceNotFound, "Attempt to describe a user credential that does not exist: %s", name))
+			r.ErrorCode, r.ErrorMessage = c.describe(kafkatype.Errorf(kafkatype.ResourceNotFound, "Attempt to describe a user credential that does not exist: %s", name))
 		}
 		resp.Results = append(resp.Results, r)
 	}
@@ -109,7 +110,7 @@ func alterUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.AlterUser
 	resp := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
 	stored, all := c.storesCredentials()
 	if all == nil && !stored {
-		all = errorf(PolicyViolation, "the users of this listener are fixed in its configuration")
+		all = kafkatype.Errorf(kafkatype.PolicyViolation, "the users of this listener are fixed in its configuration")
 	}
 	if denied := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter)); denied != nil {
 		all = denied
@@ -130,7 +131,7 @@ func alterUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.AlterUser
 		times[name] = 0
 		batch.Add(name, func() (fanout.Step, error) {
 			if all == nil && n > 1 {
-				return nil, errorf(DuplicateResource, "A user credential cannot be altered twice in the same request")
+				return nil, kafkatype.Errorf(kafkatype.DuplicateResource, "A user credential cannot be altered twice in the same request")
 			}
 			return step, all
 		}, func(err error) {
@@ -157,7 +158,7 @@ func (c *conn) deleteCredential(ctx context.Context, d *kmsg.AlterUserSCRAMCrede
 	}
 	return c.server.backend.Book().AlterUser(ctx, d.Name, func(now access.UserKeys) (access.UserKeys, error) {
 		if _, ok := now[mechanism]; !ok {
-			return nil, errorf(ResourceNotFound, "Attempt to delete a user credential that does not exist")
+			return nil, kafkatype.Errorf(kafkatype.ResourceNotFound, "Attempt to delete a user credential that does not exist")
 		}
 		next := maps.Clone(now)
 		delete(next, mechanism)
@@ -172,16 +173,16 @@ func (c *conn) storeCredential(ctx context.Context, u *kmsg.AlterUserSCRAMCreden
 	}
 	switch {
 	case u.Name == "":
-		return errorf(UnacceptableCredential, "Username must not be empty")
+		return kafkatype.Errorf(kafkatype.UnacceptableCredential, "Username must not be empty")
 	case u.Iterations < sasl.IterationsMin:
-		return errorf(UnacceptableCredential, "Too few iterations")
+		return kafkatype.Errorf(kafkatype.UnacceptableCredential, "Too few iterations")
 	case u.Iterations > sasl.IterationsMax:
-		return errorf(UnacceptableCredential, "Too many iterations")
+		return kafkatype.Errorf(kafkatype.UnacceptableCredential, "Too many iterations")
 	case len(u.Salt) == 0 || len(u.SaltedPassword) == 0 || len(u.Salt)+len(u.SaltedPassword) > credentialBytesMax:
-		return errorf(UnacceptableCredential, "salt and salted password must be non-empty and at most %d bytes in total", credentialBytesMax)
+		return kafkatype.Errorf(kafkatype.UnacceptableCredential, "salt and salted password must be non-empty and at most %d bytes in total", credentialBytesMax)
 	}
 	if err := access.ValidateUser(u.Name); err != nil {
-		return errorf(UnacceptableCredential, "%s", err)
+		return kafkatype.Errorf(kafkatype.UnacceptableCredential, "%s", err)
 	}
 	k, err := sasl.KeysOfSalted(mechanism, u.SaltedPassword, u.Salt, int(u.Iterations))
 	if err != nil {

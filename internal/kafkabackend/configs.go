@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/internal/cluster/clusterinfo"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store/cryptfs"
@@ -27,46 +28,46 @@ import (
 )
 
 // NodeConfig describes the Log's settings that have a Kafka broker property.
-func (b *backend) NodeConfig() []kafka.ConfigEntry {
-	var all []kafka.ConfigEntry
+func (b *backend) NodeConfig() []kafkatype.ConfigEntry {
+	var all []kafkatype.ConfigEntry
 	for name, value := range b.o.Settings() {
-		all = append(all, kafka.StaticConfig(name, value, b.o.DefaultSettings[name]))
+		all = append(all, kafkatype.StaticConfig(name, value, b.o.DefaultSettings[name]))
 	}
-	all = append(all, kafka.StaticConfig("default.replication.factor", strconv.Itoa(b.o.Engine.ReplicationFactor(engine.TopicID{})), "1"))
-	all = append(all, kafka.StaticConfig(properties.OffsetsRetention, strconv.FormatInt(b.o.Policy.Effective().OffsetsRetentionMinutes(), 10),
+	all = append(all, kafkatype.StaticConfig("default.replication.factor", strconv.Itoa(b.o.Engine.ReplicationFactor(engine.TopicID{})), "1"))
+	all = append(all, kafkatype.StaticConfig(properties.OffsetsRetention, strconv.FormatInt(b.o.Policy.Effective().OffsetsRetentionMinutes(), 10),
 		strconv.Itoa(math.MaxInt32)))
 	versions := map[int32]string{b.NodeID(): buildinfo.Version()}
 	if v, err := b.o.Engine.View(); err == nil {
-		all = append(all, kafka.StaticConfig(properties.Transfers, clusterinfo.EncodeTransfers(&v, b.o.Clock.Now()), "[]"),
-			kafka.StaticConfig(properties.ShardBytes, clusterinfo.EncodeShardBytes(&v), "{}"),
-			kafka.StaticConfig(properties.MetadataVoters, clusterinfo.EncodeMetadataVoters(&v), "[]"),
-			kafka.StaticConfig(properties.MetadataVersion, strconv.Itoa(int(v.Image.Settings().MetadataVersion)), "1"))
+		all = append(all, kafkatype.StaticConfig(properties.Transfers, clusterinfo.EncodeTransfers(&v, b.o.Clock.Now()), "[]"),
+			kafkatype.StaticConfig(properties.ShardBytes, clusterinfo.EncodeShardBytes(&v), "{}"),
+			kafkatype.StaticConfig(properties.MetadataVoters, clusterinfo.EncodeMetadataVoters(&v), "[]"),
+			kafkatype.StaticConfig(properties.MetadataVersion, strconv.Itoa(int(v.Image.Settings().MetadataVersion)), "1"))
 		versions = clusterinfo.Versions(&v)
 	}
 	if text, err := json.Marshal(versions); err == nil {
-		all = append(all, kafka.StaticConfig(properties.Versions, string(text), "{}"))
+		all = append(all, kafkatype.StaticConfig(properties.Versions, string(text), "{}"))
 	}
-	all = append(all, kafka.StaticConfig(properties.Alerts, clusterinfo.EncodeAlerts(b.o.Alerts()), "[]"))
+	all = append(all, kafkatype.StaticConfig(properties.Alerts, clusterinfo.EncodeAlerts(b.o.Alerts()), "[]"))
 	if b.o.Remote.HasBucket() {
 		if text, err := json.Marshal(b.o.Remote.Metrics()); err == nil {
-			all = append(all, kafka.StaticConfig(properties.Remote, string(text), "null"))
+			all = append(all, kafkatype.StaticConfig(properties.Remote, string(text), "null"))
 		}
 	}
 	if text, err := json.Marshal(b.o.Policy.Export()); err == nil {
-		all = append(all, kafka.StaticConfig(properties.Policy, string(text), string(text)))
+		all = append(all, kafkatype.StaticConfig(properties.Policy, string(text), string(text)))
 	}
 	if text, err := json.Marshal(b.o.Authentication()); err == nil {
-		all = append(all, kafka.StaticConfig(properties.Authentication, string(text), string(text)))
+		all = append(all, kafkatype.StaticConfig(properties.Authentication, string(text), string(text)))
 	}
-	all = append(all, kafka.StaticConfig(properties.Encrypted, strconv.FormatBool(cryptfs.Encrypts(b.o.Store.FS())), "false"))
+	all = append(all, kafkatype.StaticConfig(properties.Encrypted, strconv.FormatBool(cryptfs.Encrypts(b.o.Store.FS())), "false"))
 	mark := b.o.Engine.LastUpdate()
-	return append(all, kafka.StaticConfig(properties.LastUpdate, mark, mark))
+	return append(all, kafkatype.StaticConfig(properties.LastUpdate, mark, mark))
 }
 
 // NodeState describes the node's clock and disk, for mirrors.
-func (b *backend) NodeState() []kafka.ConfigEntry {
+func (b *backend) NodeState() []kafkatype.ConfigEntry {
 	now, full := strconv.FormatInt(b.o.Guard.Stamp(b.o.Clock.Now()).UnixMilli(), 10), strconv.FormatBool(b.o.Store.Full())
-	return []kafka.ConfigEntry{kafka.StaticConfig(properties.NodeTime, now, now), kafka.StaticConfig(properties.NodeDiskFull, full, full)}
+	return []kafkatype.ConfigEntry{kafkatype.StaticConfig(properties.NodeTime, now, now), kafkatype.StaticConfig(properties.NodeDiskFull, full, full)}
 }
 
 // configResource returns the key under which the configs of a Kafka resource are stored.
@@ -74,20 +75,20 @@ func configResource(kind kmsg.ConfigResourceType, name string) raftmeta.Resource
 	return raftmeta.Resource{Kind: raftmeta.ResourceKind(kind), Name: name}
 }
 
-func (b *backend) Configs(kind kmsg.ConfigResourceType, name string) (all []kafka.ConfigEntry, err error) {
+func (b *backend) Configs(kind kmsg.ConfigResourceType, name string) (all []kafkatype.ConfigEntry, err error) {
 	if kind == kmsg.ConfigResourceTypeGroupConfig {
 		if err := catalog.ValidateGroupID(name); err != nil {
 			return nil, err
 		}
 		return b.o.GroupConfig.Entries(b.o.Engine.Configured(configResource(kind, name))), nil
 	}
-	entries := make(map[string]*kafka.ConfigEntry)
+	entries := make(map[string]*kafkatype.ConfigEntry)
 	add := func(resource string, source kmsg.ConfigSource) {
 		for p, value := range b.o.Engine.Configured(configResource(kind, resource)) {
 			if entries[p] == nil {
-				entries[p] = &kafka.ConfigEntry{Name: p}
+				entries[p] = &kafkatype.ConfigEntry{Name: p}
 			}
-			entries[p].Values = append(entries[p].Values, kafka.ConfigValue{Name: p, Value: value, Source: source})
+			entries[p].Values = append(entries[p].Values, kafkatype.ConfigValue{Name: p, Value: value, Source: source})
 		}
 	}
 	if name != "" {
@@ -96,7 +97,7 @@ func (b *backend) Configs(kind kmsg.ConfigResourceType, name string) (all []kafk
 	add("", kmsg.ConfigSourceDynamicDefaultBrokerConfig)
 	for _, e := range entries {
 		if p := properties.Node(e.Name); p != nil && p.Default != "" {
-			e.Values = append(e.Values, kafka.ConfigValue{Name: e.Name, Value: p.Default, Source: kmsg.ConfigSourceDefaultConfig})
+			e.Values = append(e.Values, kafkatype.ConfigValue{Name: e.Name, Value: p.Default, Source: kmsg.ConfigSourceDefaultConfig})
 		}
 		all = append(all, *e)
 	}
@@ -121,7 +122,7 @@ func (b *backend) AlterConfigs(ctx context.Context, kind kmsg.ConfigResourceType
 				err = groupconfig.ConsumerTimers.Check(b.o.GroupConfig, next)
 			}
 			if config := (*engine.ConfigError)(nil); errors.As(err, &config) { // Text would take it for a topic's
-				err = &kafka.Error{Code: kafka.InvalidConfig, Text: invalidValueText(config)}
+				err = &kafkatype.Error{Code: kafkatype.InvalidConfig, Text: invalidValueText(config)}
 			}
 			return next, err
 		}, a.ValidateOnly)
@@ -135,12 +136,12 @@ func (b *backend) AlterConfigs(ctx context.Context, kind kmsg.ConfigResourceType
 				return nil, err
 			}
 			if p.Name == properties.LastBackup && name != "" {
-				return nil, &kafka.Error{Code: kafka.InvalidRequest, Text: p.Name + " can only be altered as a cluster-wide default"}
+				return nil, &kafkatype.Error{Code: kafkatype.InvalidRequest, Text: p.Name + " can only be altered as a cluster-wide default"}
 			}
 		}
 		next, err := changeTexts(now, a, findNodeProperty)
 		if config := (*engine.ConfigError)(nil); errors.As(err, &config) {
-			err = &kafka.Error{Code: kafka.InvalidRequest, Text: err.Error()} // Kafka's code for broker configs
+			err = &kafkatype.Error{Code: kafkatype.InvalidRequest, Text: err.Error()} // Kafka's code for broker configs
 		}
 		return next, err
 	}, a.ValidateOnly)
@@ -149,18 +150,18 @@ func (b *backend) AlterConfigs(ctx context.Context, kind kmsg.ConfigResourceType
 // finalizeUpgrade applies a change of properties.MetadataVersion.
 func (b *backend) finalizeUpgrade(ctx context.Context, node string, a kafka.ConfigAlteration) error {
 	if p := a.Changes[0]; node != "" || len(a.Changes) > 1 || a.Replace || p.Op != kafka.ConfigSet || p.Value != properties.LatestVersion {
-		return &kafka.Error{Code: kafka.InvalidRequest, Text: fmt.Sprintf("%s can only be set to %q, on its own, as a cluster-wide default, with IncrementalAlterConfigs",
+		return &kafkatype.Error{Code: kafkatype.InvalidRequest, Text: fmt.Sprintf("%s can only be set to %q, on its own, as a cluster-wide default, with IncrementalAlterConfigs",
 			properties.MetadataVersion, properties.LatestVersion)}
 	}
 	if _, err := b.o.Engine.View(); err != nil {
-		return &kafka.Error{Code: kafka.InvalidRequest, Text: properties.MetadataVersion + " cannot be altered: this Log is standalone"}
+		return &kafkatype.Error{Code: kafkatype.InvalidRequest, Text: properties.MetadataVersion + " cannot be altered: this Log is standalone"}
 	}
 	if a.ValidateOnly {
 		return nil
 	}
 	err := b.o.Engine.FinalizeUpgrade(ctx)
 	if errors.Is(err, errors.ErrUnsupported) {
-		return &kafka.Error{Code: kafka.InvalidRequest, Text: err.Error()}
+		return &kafkatype.Error{Code: kafkatype.InvalidRequest, Text: err.Error()}
 	}
 	return err
 }
@@ -174,7 +175,7 @@ func findNodeProperty(name, _ string) (*properties.Property, error) {
 	if properties.OfNode(name) != nil {
 		text = fmt.Sprintf("%s cannot be altered while the node is running; set it in the node's configuration", base.QuoteShort(name))
 	}
-	return nil, &kafka.Error{Code: kafka.InvalidRequest, Text: text}
+	return nil, &kafkatype.Error{Code: kafkatype.InvalidRequest, Text: text}
 }
 
 func (b *backend) alterTopicConfigs(ctx context.Context, name string, a kafka.ConfigAlteration) error {
@@ -226,7 +227,7 @@ func changeTopic(c *topicconfig.Config, defaults topicconfig.Config, p kafka.Con
 	}
 	entries := c.Entries(defaults)
 	now := ""
-	if i := slices.IndexFunc(entries, func(e kafka.ConfigEntry) bool { return e.Name == p.Name }); i >= 0 {
+	if i := slices.IndexFunc(entries, func(e kafkatype.ConfigEntry) bool { return e.Name == p.Name }); i >= 0 {
 		now = entries[i].Values[0].Value
 	}
 	value, err := changeList(known, now, p)

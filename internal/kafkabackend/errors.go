@@ -7,8 +7,8 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/queue/jobadmin"
 	"github.com/leatlog/leat/internal/queue/schedule"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -19,46 +19,46 @@ import (
 // codes maps sentinel errors to Kafka error codes. The first match wins.
 var codes = []struct {
 	err  error
-	code kafka.Code
+	code kafkatype.Code
 }{
-	{engine.ErrUnknownTopic, kafka.UnknownTopicOrPartition},
-	{engine.ErrUnknownPartition, kafka.UnknownTopicOrPartition},
-	{engine.ErrTopicDeleted, kafka.UnknownTopicOrPartition},
-	{engine.ErrTopicExists, kafka.TopicAlreadyExists},
-	{engine.ErrTooFewNodes, kafka.InvalidReplicationFactor},
-	{engine.ErrNotEnoughReplicas, kafka.NotEnoughReplicas},
-	{engine.ErrOffsetOutOfRange, kafka.OffsetOutOfRange},
-	{produce.ErrRecordTooLarge, kafka.MessageTooLarge},
-	{produce.ErrInvalidRecord, kafka.InvalidRecord},
-	{coordinator.ErrShareUnsupported, kafka.UnsupportedVersion},
-	{jobadmin.ErrJobState, kafka.InvalidRecordState},
-	{jobadmin.ErrActionLimit, kafka.InvalidRecordState},
-	{schedule.ErrUnknownSchedule, kafka.ResourceNotFound},
-	{engine.ErrReadOnly, kafka.PolicyViolation},
-	{storetype.ErrFailed, kafka.StorageError},
-	{storetype.ErrCorrupt, kafka.StorageError},
-	{engine.ErrClosed, kafka.StorageError},
+	{engine.ErrUnknownTopic, kafkatype.UnknownTopicOrPartition},
+	{engine.ErrUnknownPartition, kafkatype.UnknownTopicOrPartition},
+	{engine.ErrTopicDeleted, kafkatype.UnknownTopicOrPartition},
+	{engine.ErrTopicExists, kafkatype.TopicAlreadyExists},
+	{engine.ErrTooFewNodes, kafkatype.InvalidReplicationFactor},
+	{engine.ErrNotEnoughReplicas, kafkatype.NotEnoughReplicas},
+	{engine.ErrOffsetOutOfRange, kafkatype.OffsetOutOfRange},
+	{produce.ErrRecordTooLarge, kafkatype.MessageTooLarge},
+	{produce.ErrInvalidRecord, kafkatype.InvalidRecord},
+	{coordinator.ErrShareUnsupported, kafkatype.UnsupportedVersion},
+	{jobadmin.ErrJobState, kafkatype.InvalidRecordState},
+	{jobadmin.ErrActionLimit, kafkatype.InvalidRecordState},
+	{schedule.ErrUnknownSchedule, kafkatype.ResourceNotFound},
+	{engine.ErrReadOnly, kafkatype.PolicyViolation},
+	{storetype.ErrFailed, kafkatype.StorageError},
+	{storetype.ErrCorrupt, kafkatype.StorageError},
+	{engine.ErrClosed, kafkatype.StorageError},
 }
 
-func (b *backend) Code(err error) kafka.Code {
+func (b *backend) Code(err error) kafkatype.Code {
 	if err == nil {
-		return kafka.None
+		return kafkatype.None
 	}
 	var name *engine.InvalidNameError
 	var config *engine.ConfigError
 	switch {
 	case errors.Is(err, coordinator.ErrNotAvailable), errors.Is(err, txn.ErrNotAvailable):
-		return kafka.CoordinatorNotAvailable // regardless of the cause, such as a context error
+		return kafkatype.CoordinatorNotAvailable // regardless of the cause, such as a context error
 	case errors.As(err, &name) && name.Kind == "group":
-		return kafka.InvalidGroupID
+		return kafkatype.InvalidGroupID
 	case name != nil:
-		return kafka.InvalidTopic
+		return kafkatype.InvalidTopic
 	case errors.As(err, &config) && config.Property == "partitions":
-		return kafka.InvalidPartitions
+		return kafkatype.InvalidPartitions
 	case config != nil:
-		return kafka.InvalidConfig
+		return kafkatype.InvalidConfig
 	}
-	if code, known := kafka.CodeOf(err); known {
+	if code, known := kafkatype.CodeOf(err); known {
 		return code
 	}
 	for _, list := range [...][]engine.ErrorCode{engine.GroupCodes, engine.TransactionCodes} {
@@ -73,7 +73,7 @@ func (b *backend) Code(err error) kafka.Code {
 			return c.code
 		}
 	}
-	return kafka.UnknownServerError
+	return kafkatype.UnknownServerError
 }
 
 // Text returns the message for err. For the most common admin errors it uses Kafka's wording,

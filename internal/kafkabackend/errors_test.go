@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine/calls"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // Whatever made the coordinator unavailable, the code makes members on other nodes look it up
@@ -17,8 +17,8 @@ import (
 func TestCodeCoordinatorNotAvailable(t *testing.T) {
 	b := &backend{o: Options{Calls: calls.NewGate(func() error { return nil })}}
 	late := fmt.Errorf("%w: appending: %w", coordinator.ErrNotAvailable, context.DeadlineExceeded)
-	require.Equal(t, kafka.CoordinatorNotAvailable, b.Code(late))
+	require.Equal(t, kafkatype.CoordinatorNotAvailable, b.Code(late))
 	b.o.Calls.Stop()
 	_, err := b.coordinator(t.Context(), "g", true)
-	require.Equal(t, kafka.NotCoordinator, b.Code(err))
+	require.Equal(t, kafkatype.NotCoordinator, b.Code(err))
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin/operate"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -15,9 +15,9 @@ func (b *backend) OperateQueue(ctx context.Context, req *queueapi.Request, autho
 	resp, err := b.o.Operator.ServeQueue(ctx, req, authorize)
 	switch {
 	case errors.Is(err, operate.ErrUnknownOperation):
-		err = &kafka.Error{Code: kafka.InvalidRequest, Text: err.Error()}
+		err = &kafkatype.Error{Code: kafkatype.InvalidRequest, Text: err.Error()}
 	case errors.Is(err, engine.ErrOutcomeUnknown): // the code of its cause may stand for a rejection
-		err = &kafka.Error{Code: kafka.RequestTimedOut, Text: err.Error()}
+		err = &kafkatype.Error{Code: kafkatype.RequestTimedOut, Text: err.Error()}
 	}
 	return resp, err
 }

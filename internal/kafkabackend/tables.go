@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
@@ -15,10 +15,10 @@ import (
 func (b *backend) ReadTable(ctx context.Context, req *tableapi.Request, page *tableapi.Builder) error {
 	err := b.readPage(ctx, req, page)
 	if _, ok := errors.AsType[*engine.LeaderError](err); ok {
-		return &kafka.Error{Code: kafka.LeaderNotAvailable, Text: err.Error()}
+		return &kafkatype.Error{Code: kafkatype.LeaderNotAvailable, Text: err.Error()}
 	}
 	if errors.Is(err, errors.ErrUnsupported) {
-		return &kafka.Error{Code: kafka.UnsupportedVersion, Text: err.Error()}
+		return &kafkatype.Error{Code: kafkatype.UnsupportedVersion, Text: err.Error()}
 	}
 	return err
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -29,14 +30,14 @@ func (t topic) UniqueID() [16]byte { return t.entry.ID }
 
 func (t topic) IsInternal() bool { return catalog.IsInternal(t.entry.Name) }
 
-func (t topic) Placements() []kafka.Placement {
+func (t topic) Placements() []kafkatype.Placement {
 	return t.b.Broker.Placements(t.entry.ID)
 }
 
-func (t topic) Locate(partition int32) (kafka.Location, error) {
+func (t topic) Locate(partition int32) (kafkatype.Location, error) {
 	p, err := t.entry.Partition(partition)
 	if err != nil {
-		return kafka.Location{Leader: t.b.Broker.NodeID()}, err
+		return kafkatype.Location{Leader: t.b.Broker.NodeID()}, err
 	}
 	return t.b.Broker.Locate(p.At)
 }
@@ -56,28 +57,28 @@ func (t topic) ReadHole(ctx context.Context, partition int32, f *storetype.Fetch
 	return ok && others.ReadHole(ctx, f, from, maxBytes)
 }
 
-func (t topic) Resting(partition int32) (kafka.Resting, bool) {
+func (t topic) Resting(partition int32) (kafkatype.Resting, bool) {
 	p, err := t.entry.Partition(partition)
 	if err != nil {
-		return kafka.Resting{}, false
+		return kafkatype.Resting{}, false
 	}
 	return t.b.Broker.Resting(p.At)
 }
 
-func (t topic) Sizes(ctx context.Context) (sizes []kafka.ReplicaSize, err error) {
+func (t topic) Sizes(ctx context.Context) (sizes []kafkatype.ReplicaSize, err error) {
 	if err := t.b.o.Calls.Begin(ctx); err != nil {
 		return nil, err
 	}
 	defer t.b.o.Calls.End()
 	partitions := t.entry.Partitions()
-	sizes = make([]kafka.ReplicaSize, 0, len(partitions))
+	sizes = make([]kafkatype.ReplicaSize, 0, len(partitions))
 	for _, p := range partitions {
 		tiered, err := t.b.o.Store.TieredBytes(p.At.ID()) // Kafka reports the size on disk
 		if err != nil {
 			return sizes, p.MapError(err)
 		}
 		if r, ok := t.b.Broker.Resting(p.At); ok {
-			sizes = append(sizes, kafka.ReplicaSize{Partition: p.Number, Bytes: max(0, r.Bytes-tiered)})
+			sizes = append(sizes, kafkatype.ReplicaSize{Partition: p.Number, Bytes: max(0, r.Bytes-tiered)})
 			continue
 		}
 		r, err := p.Local()
@@ -86,7 +87,7 @@ func (t topic) Sizes(ctx context.Context) (sizes []kafka.ReplicaSize, err error)
 		case err != nil:
 			return sizes, err
 		default:
-			sizes = append(sizes, kafka.ReplicaSize{Partition: p.Number, Bytes: max(0, r.SizeBytes()-tiered)})
+			sizes = append(sizes, kafkatype.ReplicaSize{Partition: p.Number, Bytes: max(0, r.SizeBytes()-tiered)})
 		}
 	}
 	return sizes, nil
@@ -118,6 +119,6 @@ func (t topic) Rules() kafka.Rules {
 // IsTiered implements kafka.Topic.
 func (t topic) IsTiered() bool { return t.entry.Config().RemoteStorage }
 
-func (t topic) Configs() []kafka.ConfigEntry {
+func (t topic) Configs() []kafkatype.ConfigEntry {
 	return t.entry.Given().Entries(t.b.o.Admin.Catalog.Defaults())
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
@@ -74,7 +75,7 @@ func (b *backend) CheckNewTopic(name string) error {
 // Kafka clients rely on this rule; the Go API allows such names.
 func (b *backend) checkCollision(name string) error {
 	if other := b.o.Admin.Catalog.Colliding(name); other != "" {
-		return &kafka.Error{Code: kafka.InvalidTopic, Text: fmt.Sprintf("Topic '%s' collides with existing topic: %s", name, other)}
+		return &kafkatype.Error{Code: kafkatype.InvalidTopic, Text: fmt.Sprintf("Topic '%s' collides with existing topic: %s", name, other)}
 	}
 	return nil
 }
@@ -113,7 +114,7 @@ func (b *backend) DeleteTopic(ctx context.Context, t kafka.Topic) error {
 	}
 	defer b.o.Calls.End()
 	if b.o.DisableTopicDeletion {
-		return &kafka.Error{Code: kafka.TopicDeletionDisabled, Text: "topic deletion is disabled (delete.topic.enable=false)"}
+		return &kafkatype.Error{Code: kafkatype.TopicDeletionDisabled, Text: "topic deletion is disabled (delete.topic.enable=false)"}
 	}
 	return b.o.Admin.Delete(ctx, t.(topic).entry) // never a newer topic with the same name
 }
@@ -128,7 +129,7 @@ func (b *backend) AddPartitions(ctx context.Context, name string, total int32, a
 			return err
 		}
 		if added := int(total) - len(t.Partitions()); added != len(assignment) {
-			return &kafka.Error{Code: kafka.InvalidReplicaAssignment,
+			return &kafkatype.Error{Code: kafkatype.InvalidReplicaAssignment,
 				Text: fmt.Sprintf("Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", added, len(assignment))}
 		}
 	}

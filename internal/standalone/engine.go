@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/erasure/step"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
@@ -239,33 +239,35 @@ func (e *Engine) RolesChanged() <-chan struct{}   { return nil }
 
 // Methods for the Kafka listener.
 
-func (e *Engine) NodeID() int32                                                    { return nodeID }
-func (e *Engine) Membership() kafka.Membership                                     { return nil }
-func (e *Engine) SettleLeaders(context.Context)                                    {}
-func (e *Engine) CoordinatorOf(context.Context, string) (int32, error)             { return nodeID, nil }
-func (e *Engine) Reassignments([]kafka.TopicPartition) []kafka.OngoingReassignment { return nil }
+func (e *Engine) NodeID() int32                                        { return nodeID }
+func (e *Engine) Membership() kafkatype.Membership                     { return nil }
+func (e *Engine) SettleLeaders(context.Context)                        {}
+func (e *Engine) CoordinatorOf(context.Context, string) (int32, error) { return nodeID, nil }
+func (e *Engine) Reassignments([]kafkatype.TopicPartition) []kafkatype.OngoingReassignment {
+	return nil
+}
 
 // clusterIDWaitMax bounds how long Describe waits for the disk to store a new cluster id.
 const clusterIDWaitMax = 10 * time.Second
 
 // Describe returns an empty cluster id if none can be stored.
-func (e *Engine) Describe(string) kafka.Cluster {
+func (e *Engine) Describe(string) kafkatype.Cluster {
 	ctx, cancel := context.WithTimeout(context.Background(), clusterIDWaitMax)
 	defer cancel()
 	id, _ := e.ClusterID(ctx)
-	return kafka.Cluster{ID: id, Controller: nodeID, Nodes: []kafka.Node{{ID: nodeID}}}
+	return kafkatype.Cluster{ID: id, Controller: nodeID, Nodes: []kafkatype.Node{{ID: nodeID}}}
 }
 
-func (e *Engine) Placements(id engine.TopicID) []kafka.Placement {
-	all := make([]kafka.Placement, len(e.topic(id).parts()))
+func (e *Engine) Placements(id engine.TopicID) []kafkatype.Placement {
+	all := make([]kafkatype.Placement, len(e.topic(id).parts()))
 	for i := range all {
-		all[i] = kafka.Placement{Leader: nodeID, Epoch: e.epoch, Replicas: replicas, InSync: replicas}
+		all[i] = kafkatype.Placement{Leader: nodeID, Epoch: e.epoch, Replicas: replicas, InSync: replicas}
 	}
 	return all
 }
 
-func (e *Engine) Locate(p engine.Partition) (kafka.Location, error) {
-	at := kafka.Location{Leader: nodeID, Epoch: e.epoch}
+func (e *Engine) Locate(p engine.Partition) (kafkatype.Location, error) {
+	at := kafkatype.Location{Leader: nodeID, Epoch: e.epoch}
 	r, err := p.Local()
 	if err == nil {
 		at.Replica = engine.Replica{Partition: r}
@@ -273,22 +275,22 @@ func (e *Engine) Locate(p engine.Partition) (kafka.Location, error) {
 	return at, err
 }
 
-func (e *Engine) Resting(one engine.Partition) (kafka.Resting, bool) {
+func (e *Engine) Resting(one engine.Partition) (kafkatype.Resting, bool) {
 	p := one.(*partition)
 	k, r := p.peekOrOpened()
 	if k == nil && r == nil {
 		if e.peekUnopened([]engine.Partition{p}, func(*partition, error) {}) != nil { // Locate reports the error
-			return kafka.Resting{}, false
+			return kafkatype.Resting{}, false
 		}
 		k, _ = p.peekOrOpened()
 	}
 	if k == nil || p.topic.deleted.Load() {
-		return kafka.Resting{}, false
+		return kafkatype.Resting{}, false
 	}
-	return kafka.Resting{Epoch: e.epoch, LogStart: k.LogStart, HighWatermark: k.HighWatermark, StartEpoch: k.StartEpoch, Bytes: k.Bytes}, true
+	return kafkatype.Resting{Epoch: e.epoch, LogStart: k.LogStart, HighWatermark: k.HighWatermark, StartEpoch: k.StartEpoch, Bytes: k.Bytes}, true
 }
 
-func (e *Engine) AppendHere(_ context.Context, appends []*kafka.Append, _ time.Duration, hooks storetype.AppendHooks) error {
+func (e *Engine) AppendHere(_ context.Context, appends []*kafkatype.Append, _ time.Duration, hooks storetype.AppendHooks) error {
 	list := make([]*storetype.Append, len(appends))
 	for i, a := range appends {
 		a.Partition, a.Records = a.Replica.(engine.Replica).Partition, true
@@ -298,17 +300,17 @@ func (e *Engine) AppendHere(_ context.Context, appends []*kafka.Append, _ time.D
 }
 
 // ReadBarrier has nothing to wait for: a batch is readable before a Kafka client gets its acknowledgement.
-func (e *Engine) ReadBarrier(context.Context, []kafka.Replica) []error { return nil }
+func (e *Engine) ReadBarrier(context.Context, []kafkatype.Replica) []error { return nil }
 
 func (e *Engine) CheckPlacement(factor int16, assignment [][]int32) error {
 	if factor > 1 {
-		return &kafka.Error{Code: kafka.InvalidReplicationFactor,
+		return &kafkatype.Error{Code: kafkatype.InvalidReplicationFactor,
 			Text: fmt.Sprintf("Unable to replicate the partition %d time(s): The target replication factor of %[1]d cannot be reached because only 1 broker(s) are registered.", factor)}
 	}
 	for _, replicas := range assignment {
 		for _, id := range replicas {
 			if id != nodeID {
-				return &kafka.Error{Code: kafka.InvalidReplicaAssignment,
+				return &kafkatype.Error{Code: kafkatype.InvalidReplicaAssignment,
 					Text: fmt.Sprintf("The manual partition assignment includes broker %d, but no such broker is registered.", id)}
 			}
 		}
@@ -316,7 +318,7 @@ func (e *Engine) CheckPlacement(factor int16, assignment [][]int32) error {
 	return nil
 }
 
-func (e *Engine) exists(p kafka.TopicPartition) error {
+func (e *Engine) exists(p kafkatype.TopicPartition) error {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
 	if t := e.byName[p.Topic]; t == nil {
@@ -327,26 +329,26 @@ func (e *Engine) exists(p kafka.TopicPartition) error {
 	return nil
 }
 
-func (e *Engine) ElectLeaders(_ context.Context, _ kafka.ElectionType, partitions []kafka.TopicPartition, _ time.Duration) (results []kafka.PartitionResult) {
+func (e *Engine) ElectLeaders(_ context.Context, _ kafkatype.ElectionType, partitions []kafkatype.TopicPartition, _ time.Duration) (results []kafkatype.PartitionResult) {
 	for _, p := range partitions {
 		err := e.exists(p)
 		if err == nil {
-			err = &kafka.Error{Code: kafka.ElectionNotNeeded,
+			err = &kafkatype.Error{Code: kafkatype.ElectionNotNeeded,
 				Text: fmt.Sprintf("topic %q partition %d: node %d is the only replica and already the leader", p.Topic, p.Partition, nodeID)}
 		}
-		results = append(results, kafka.PartitionResult{TopicPartition: p, Err: err})
+		results = append(results, kafkatype.PartitionResult{TopicPartition: p, Err: err})
 	}
 	return results
 }
 
-func (e *Engine) AlterReassignments(_ context.Context, list []kafka.Reassignment, _ kafka.ReassignOptions) ([]error, error) {
+func (e *Engine) AlterReassignments(_ context.Context, list []kafkatype.Reassignment, _ kafkatype.ReassignOptions) ([]error, error) {
 	each := make([]error, len(list))
 	for i, r := range list {
 		switch err := e.exists(r.TopicPartition); {
 		case err != nil:
 			each[i] = err
 		case r.Replicas == nil:
-			each[i] = &kafka.Error{Code: kafka.NoReassignmentInProgress,
+			each[i] = &kafkatype.Error{Code: kafkatype.NoReassignmentInProgress,
 				Text: fmt.Sprintf("topic %q partition %d: no reassignment in progress to cancel", r.Topic, r.Partition)}
 		default:
 			each[i] = e.CheckPlacement(1, [][]int32{r.Replicas})

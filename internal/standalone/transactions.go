@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -88,7 +88,7 @@ func (e *Engine) WriteMarkers(_ context.Context, list []txn.Markers) [][]error {
 		for k, p := range m.Partitions {
 			one := m
 			one.Partitions = []base.TopicPartition{p}
-			results[i][k] = e.exists(kafka.TopicPartition(p))
+			results[i][k] = e.exists(kafkatype.TopicPartition(p))
 			if results[i][k] == nil {
 				results[i][k] = engine.MarkerError(e.finish(nil, []txn.Markers{one}, nil))
 			}

@@ -22,8 +22,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/updates"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -52,9 +52,9 @@ var _ engine.Broker = (*Broker)(nil)
 func (br *Broker) SettleLeaders(ctx context.Context) { br.health.SettleLeaders(ctx) }
 
 // Describe implements engine.Broker.
-func (br *Broker) Describe(listener string) kafka.Cluster {
+func (br *Broker) Describe(listener string) kafkatype.Cluster {
 	img := br.core.Machine.Image()
-	k := kafka.Cluster{ID: br.joiner.ClusterID(), Controller: core.KafkaNode(br.health.CurrentLeader(raftmeta.MetadataShard).Node)}
+	k := kafkatype.Cluster{ID: br.joiner.ClusterID(), Controller: core.KafkaNode(br.health.CurrentLeader(raftmeta.MetadataShard).Node)}
 	for b := range img.Brokers() {
 		host, port, err := net.SplitHostPort(listen.ClientAddr(img, b, listener))
 		if err != nil { // there is no address
@@ -65,7 +65,7 @@ func (br *Broker) Describe(listener string) kafka.Cluster {
 			continue
 		}
 		n, _ := strconv.Atoi(port)
-		node := kafka.Node{ID: int32(b.ID), Host: host, Port: int32(n), Rack: b.Rack}
+		node := kafkatype.Node{ID: int32(b.ID), Host: host, Port: int32(n), Rack: b.Rack}
 		if b.Live() {
 			k.Nodes = append(k.Nodes, node)
 		} else {
@@ -77,15 +77,15 @@ func (br *Broker) Describe(listener string) kafka.Cluster {
 
 // Placements returns the placement of each of a topic's partitions. Partitions of one shard share
 // their slices.
-func (br *Broker) Placements(topic engine.TopicID) []kafka.Placement {
+func (br *Broker) Placements(topic engine.TopicID) []kafkatype.Placement {
 	t := br.core.TopicByID(topic)
 	if t == nil {
 		return nil
 	}
 	partitions := t.Partitions()
 	img := br.core.Machine.Image() // loaded after the partitions, so that it has the topic's shards
-	by := make(map[base.ShardID]kafka.Placement)
-	all := make([]kafka.Placement, len(partitions))
+	by := make(map[base.ShardID]kafkatype.Placement)
+	all := make([]kafkatype.Placement, len(partitions))
 	for i, part := range partitions {
 		shard := part.Shard
 		p, ok := by[shard]
@@ -99,17 +99,17 @@ func (br *Broker) Placements(topic engine.TopicID) []kafka.Placement {
 }
 
 // Locate returns a partition's leader and its local replica.
-func (br *Broker) Locate(part engine.Partition) (kafka.Location, error) {
+func (br *Broker) Locate(part engine.Partition) (kafkatype.Location, error) {
 	p := core.PartitionOf(part)
 	at := p.Leader()
-	l := kafka.Location{Leader: core.KafkaNode(at.Node), Epoch: at.Epoch()}
+	l := kafkatype.Location{Leader: core.KafkaNode(at.Node), Epoch: at.Epoch()}
 	if at.Node == br.core.Self && br.isOutdated(p.Shard) {
-		return kafka.Location{Leader: kafka.NoNode, Epoch: at.Epoch()}, nil
+		return kafkatype.Location{Leader: kafkatype.NoNode, Epoch: at.Epoch()}, nil
 	}
 	if r := p.Here(); r != nil && (at.Node == br.core.Self || p.Complete() != nil && br.keepsUp(at)) {
 		l.Replica = engine.Replica{Partition: r}
 	} else if at.Node == br.core.Self {
-		l.Leader = kafka.NoNode // the partition is not created yet
+		l.Leader = kafkatype.NoNode // the partition is not created yet
 	}
 	if at.Node == br.core.Self {
 		l.InSync = func() []int32 {
@@ -142,15 +142,17 @@ func (br *Broker) keepsUp(at routing.Leadership) bool {
 }
 
 // Resting implements engine.Broker. A cluster node has no unopened partitions.
-func (br *Broker) Resting(engine.Partition) (kafka.Resting, bool) { return kafka.Resting{}, false }
+func (br *Broker) Resting(engine.Partition) (kafkatype.Resting, bool) {
+	return kafkatype.Resting{}, false
+}
 
 // AppendHere stores batches in partitions that this node leads. It does not retain the batches: a
 // proposal is a copy.
-func (br *Broker) AppendHere(ctx context.Context, batches []*kafka.Append, timeout time.Duration, hooks storetype.AppendHooks) error {
+func (br *Broker) AppendHere(ctx context.Context, batches []*kafkatype.Append, timeout time.Duration, hooks storetype.AppendHooks) error {
 	ctx, cancel := context.WithTimeout(ctx, min(max(timeout, time.Millisecond), br.core.AppendTimeout()))
 	defer cancel()
 	type sent struct {
-		a       *kafka.Append
+		a       *kafkatype.Append
 		pending *replication.PendingAppend
 	}
 	all := make([]sent, 0, len(batches))
@@ -165,7 +167,7 @@ func (br *Broker) AppendHere(ctx context.Context, batches []*kafka.Append, timeo
 		}
 		from := coordinators.NodeOfUpdater(a.Updater)
 		if err := br.admission.AdmitTransaction(from); err != nil {
-			a.Err = &kafka.Error{Code: kafka.NotEnoughReplicas, Text: err.Error()} // the sender retries
+			a.Err = &kafkatype.Error{Code: kafkatype.NotEnoughReplicas, Text: err.Error()} // the sender retries
 			continue
 		}
 		if a.Update != nil {
@@ -190,7 +192,7 @@ func (br *Broker) AppendHere(ctx context.Context, batches []*kafka.Append, timeo
 }
 
 // ReadBarrier waits until replicas have applied all acknowledged writes.
-func (br *Broker) ReadBarrier(ctx context.Context, replicas []kafka.Replica) []error {
+func (br *Broker) ReadBarrier(ctx context.Context, replicas []kafkatype.Replica) []error {
 	byShard := make(map[base.ShardID]*error)
 	for _, r := range replicas {
 		byShard[r.(engine.Replica).Shard()] = new(error)
@@ -218,12 +220,12 @@ func (br *Broker) NodeID() int32 { return int32(br.core.Self) }
 func (br *Broker) CoordinatorOf(ctx context.Context, group string) (int32, error) {
 	p, err := br.groups.GroupPartition(ctx, group)
 	if err != nil {
-		return 0, errors.Join(kafka.ErrCoordinatorNotAvailable, err)
+		return 0, errors.Join(kafkatype.ErrCoordinatorNotAvailable, err)
 	}
 	br.health.SettleLeaders(ctx)
 	at := br.health.AwaitAdvertisedLeader(ctx, p.Shard)
 	if at.Node == 0 {
-		return 0, kafka.ErrCoordinatorNotAvailable
+		return 0, kafkatype.ErrCoordinatorNotAvailable
 	}
 	return int32(at.Node), nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/join"
 	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -23,19 +23,19 @@ type membership struct {
 	members *admin.Members
 }
 
-var _ kafka.Membership = membership{}
+var _ kafkatype.Membership = membership{}
 
 func (m membership) Authorize(client *tls.ConnectionState) error {
 	return listen.Authorize(&m.core.Config, client)
 }
 
-func (m membership) Member(node int32) (kafka.Member, bool) {
+func (m membership) Member(node int32) (kafkatype.Member, bool) {
 	img := m.core.Machine.Image()
 	b := img.Broker(base.NodeID(max(node, 0))) // no node has id 0
 	if b == nil || b.Removed {
-		return kafka.Member{}, false
+		return kafkatype.Member{}, false
 	}
-	return kafka.Member{Draining: b.Draining, Shards: core.CountShards(img, uint64(node)), Obstacle: m.members.DrainObstacle(img, b.ID), RaftAddr: m.joiner.Locations().Resolve(b.RaftAddr)}, true
+	return kafkatype.Member{Draining: b.Draining, Shards: core.CountShards(img, uint64(node)), Obstacle: m.members.DrainObstacle(img, b.ID), RaftAddr: m.joiner.Locations().Resolve(b.RaftAddr)}, true
 }
 
 func (m membership) SetDraining(ctx context.Context, node int32, draining bool) error {
@@ -66,13 +66,13 @@ func (m membership) SetReplicationFactor(ctx context.Context, factor int) error 
 
 // noNode returns the error for an invalid node id.
 func noNode(node int32) error {
-	return &kafka.Error{Code: kafka.BrokerIDNotRegistered, Text: fmt.Sprintf("no node has id %d", node)}
+	return &kafkatype.Error{Code: kafkatype.BrokerIDNotRegistered, Text: fmt.Sprintf("no node has id %d", node)}
 }
 
 // membershipError maps a metadata rejection to Kafka's error code.
 func membershipError(err error) error {
 	if errors.Is(err, engine.ErrTooFewNodes) {
-		return &kafka.Error{Code: kafka.InvalidRequest, Text: err.Error()}
+		return &kafkatype.Error{Code: kafkatype.InvalidRequest, Text: err.Error()}
 	}
 	var rejected *raftmeta.Error
 	if !errors.As(err, &rejected) {
@@ -80,21 +80,23 @@ func membershipError(err error) error {
 	}
 	switch rejected.Code {
 	case raftmeta.UnknownNode, raftmeta.NodeRemoved:
-		return &kafka.Error{Code: kafka.BrokerIDNotRegistered, Text: rejected.Message}
+		return &kafkatype.Error{Code: kafkatype.BrokerIDNotRegistered, Text: rejected.Message}
 	case raftmeta.HasReplicas:
-		return &kafka.Error{Code: kafka.InvalidRequest, Text: rejected.Message}
+		return &kafkatype.Error{Code: kafkatype.InvalidRequest, Text: rejected.Message}
 	}
 	return err
 }
 
 // Membership implements engine.Broker.
-func (br *Broker) Membership() kafka.Membership { return membership{br.core, br.joiner, br.members} }
+func (br *Broker) Membership() kafkatype.Membership {
+	return membership{br.core, br.joiner, br.members}
+}
 
 // CheckPlacement implements engine.Broker. It rejects manual assignments, because partitions share
 // the replicas of their shard.
 func (br *Broker) CheckPlacement(_ int16, assignment [][]int32) error {
 	if len(assignment) > 0 {
-		return &kafka.Error{Code: kafka.InvalidReplicaAssignment,
+		return &kafkatype.Error{Code: kafkatype.InvalidReplicaAssignment,
 			Text: "manual replica assignment is not supported: specify a replication factor, and later reassign the " +
 				"partitions of a shard together"}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -22,7 +22,7 @@ const electionsMax = 16
 
 // ElectLeaders transfers leadership to the preferred replicas. It returns once this node sees them
 // lead, or after timeout.
-func (br *Broker) ElectLeaders(ctx context.Context, kind kafka.ElectionType, partitions []kafka.TopicPartition, timeout time.Duration) []kafka.PartitionResult {
+func (br *Broker) ElectLeaders(ctx context.Context, kind kafkatype.ElectionType, partitions []kafkatype.TopicPartition, timeout time.Duration) []kafkatype.PartitionResult {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	ctx, end := br.core.RequestContext(ctx, core.Request{})
@@ -31,7 +31,7 @@ func (br *Broker) ElectLeaders(ctx context.Context, kind kafka.ElectionType, par
 	if all {
 		for t := range br.core.Machine.Image().Topics() {
 			for n := range t.Partitions {
-				partitions = append(partitions, kafka.TopicPartition{Topic: t.Name, Partition: int32(n)})
+				partitions = append(partitions, kafkatype.TopicPartition{Topic: t.Name, Partition: int32(n)})
 			}
 		}
 	}
@@ -56,13 +56,13 @@ func (br *Broker) ElectLeaders(ctx context.Context, kind kafka.ElectionType, par
 		outcomes[i] = elected[p.Shard]
 	}
 	_ = elections.Wait() // errors are stored in outcomes
-	var results []kafka.PartitionResult
+	var results []kafkatype.PartitionResult
 	for i, tp := range partitions {
-		r := kafka.PartitionResult{TopicPartition: tp, Err: engine.WithTopic(tp.Topic, engine.ErrUnknownPartition)}
+		r := kafkatype.PartitionResult{TopicPartition: tp, Err: engine.WithTopic(tp.Topic, engine.ErrUnknownPartition)}
 		if outcomes[i] != nil {
 			r.Err = *outcomes[i]
 		}
-		if code, _ := kafka.CodeOf(r.Err); !all || code != kafka.ElectionNotNeeded {
+		if code, _ := kafkatype.CodeOf(r.Err); !all || code != kafkatype.ElectionNotNeeded {
 			results = append(results, r)
 		}
 	}
@@ -70,7 +70,7 @@ func (br *Broker) ElectLeaders(ctx context.Context, kind kafka.ElectionType, par
 }
 
 // AlterReassignments starts reassignments of whole shards.
-func (br *Broker) AlterReassignments(ctx context.Context, list []kafka.Reassignment, o kafka.ReassignOptions) ([]error, error) {
+func (br *Broker) AlterReassignments(ctx context.Context, list []kafkatype.Reassignment, o kafkatype.ReassignOptions) ([]error, error) {
 	img := br.core.Machine.Image()
 	errs := make([]error, len(list))
 	var requests []raftmeta.Reassignment
@@ -84,7 +84,7 @@ func (br *Broker) AlterReassignments(ctx context.Context, list []kafka.Reassignm
 			}
 		}
 		if p, ok := img.Partition(r.Topic, r.Partition); ok && o.FixedReplicationFactor && r.Replicas != nil && len(r.Replicas) != img.Shard(p.Shard).Factor {
-			errs[i] = &kafka.Error{Code: kafka.InvalidReplicationFactor, Text: "the number of replicas must stay " + strconv.Itoa(img.Shard(p.Shard).Factor)}
+			errs[i] = &kafkatype.Error{Code: kafkatype.InvalidReplicationFactor, Text: "the number of replicas must stay " + strconv.Itoa(img.Shard(p.Shard).Factor)}
 			continue // other partitions still move, unless they share this shard
 		}
 		requests, of = append(requests, request), append(of, i)
@@ -136,28 +136,28 @@ func reassignmentError(err error) error {
 	if !errors.As(err, &rejected) {
 		return err
 	}
-	code := kafka.InvalidReplicaAssignment
+	code := kafkatype.InvalidReplicaAssignment
 	switch rejected.Code {
 	case raftmeta.UnknownTopic:
-		code = kafka.UnknownTopicOrPartition
+		code = kafkatype.UnknownTopicOrPartition
 	case raftmeta.NotMoving:
-		code = kafka.NoReassignmentInProgress
+		code = kafkatype.NoReassignmentInProgress
 	}
-	return &kafka.Error{Code: code, Text: rejected.Message}
+	return &kafkatype.Error{Code: code, Text: rejected.Message}
 }
 
 // Reassignments returns the partitions being reassigned.
-func (br *Broker) Reassignments(partitions []kafka.TopicPartition) []kafka.OngoingReassignment {
+func (br *Broker) Reassignments(partitions []kafkatype.TopicPartition) []kafkatype.OngoingReassignment {
 	img := br.core.Machine.Image()
-	var out []kafka.OngoingReassignment
+	var out []kafkatype.OngoingReassignment
 	for t := range img.Topics() {
 		for n, p := range t.Partitions {
-			tp := kafka.TopicPartition{Topic: t.Name, Partition: int32(n)}
+			tp := kafkatype.TopicPartition{Topic: t.Name, Partition: int32(n)}
 			s := img.Shard(p.Shard)
 			if !s.Moving() || partitions != nil && !slices.Contains(partitions, tp) {
 				continue
 			}
-			o := kafka.OngoingReassignment{TopicPartition: tp}
+			o := kafkatype.OngoingReassignment{TopicPartition: tp}
 			for _, r := range s.Replicas {
 				id := int32(r.Node)
 				o.Replicas = append(o.Replicas, id)

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -21,10 +21,10 @@ func groupErrorOf(group string, err error) error {
 	if !errors.As(err, &e) {
 		return err
 	}
-	switch kafka.Code(e.Code) {
-	case kafka.CoordinatorLoadInProgress:
+	switch kafkatype.Code(e.Code) {
+	case kafkatype.CoordinatorLoadInProgress:
 		return errors.Join(coordinator.ErrNotAvailable, err)
-	case kafka.UnknownTopicOrPartition, kafka.UnknownTopicID:
+	case kafkatype.UnknownTopicOrPartition, kafkatype.UnknownTopicID:
 		return errors.Join(coordinator.ErrUnknownTopicOrPartition, err)
 	}
 	for _, c := range engine.GroupCodes {

@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/replication"
@@ -90,13 +90,13 @@ func (w *markerWriter) sendMarkers(ctx context.Context, node base.NodeID, m txn.
 
 // isWritten reports whether the leader's response means that the marker is in the log.
 func isWritten(err error) bool {
-	var here *kafka.Error
+	var here *kafkatype.Error
 	var there *peer.Error
 	switch {
 	case errors.As(err, &here):
-		return here.Code == kafka.InvalidProducerEpoch
+		return here.Code == kafkatype.InvalidProducerEpoch
 	case errors.As(err, &there):
-		return kafka.Code(there.Code) == kafka.InvalidProducerEpoch
+		return kafkatype.Code(there.Code) == kafkatype.InvalidProducerEpoch
 	}
 	return err == nil
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // Transactions connects the local transaction coordinator to its logs, to the partition leaders and to
@@ -203,16 +203,16 @@ func (tc *Transactions) transactionPartition(id string) *core.Partition {
 // TransactionCoordinatorOf implements engine.TransactionBackend.
 func (tc *Transactions) TransactionCoordinatorOf(ctx context.Context, id string) (int32, error) {
 	if _, err := tc.core.Host.Transactions(ctx, true); err != nil {
-		return 0, errors.Join(kafka.ErrCoordinatorNotAvailable, err)
+		return 0, errors.Join(kafkatype.ErrCoordinatorNotAvailable, err)
 	}
 	p := tc.transactionPartition(id)
 	if p == nil {
-		return 0, kafka.ErrCoordinatorNotAvailable
+		return 0, kafkatype.ErrCoordinatorNotAvailable
 	}
 	tc.health.SettleLeaders(ctx)
 	at := tc.health.AwaitAdvertisedLeader(ctx, p.Shard)
 	if at.Node == 0 {
-		return 0, kafka.ErrCoordinatorNotAvailable
+		return 0, kafkatype.ErrCoordinatorNotAvailable
 	}
 	return int32(at.Node), nil
 }
@@ -254,7 +254,7 @@ func transactionErrorOf(err error) error {
 			return fmt.Errorf("%w: %w", known.Err, err)
 		}
 	}
-	return &kafka.Error{Code: kafka.Code(e.Code), Text: err.Error()}
+	return &kafkatype.Error{Code: kafkatype.Code(e.Code), Text: err.Error()}
 }
 
 // AskCoordinator calls here if this node coordinates a transactional id, and there otherwise. It retries as

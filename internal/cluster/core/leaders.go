@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -132,7 +132,7 @@ func (c *Core) NoteLeaderError(at routing.Leadership, err error) {
 // KafkaNode converts a node id to Kafka's broker id.
 func KafkaNode(n base.NodeID) int32 {
 	if n == 0 {
-		return kafka.NoNode
+		return kafkatype.NoNode
 	}
 	return int32(n)
 }
@@ -140,9 +140,9 @@ func KafkaNode(n base.NodeID) int32 {
 // NotLeader returns the error for a shard that this node does not lead.
 func (c *Core) NotLeader(shard base.ShardID) error {
 	at := c.Leading(shard)
-	e := &kafka.NotLeaderError{Leader: KafkaNode(at.Node), Epoch: int32(at.Epoch())}
+	e := &kafkatype.NotLeaderError{Leader: KafkaNode(at.Node), Epoch: int32(at.Epoch())}
 	if at.Node == c.Self {
-		e.Leader = kafka.NoNode
+		e.Leader = kafkatype.NoNode
 	}
 	return e
 }
@@ -159,11 +159,11 @@ func (c *Core) KafkaError(shard base.ShardID, err error) error {
 	case errors.Is(err, replication.ErrBusy), errors.Is(err, replication.ErrTimeout):
 		return context.DeadlineExceeded
 	case errors.Is(err, storetype.ErrRowChanged): // the node running the update recognizes this code
-		return &kafka.Error{Code: kafka.TransactionAbortable, Text: err.Error()}
+		return &kafkatype.Error{Code: kafkatype.TransactionAbortable, Text: err.Error()}
 	case errors.Is(err, storetype.ErrTransactionEnded), errors.Is(err, store.ErrNoTransactions):
 		// The local replica was behind when it was checked. The producer resends the batch, and
 		// learns then if its transaction has really ended.
-		return &kafka.Error{Code: kafka.NotEnoughReplicas, Text: err.Error()}
+		return &kafkatype.Error{Code: kafkatype.NotEnoughReplicas, Text: err.Error()}
 	}
 	return err
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -70,7 +70,7 @@ func (c *Core) RequireVersion(ctx context.Context, v raftmeta.MetadataVersion) e
 	_, err := c.ChangeTopics(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
 		raise, err := raftmeta.PlanVersion(img, v)
 		if err != nil {
-			tooOld := &kafka.Error{Code: kafka.UnsupportedVersion, Text: "leat: " + strings.TrimPrefix(err.Error(), "raftmeta: ")}
+			tooOld := &kafkatype.Error{Code: kafkatype.UnsupportedVersion, Text: "leat: " + strings.TrimPrefix(err.Error(), "raftmeta: ")}
 			return nil, fmt.Errorf("%w%.0w%.0w%.0w", tooOld, errors.ErrUnsupported, engine.ErrNoTransactions, engine.ErrNoQueues)
 		}
 		if raise == nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/routing"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -80,9 +80,9 @@ func (mon *Monitor) AwaitAdvertisedLeader(ctx context.Context, shard base.ShardI
 }
 
 // Placement returns a shard's leader and replicas as they are reported to clients.
-func (mon *Monitor) Placement(img *raftmeta.Image, shard base.ShardID) kafka.Placement {
+func (mon *Monitor) Placement(img *raftmeta.Image, shard base.ShardID) kafkatype.Placement {
 	at, fresh := mon.AdvertisedLeader(img, shard)
-	p := kafka.Placement{Leader: core.KafkaNode(at.Node), Epoch: at.Epoch(), Shard: uint64(shard)}
+	p := kafkatype.Placement{Leader: core.KafkaNode(at.Node), Epoch: at.Epoch(), Shard: uint64(shard)}
 	s := img.Shard(shard)
 	if s == nil {
 		return p

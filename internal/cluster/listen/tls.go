@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // TLSConfig returns the TLS configuration of the client listener, which calls source for each
@@ -52,7 +52,7 @@ func Authorize(c *core.Config, client *tls.ConnectionState) error {
 	if c.TLS == nil || client != nil && len(client.VerifiedChains) > 0 {
 		return nil
 	}
-	denied := &kafka.Error{Code: kafka.ClusterAuthorizationFailed,
+	denied := &kafkatype.Error{Code: kafkatype.ClusterAuthorizationFailed,
 		Text: "changing nodes, replicas or leaders requires a client certificate signed by one of the cluster's CAs"}
 	if client == nil || len(client.PeerCertificates) == 0 {
 		denied.Text += "; the client presented none"

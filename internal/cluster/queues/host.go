@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
@@ -261,7 +261,7 @@ func (b *shareBackend) asLeader(fn func(ctx context.Context, raft *replication.D
 	if err == nil {
 		err = fn(ctx, raft)
 	}
-	if errors.Is(err, kafka.ErrNotLeader) || errors.Is(err, replication.ErrNotLeader) || errors.Is(err, replication.ErrTimeout) {
+	if errors.Is(err, kafkatype.ErrNotLeader) || errors.Is(err, replication.ErrNotLeader) || errors.Is(err, replication.ErrTimeout) {
 		b.host.manager.Unload(b.p.ID(), b.host.core.NotLeader(b.p.Shard))
 	}
 	return err

@@ -12,14 +12,14 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// Elect transfers the leadership of a partition's shard to its preferred replica. The error is a *kafka.Error.
-func (mgr *Manager) Elect(ctx context.Context, kind kafka.ElectionType, p *core.Partition) error {
-	if kind == kafka.UncleanElection {
-		return &kafka.Error{Code: kafka.InvalidRequest,
+// Elect transfers the leadership of a partition's shard to its preferred replica. The error is a *kafkatype.Error.
+func (mgr *Manager) Elect(ctx context.Context, kind kafkatype.ElectionType, p *core.Partition) error {
+	if kind == kafkatype.UncleanElection {
+		return &kafkatype.Error{Code: kafkatype.InvalidRequest,
 			Text: "unclean leader election is not supported: a quorum of replicas elects the leader, so that no " +
 				"acknowledged record is lost; request a preferred election instead"}
 	}
@@ -28,7 +28,7 @@ func (mgr *Manager) Elect(ctx context.Context, kind kafka.ElectionType, p *core.
 		return rejected
 	}
 	if p.Leader().Node == to.Node {
-		return &kafka.Error{Code: kafka.ElectionNotNeeded, Text: fmt.Sprintf("preferred replica on node %d is already the leader", to.Node)}
+		return &kafkatype.Error{Code: kafkatype.ElectionNotNeeded, Text: fmt.Sprintf("preferred replica on node %d is already the leader", to.Node)}
 	}
 	var unavailable string
 	err := p.ReachLeader(ctx, core.Request{}, func(ctx context.Context, at routing.Leadership) error {
@@ -48,25 +48,25 @@ func (mgr *Manager) Elect(ctx context.Context, kind kafka.ElectionType, p *core.
 	})
 	switch {
 	case unavailable != "":
-		return &kafka.Error{Code: kafka.PreferredLeaderNotAvailable, Text: unavailable}
+		return &kafkatype.Error{Code: kafkatype.PreferredLeaderNotAvailable, Text: unavailable}
 	case errors.Is(err, engine.ErrTopicDeleted):
-		return &kafka.Error{Code: kafka.UnknownTopicOrPartition, Text: "topic was deleted"}
+		return &kafkatype.Error{Code: kafkatype.UnknownTopicOrPartition, Text: "topic was deleted"}
 	case err != nil:
-		return &kafka.Error{Code: kafka.RequestTimedOut, Text: fmt.Sprintf("preferred replica on node %d did not become the leader in time: %v", to.Node, err)}
+		return &kafkatype.Error{Code: kafkatype.RequestTimedOut, Text: fmt.Sprintf("preferred replica on node %d did not become the leader in time: %v", to.Node, err)}
 	}
 	return nil
 }
 
 // preferredReplica returns a shard's preferred replica, or the reason that it cannot lead.
-func (mgr *Manager) preferredReplica(shard base.ShardID) (raftmeta.Replica, *kafka.Error) {
+func (mgr *Manager) preferredReplica(shard base.ShardID) (raftmeta.Replica, *kafkatype.Error) {
 	img := mgr.core.Machine.Image()
 	s := img.Shard(shard)
 	if s == nil || len(s.Preferred) == 0 {
-		return raftmeta.Replica{}, &kafka.Error{Code: kafka.UnknownTopicOrPartition, Text: "topic was deleted"}
+		return raftmeta.Replica{}, &kafkatype.Error{Code: kafkatype.UnknownTopicOrPartition, Text: "topic was deleted"}
 	}
 	r, whyNot := leadership.Preferred(img, mgr.core.Fitness.Table(), s)
 	if whyNot != "" {
-		return r, &kafka.Error{Code: kafka.PreferredLeaderNotAvailable, Text: fmt.Sprintf("preferred leader, node %d, %s", s.Preferred[0], whyNot)}
+		return r, &kafkatype.Error{Code: kafkatype.PreferredLeaderNotAvailable, Text: fmt.Sprintf("preferred leader, node %d, %s", s.Preferred[0], whyNot)}
 	}
 	return r, nil
 }

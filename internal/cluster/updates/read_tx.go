@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/replication"
 )
@@ -412,7 +412,7 @@ func (tb *Tables) serveActivity(ctx context.Context, req activityRequest) (activ
 		return activityReply{}, err
 	}
 	reply, err := tb.activityHere(p, req)
-	if errors.Is(err, kafka.ErrNotLeader) || core.IsReplicaUnavailable(err) && !errors.Is(err, storetype.ErrNoRows) {
+	if errors.Is(err, kafkatype.ErrNotLeader) || core.IsReplicaUnavailable(err) && !errors.Is(err, storetype.ErrNoRows) {
 		err = &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return reply, err

@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/replication"
@@ -383,7 +383,7 @@ func (tb *Tables) serveRows(ctx context.Context, req rowsRequest) (rowsReply, er
 		return rowsReply{}, err
 	}
 	page, err := tb.page(ctx, p, req)
-	if engine.IsRetriable(err) || errors.Is(err, engine.ErrClosed) || errors.Is(err, kafka.ErrNotLeader) || core.IsReplicaUnavailable(err) && !errors.Is(err, storetype.ErrNoRows) {
+	if engine.IsRetriable(err) || errors.Is(err, engine.ErrClosed) || errors.Is(err, kafkatype.ErrNotLeader) || core.IsReplicaUnavailable(err) && !errors.Is(err, storetype.ErrNoRows) {
 		err = &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return page, err

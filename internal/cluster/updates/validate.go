@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/replication"
 )
@@ -150,7 +150,7 @@ func conditionCallError(err error) error {
 	switch {
 	case errors.Is(err, storetype.ErrRowChanged):
 		return &replication.CallError{Code: rpc.CodeChanged, Message: err.Error()}
-	case engine.IsRetriable(err), errors.Is(err, kafka.ErrNotLeader), errors.Is(err, storetype.ErrClosed):
+	case engine.IsRetriable(err), errors.Is(err, kafkatype.ErrNotLeader), errors.Is(err, storetype.ErrClosed):
 		return &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return err

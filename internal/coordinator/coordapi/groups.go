@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -26,7 +27,7 @@ type Server struct {
 	TopicName func(id [16]byte) string
 	// CheckGroup validates a group id.
 	CheckGroup func(group string) error
-	Code       func(error) kafka.Code
+	Code       func(error) kafkatype.Code
 
 	// DeadLetters locates a share group's dead letters. After an error only their Topic is used.
 	DeadLetters func(ctx context.Context, group string) (wire.DeadLetters, error)
@@ -240,7 +241,7 @@ func (b *Server) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsReq
 			if d.Protocol == coordinator.ProtocolNone {
 				o.Protocol = "" // the group only stores offsets
 			}
-		case req.Version < 6 && b.Code(err) == kafka.GroupIDNotFound: // reported as state Dead
+		case req.Version < 6 && b.Code(err) == kafkatype.GroupIDNotFound: // reported as state Dead
 		default:
 			o.ErrorCode, o.ErrorMessage = b.errorFields(err)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -36,7 +37,7 @@ func (b *Server) commitOffsets(ctx context.Context, c kafka.Client, req *kmsg.Of
 			op.Partition = p.Partition
 			all = append(all, &op.ErrorCode)
 			if name == "" && req.Version >= 10 {
-				op.ErrorCode = int16(kafka.UnknownTopicID)
+				op.ErrorCode = int16(kafkatype.UnknownTopicID)
 				continue
 			}
 			list = append(list, coordinator.OffsetCommit{Topic: name, ID: t.TopicID, Partition: p.Partition,
@@ -46,8 +47,8 @@ func (b *Server) commitOffsets(ctx context.Context, c kafka.Client, req *kmsg.Of
 	}
 	fail := func(err error) kmsg.Response {
 		code := b.Code(err)
-		if code == kafka.StaleMemberEpoch && req.Version < 9 {
-			code = kafka.UnsupportedVersion // KIP-848
+		if code == kafkatype.StaleMemberEpoch && req.Version < 9 {
+			code = kafkatype.UnsupportedVersion // KIP-848
 		}
 		for _, c := range all {
 			*c = int16(code)
@@ -189,7 +190,7 @@ func (b *Server) fetchGroup(ctx context.Context, req *kmsg.OffsetFetchRequest, g
 		p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = o.Partition, int64(o.Offset), int32(o.LeaderEpoch), &metadata
 		p.ErrorCode = int16(b.Code(o.Err))
 		if req.Version >= 10 && o.Topic == "" {
-			p.ErrorCode = int16(kafka.UnknownTopicID)
+			p.ErrorCode = int16(kafkatype.UnknownTopicID)
 		}
 		t.Partitions = append(t.Partitions, p)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -51,12 +52,12 @@ func (b *Server) commitPendingOffsets(ctx context.Context, c kafka.Client, req *
 }
 
 // pendingCode returns the code that Kafka uses for a request-level error of TxnOffsetCommit.
-func (b *Server) pendingCode(version int16, err error) kafka.Code {
+func (b *Server) pendingCode(version int16, err error) kafkatype.Code {
 	switch code := b.Code(err); {
-	case code == kafka.ProducerFenced:
-		return kafka.InvalidProducerEpoch
-	case code == kafka.TransactionAbortable && version < 4: // KIP-890
-		return kafka.InvalidTxnState
+	case code == kafkatype.ProducerFenced:
+		return kafkatype.InvalidProducerEpoch
+	case code == kafkatype.TransactionAbortable && version < 4: // KIP-890
+		return kafkatype.InvalidTxnState
 	default:
 		return code
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/coordapi"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/kafka"
 )
 
@@ -52,7 +53,7 @@ func TestOffsetsInATransaction(t *testing.T) {
 	s := coordapi.Server{
 		Coordinator: func(context.Context, string, bool) (*coordinator.Coordinator, error) { return co, nil },
 		TopicName:   func([16]byte) string { return "" },
-		Code: func(err error) kafka.Code {
+		Code: func(err error) kafkatype.Code {
 			for _, c := range engine.GroupCodes {
 				if errors.Is(err, c.Err) {
 					return c.Code
@@ -61,7 +62,7 @@ func TestOffsetsInATransaction(t *testing.T) {
 			if err == nil {
 				return 0
 			}
-			return kafka.UnknownServerError
+			return kafkatype.UnknownServerError
 		},
 		Verify: func(_ context.Context, partition int32, req *kmsg.TxnOffsetCommitRequest) (base.Offset, error) {
 			require.Equal(t, co.PartitionFor(req.Group), partition)
@@ -73,7 +74,7 @@ func TestOffsetsInATransaction(t *testing.T) {
 			return at, nil
 		},
 	}
-	commit := func(group string, answers ...base.Offset) (codes []kafka.Code) {
+	commit := func(group string, answers ...base.Offset) (codes []kafkatype.Code) {
 		ended = answers
 		req := kmsg.NewPtrTxnOffsetCommitRequest()
 		req.Version, req.TransactionalID, req.Group, req.ProducerID = 3, "x", group, 4
@@ -89,16 +90,16 @@ func TestOffsetsInATransaction(t *testing.T) {
 		for i, topic := range resp.Topics {
 			require.Equal(t, req.Topics[i].Topic, topic.Topic)
 			require.EqualValues(t, 1, topic.Partitions[0].Partition)
-			codes = append(codes, kafka.Code(topic.Partitions[0].ErrorCode))
+			codes = append(codes, kafkatype.Code(topic.Partitions[0].ErrorCode))
 		}
 		require.Empty(t, ended, "every Verify result is consumed")
 		return codes
 	}
-	both := func(c kafka.Code) []kafka.Code { return []kafka.Code{c, c} }
-	require.Equal(t, []kafka.Code{0, kafka.UnknownTopicOrPartition}, commit("g", 7))
-	require.Equal(t, []kafka.Code{0, kafka.UnknownTopicOrPartition}, commit("g", 6, 7), "it ended between the two, and another one is open")
-	require.Equal(t, both(kafka.InvalidTxnState), commit("g", 5, 6))
-	require.Equal(t, both(kafka.UnknownServerError), commit("g", 6))
+	both := func(c kafkatype.Code) []kafkatype.Code { return []kafkatype.Code{c, c} }
+	require.Equal(t, []kafkatype.Code{0, kafkatype.UnknownTopicOrPartition}, commit("g", 7))
+	require.Equal(t, []kafkatype.Code{0, kafkatype.UnknownTopicOrPartition}, commit("g", 6, 7), "it ended between the two, and another one is open")
+	require.Equal(t, both(kafkatype.InvalidTxnState), commit("g", 5, 6))
+	require.Equal(t, both(kafkatype.UnknownServerError), commit("g", 6))
 
 	for version := int16(7); version <= 9; version++ {
 		for _, stable := range []bool{false, true} {
@@ -119,7 +120,7 @@ func TestOffsetsInATransaction(t *testing.T) {
 			}
 			want := []int16{0, 0}
 			if stable {
-				want[1] = int16(kafka.UnstableOffsetCommit)
+				want[1] = int16(kafkatype.UnstableOffsetCommit)
 			}
 			require.Equal(t, want, codes, "version %d", version)
 		}

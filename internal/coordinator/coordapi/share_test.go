@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/coordapi"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/kafka"
 )
 
@@ -44,14 +45,14 @@ func TestShareGroupAPIs(t *testing.T) {
 	s := coordapi.Server{
 		Coordinator: func(context.Context, string, bool) (*coordinator.Coordinator, error) { return co, nil },
 		CheckGroup:  func(string) error { return nil },
-		Code: func(err error) kafka.Code {
+		Code: func(err error) kafkatype.Code {
 			for _, c := range engine.GroupCodes {
 				if errors.Is(err, c.Err) {
 					return c.Code
 				}
 			}
 			require.NoError(t, err)
-			return kafka.None
+			return kafkatype.None
 		},
 	}
 	ask := func(req kmsg.Request) kmsg.Response {
@@ -70,9 +71,9 @@ func TestShareGroupAPIs(t *testing.T) {
 		AuthorizedOperations: -1 << 31, Members: []kmsg.ShareGroupDescribeResponseGroupMember{{MemberID: "m", RackID: new("r"), MemberEpoch: 3,
 			ClientID: "c", ClientHost: "h", SubscribedTopicNames: []string{"t"}, Assignment: kmsg.ShareGroupDescribeResponseGroupMemberAssignment{
 				TopicPartitions: []kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition{{TopicID: id, Topic: "t", Partitions: []int32{0, 1}}}}}}}, described[0])
-	require.EqualValues(t, kafka.GroupIDNotFound, described[1].ErrorCode)
-	require.EqualValues(t, kafka.GroupIDNotFound, ask(&kmsg.DescribeGroupsRequest{Version: 6, Groups: groups}).(*kmsg.DescribeGroupsResponse).Groups[0].ErrorCode)
-	require.EqualValues(t, kafka.GroupIDNotFound, ask(&kmsg.ConsumerGroupDescribeRequest{Groups: groups}).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].ErrorCode)
+	require.EqualValues(t, kafkatype.GroupIDNotFound, described[1].ErrorCode)
+	require.EqualValues(t, kafkatype.GroupIDNotFound, ask(&kmsg.DescribeGroupsRequest{Version: 6, Groups: groups}).(*kmsg.DescribeGroupsResponse).Groups[0].ErrorCode)
+	require.EqualValues(t, kafkatype.GroupIDNotFound, ask(&kmsg.ConsumerGroupDescribeRequest{Groups: groups}).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].ErrorCode)
 	require.Equal(t, []kmsg.ListGroupsResponseGroup{{Group: "g", ProtocolType: "share", GroupState: "Stable", GroupType: "share"}},
 		ask(&kmsg.ListGroupsRequest{TypesFilter: []string{"Share"}}).(*kmsg.ListGroupsResponse).Groups)
 
@@ -87,13 +88,13 @@ func TestShareGroupAPIs(t *testing.T) {
 	alter := &kmsg.AlterShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
 		{Topic: "t", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: 1}, {Partition: 2}}}}}
 	remove := &kmsg.DeleteShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: "t"}, {Topic: "t"}}}
-	require.EqualValues(t, kafka.NonEmptyGroup, ask(alter).(*kmsg.AlterShareGroupOffsetsResponse).ErrorCode)
-	require.EqualValues(t, kafka.NonEmptyGroup, ask(remove).(*kmsg.DeleteShareGroupOffsetsResponse).ErrorCode)
+	require.EqualValues(t, kafkatype.NonEmptyGroup, ask(alter).(*kmsg.AlterShareGroupOffsetsResponse).ErrorCode)
+	require.EqualValues(t, kafkatype.NonEmptyGroup, ask(remove).(*kmsg.DeleteShareGroupOffsetsResponse).ErrorCode)
 	ask(&kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: "m", MemberEpoch: -1})
 	altered := ask(alter).(*kmsg.AlterShareGroupOffsetsResponse).Topics[0]
 	require.Equal(t, id, altered.TopicID)
 	require.Equal(t, kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: 1}, altered.Partitions[0])
-	require.EqualValues(t, kafka.UnknownTopicOrPartition, altered.Partitions[1].ErrorCode)
+	require.EqualValues(t, kafkatype.UnknownTopicOrPartition, altered.Partitions[1].ErrorCode)
 	require.Equal(t, []kmsg.DeleteShareGroupOffsetsResponseTopic{{Topic: "t", TopicID: id}}, ask(remove).(*kmsg.DeleteShareGroupOffsetsResponse).Topics)
 	require.Empty(t, offsets(nil))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -34,7 +35,7 @@ type Transactions struct {
 	}
 	// HoldCommits pauses or resumes commits.
 	HoldCommits func(ctx context.Context, on bool) error
-	Code        func(error) kafka.Code
+	Code        func(error) kafkatype.Code
 }
 
 var _ kafka.Transactions = (*Transactions)(nil)
@@ -74,8 +75,8 @@ func (t *Transactions) Serve(ctx context.Context, c kafka.Client, req kmsg.Reque
 // INVALID_PRODUCER_EPOCH instead.
 func (t *Transactions) errorCode(err error, knowsFenced bool) int16 {
 	code := t.Code(err)
-	if code == kafka.ProducerFenced && !knowsFenced {
-		code = kafka.InvalidProducerEpoch
+	if code == kafkatype.ProducerFenced && !knowsFenced {
+		code = kafkatype.InvalidProducerEpoch
 	}
 	return int16(code)
 }
@@ -297,7 +298,7 @@ func (t *Transactions) list(ctx context.Context, req *kmsg.ListTransactionsReque
 }
 
 // Admit implements kafka.Transactions.
-func (t *Transactions) Admit(ctx context.Context, p kafka.TransactionalProducer, add bool, partitions []kafka.TopicPartition) error {
+func (t *Transactions) Admit(ctx context.Context, p kafka.TransactionalProducer, add bool, partitions []kafkatype.TopicPartition) error {
 	list := make([]base.TopicPartition, len(partitions))
 	for i, one := range partitions {
 		list[i] = base.TopicPartition(one)
@@ -318,7 +319,7 @@ func (t *Transactions) admitHere(ctx context.Context, req *txn.AddRequest) error
 	}
 	missing, err := co.Verify(ctx, *req)
 	if err == nil && len(missing) > 0 {
-		err = &kafka.Error{Code: kafka.TransactionAbortable,
+		err = &kafkatype.Error{Code: kafkatype.TransactionAbortable,
 			Text: fmt.Sprintf("transactional id %q: partition %d of topic %q is not part of the transaction: abort it and begin a new one", req.TransactionalID, missing[0].Partition, missing[0].Topic)}
 	}
 	return err

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/placement"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -123,9 +123,9 @@ func (c *Client) ReplicationFactor(id engine.TopicID) int {
 func (c *Client) MaxBatchBytes() int { return c.Server().MaxBatchBytes }
 
 // Placements implements engine.Placer. It names no node, and no partition as offline.
-func (c *Client) Placements(id engine.TopicID) []kafka.Placement {
+func (c *Client) Placements(id engine.TopicID) []kafkatype.Placement {
 	if t := c.meta.topic(id); t != nil {
-		return make([]kafka.Placement, len(t.Parts))
+		return make([]kafkatype.Placement, len(t.Parts))
 	}
 	return nil
 }

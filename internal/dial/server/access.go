@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -34,9 +34,9 @@ type none = protocol.None
 
 // denied makes the listener's authorization errors match engine.ErrDenied.
 func denied(err error) error {
-	if e, ok := errors.AsType[*kafka.Error](err); ok {
+	if e, ok := errors.AsType[*kafkatype.Error](err); ok {
 		switch e.Code {
-		case kafka.TopicAuthorizationFailed, kafka.GroupAuthorizationFailed, kafka.ClusterAuthorizationFailed:
+		case kafkatype.TopicAuthorizationFailed, kafkatype.GroupAuthorizationFailed, kafkatype.ClusterAuthorizationFailed:
 			return fmt.Errorf("%w: %s", engine.ErrDenied, e.Text)
 		}
 	}

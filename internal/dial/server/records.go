@@ -78,7 +78,7 @@ func (c *call) prepare(ref protocol.Ref, batch []byte) (*engine.Append, *catalog
 	return &engine.Append{Append: a, To: p.At, AcksAll: true}, p, err
 }
 
-// rowChecker implements handover.RowChecker.
+// rowChecker implements kafkatype.RowChecker.
 type rowChecker struct {
 	ctx context.Context
 	in  engine.Partition

@@ -22,11 +22,11 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
-	"github.com/leatlog/leat/internal/dial/handover"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
@@ -71,7 +71,7 @@ type Server struct {
 
 // Listener is how the Log refers to a Server, so that only the programs that create one link this package.
 type Listener interface {
-	handover.Server
+	kafkatype.DialServer
 	Init(Options)
 	// Sessions returns the current number of sessions.
 	Sessions() int
@@ -103,8 +103,8 @@ func (s *Server) Shutdown() { s.sessions.Shutdown() }
 // Sessions implements Listener.
 func (s *Server) Sessions() int { return s.sessions.Sessions() }
 
-// Serve implements handover.Server.
-func (s *Server) Serve(ctx context.Context, c handover.Conn, hello []byte) error {
+// Serve implements kafkatype.DialServer.
+func (s *Server) Serve(ctx context.Context, c kafkatype.DialConn, hello []byte) error {
 	return s.sessions.Serve(ctx, c, hello)
 }
 

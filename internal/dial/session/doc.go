@@ -3,7 +3,7 @@
 // A session is a pair of ordered streams of messages (stream.go). Each side keeps what it has sent until the other has
 // acknowledged it. After a reconnection, both say how many messages they have received, and continue from there.
 //
-//	hello:   length (4) | handover.Key (2) | lowest version (2) | highest version (2) | hello
+//	hello:   length (4) | kafkatype.HandoverKey (2) | lowest version (2) | highest version (2) | hello
 //	welcome: length (4) | version (2), or 0 and the server's range (2, 2) | error | welcome
 //	then:    length (4) | kind (1) | messages received (8) | call (8) | body
 //

@@ -17,9 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base/binfmt"
-	"github.com/leatlog/leat/internal/dial/handover"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // replyBytesMax limits a frame from the server. It exceeds the largest batch.
@@ -97,7 +97,7 @@ func (c *connection) handshake(ctx context.Context, o *Options, addr string, h h
 			return w, err
 		}
 	}
-	b, err := c.roundTrip(handshakeFrame([]uint16{handover.Key, protocol.Version, protocol.Version}, &h))
+	b, err := c.roundTrip(handshakeFrame([]uint16{kafkatype.HandoverKey, protocol.Version, protocol.Version}, &h))
 	if errors.Is(err, io.EOF) && o.SASL == nil {
 		return w, fmt.Errorf("the listener closed the connection; if it requires authentication, set DialConfig.SASL: %w", err)
 	} else if err != nil {
@@ -116,12 +116,12 @@ func (c *connection) handshake(ctx context.Context, o *Options, addr string, h h
 // checkOffer returns an error unless the listener serves dialed Logs.
 func (c *connection) checkOffer(clientID string) error {
 	req := kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "leat", ClientSoftwareVersion: strconv.Itoa(protocol.Version)}
-	handover.SetOffer(&req.UnknownTags, true)
+	kafkatype.SetDialOffer(&req.UnknownTags, true)
 	var resp kmsg.ApiVersionsResponse
 	if err := c.ask(clientID, &req, &resp); err != nil && resp.ErrorCode != kerr.UnsupportedVersion.Code { // that response has version 0
 		return fmt.Errorf("no response of a Kafka listener; check the address, and whether it uses TLS: %w", err)
 	}
-	switch enabled, found := handover.Offer(&resp.UnknownTags); {
+	switch enabled, found := kafkatype.DialOffer(&resp.UnknownTags); {
 	case !found:
 		return fmt.Errorf("%w: the server is Apache Kafka, another broker, or a release of leat without Dial", errors.ErrUnsupported)
 	case !enabled:

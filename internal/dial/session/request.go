@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/dial/handover"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 // The bounds of a session.
@@ -43,8 +43,8 @@ var (
 type Request struct {
 	// Ctx ends when the client cancels the call or the session ends, and when the call has finished and keeps nothing.
 	Ctx   context.Context
-	Conn  handover.Conn
-	Frame handover.Frame
+	Conn  kafkatype.DialConn
+	Frame kafkatype.Frame
 
 	// Peer.Handle sets the following. Run returns the reply, or nil to end the session without one.
 	Run func() net.Buffers
@@ -77,9 +77,9 @@ type Request struct {
 func (r *Request) ID() uint64 { return r.id }
 
 // admit starts a request once there is memory for it. After an error, the client sends it again.
-func (s *session) admit(a *attachment, f *frame, in handover.Frame) error {
+func (s *session) admit(a *attachment, f *frame, in kafkatype.Frame) error {
 	decode := func() *Request {
-		r := &Request{Conn: a.Conn, Frame: in, s: s, id: f.call, held: in.Held, began: a.heard}
+		r := &Request{Conn: a.DialConn, Frame: in, s: s, id: f.call, held: in.Held, began: a.heard}
 		s.peer.Handle(r, f.body)
 		return r
 	}
@@ -173,7 +173,7 @@ func (r *Request) finish(reply net.Buffers) {
 		s.stop()
 	}
 	s.mu.Lock()
-	r.Run, r.Frame, r.finished = nil, (handover.Frame{}), true
+	r.Run, r.Frame, r.finished = nil, (kafkatype.Frame{}), true
 	if !r.Polls {
 		s.busy--
 		base.Signal(s.finished)

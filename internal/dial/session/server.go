@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/base/binfmt"
-	"github.com/leatlog/leat/internal/dial/handover"
 	"github.com/leatlog/leat/internal/dial/protocol"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/offload"
 )
 
@@ -120,7 +120,7 @@ type session struct {
 
 // attachment is one connection's use of a session.
 type attachment struct {
-	handover.Conn
+	kafkatype.DialConn
 	hello
 	since   time.Time
 	heard   time.Time       // of the last frame
@@ -129,9 +129,9 @@ type attachment struct {
 	left    chan struct{} // closed when it no longer uses the session
 }
 
-// Serve implements handover.Server. After the connection has failed, it waits for the session to be resumed or to end.
-func (srv *Server) Serve(ctx context.Context, conn handover.Conn, first []byte) error {
-	a := &attachment{Conn: conn, since: time.Now(), left: make(chan struct{})}
+// Serve implements kafkatype.DialServer. After the connection has failed, it waits for the session to be resumed or to end.
+func (srv *Server) Serve(ctx context.Context, conn kafkatype.DialConn, first []byte) error {
+	a := &attachment{DialConn: conn, since: time.Now(), left: make(chan struct{})}
 	a.resumed, a.resume = context.WithCancel(context.Background())
 	defer close(a.left)
 	d := binfmt.NewDecoder(first)
@@ -282,7 +282,7 @@ func (s *session) serve(a *attachment) (err error) {
 		}
 	})
 	for checked := (time.Time{}); err == nil; {
-		var f handover.Frame
+		var f kafkatype.Frame
 		f, err = a.Read(silenceMax)
 		if err != nil {
 			break
@@ -345,7 +345,7 @@ func (s *session) expel(a *attachment, why error) {
 }
 
 // receive handles a frame, and releases its memory or passes that to a request.
-func (s *session) receive(a *attachment, in handover.Frame) error {
+func (s *session) receive(a *attachment, in kafkatype.Frame) error {
 	f, err := parseFrame(in.Bytes)
 	if err == nil {
 		s.mu.Lock()

@@ -11,15 +11,15 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/dial/handover"
 	"github.com/leatlog/leat/internal/dial/protocol"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/test/golden"
 )
 
 func sampleFrames() map[string][]byte {
 	var offer kmsg.Tags
-	handover.SetOffer(&offer, true)
-	greeting := []uint16{handover.Key, protocol.Version, protocol.Version}
+	kafkatype.SetDialOffer(&offer, true)
+	greeting := []uint16{kafkatype.HandoverKey, protocol.Version, protocol.Version}
 	all := map[string][]byte{
 		"offer":     offer.AppendEach(nil),
 		"hello":     handshakeFrame(greeting, &hello{Identity: "log", Session: "session", Resume: true, Received: 7, HasChoice: true}),

@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
@@ -56,7 +56,7 @@ func (guard) Append(_ []*engine.Append, hooks storetype.AppendHooks) error {
 	return engine.ErrReadOnly
 }
 
-func (g guard) AppendHere(_ context.Context, _ []*kafka.Append, _ time.Duration, hooks storetype.AppendHooks) error {
+func (g guard) AppendHere(_ context.Context, _ []*kafkatype.Append, _ time.Duration, hooks storetype.AppendHooks) error {
 	return g.Append(nil, hooks)
 }
 

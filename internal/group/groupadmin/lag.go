@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
@@ -70,7 +70,7 @@ func (a *Admin) Lag(ctx context.Context, group string) ([]PartitionLag, error) {
 	for name := range topics {
 		if t := a.Catalog.Topic(name); t != nil {
 			for n, at := range a.Broker.Placements(t.ID) {
-				offline[add(base.TopicPartition{Topic: name, Partition: int32(n)}).TopicPartition] = at.Leader == kafka.NoNode
+				offline[add(base.TopicPartition{Topic: name, Partition: int32(n)}).TopicPartition] = at.Leader == kafkatype.NoNode
 			}
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -88,7 +88,7 @@ func (c *Config) Settings(set map[string]string) coordinator.GroupSettings {
 }
 
 // Entries describes each property of a group: its own value, the Log's value and the default.
-func (c *Config) Entries(set map[string]string) []kafka.ConfigEntry {
+func (c *Config) Entries(set map[string]string) []kafkatype.ConfigEntry {
 	unset := Config{}.WithDefaults()
 	node := map[string][2]time.Duration{ // the Log's value and the default
 		properties.SessionTimeout:         {c.SessionTimeout, unset.SessionTimeout},
@@ -96,18 +96,18 @@ func (c *Config) Entries(set map[string]string) []kafka.ConfigEntry {
 		properties.ShareSessionTimeout:    {c.SessionTimeout, unset.SessionTimeout},
 		properties.ShareHeartbeatInterval: {c.HeartbeatInterval, unset.HeartbeatInterval},
 	}
-	all := make([]kafka.ConfigEntry, 0, len(properties.Groups))
+	all := make([]kafkatype.ConfigEntry, 0, len(properties.Groups))
 	for i := range properties.Groups {
 		p := &properties.Groups[i]
-		var e kafka.ConfigEntry
+		var e kafkatype.ConfigEntry
 		if d, ok := node[p.Name]; ok {
-			e = kafka.StaticConfig(p.Node, strconv.FormatInt(d[0].Milliseconds(), 10), strconv.FormatInt(d[1].Milliseconds(), 10))
+			e = kafkatype.StaticConfig(p.Node, strconv.FormatInt(d[0].Milliseconds(), 10), strconv.FormatInt(d[1].Milliseconds(), 10))
 		} else {
-			e = kafka.NewConfigEntry(p.Node, p.Default, kmsg.ConfigSourceDefaultConfig)
+			e = kafkatype.NewConfigEntry(p.Node, p.Default, kmsg.ConfigSourceDefaultConfig)
 		}
 		e.Name, e.ReadOnly = p.Name, false
 		if value, ok := set[p.Name]; ok {
-			e.Values = append([]kafka.ConfigValue{{Name: p.Name, Value: value, Source: kmsg.ConfigSourceGroupConfig}}, e.Values...)
+			e.Values = append([]kafkatype.ConfigValue{{Name: p.Name, Value: value, Source: kmsg.ConfigSourceGroupConfig}}, e.Values...)
 		}
 		all = append(all, e)
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
@@ -69,7 +69,7 @@ func (c *Catalog) Restored(topic string, s engine.Settings, source engine.Defaul
 
 // overrides reports whether the source's default of a property replaces the value that a topic has
 // in this Log.
-func overrides(name, source string, here kafka.ConfigValue) bool {
+func overrides(name, source string, here kafkatype.ConfigValue) bool {
 	p := properties.Topic(name)
 	switch {
 	case here.Source == kmsg.ConfigSourceDynamicTopicConfig, p.Normal(source) == p.Normal(here.Value):

@@ -5,25 +5,25 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // Entries describes a topic's config and the source of each value: c, the Log's
 // defaults (under Kafka's broker property names), or the built-in default.
-func (c *Config) Entries(defaults Config) []kafka.ConfigEntry {
+func (c *Config) Entries(defaults Config) []kafkatype.ConfigEntry {
 	builtin := Default()
 	set, node, rest := c.Written(), defaults.Written(), builtin.Written()
-	var all []kafka.ConfigEntry
+	var all []kafkatype.ConfigEntry
 	for i := range properties.Topics {
 		p := &properties.Topics[i]
 		value, isSet := set[p.Name]
 		if !p.Text && !HasField(p.Name) || p.Old && !isSet {
 			continue
 		}
-		e := kafka.ConfigEntry{Name: p.Name}
+		e := kafkatype.ConfigEntry{Name: p.Name}
 		add := func(name, value string, source kmsg.ConfigSource) {
-			e.Values = append(e.Values, kafka.ConfigValue{Name: name, Value: value, Source: source})
+			e.Values = append(e.Values, kafkatype.ConfigValue{Name: name, Value: value, Source: source})
 		}
 		if isSet {
 			add(p.Name, value, kmsg.ConfigSourceDynamicTopicConfig)

@@ -22,8 +22,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/dial/handover"
 	"github.com/leatlog/leat/internal/dial/protocol"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
@@ -137,7 +137,7 @@ func TestDialExplainsAnUnsuitableServer(t *testing.T) {
 		assertDialFails(t, mock(versions.AppendTo(make([]byte, 4))), errors.ErrUnsupported, "Apache Kafka")
 		versions.Version, versions.ErrorCode = 3, 0
 		assertDialFails(t, mock(versions.AppendTo(make([]byte, 4))), errors.ErrUnsupported, "Apache Kafka, another broker, or a release of leat without Dial")
-		handover.SetOffer(&versions.UnknownTags, true)
+		kafkatype.SetDialOffer(&versions.UnknownTags, true)
 		for _, v := range list[byte](protocol.Version-1, protocol.Version+1) {
 			assertDialFails(t, mock(versions.AppendTo(make([]byte, 4)), []byte{0, 0, 0, v, 0, v}), errors.ErrUnsupported, fmt.Sprintf("the server speaks versions %d to %[1]d", v))
 		}

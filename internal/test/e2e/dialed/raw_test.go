@@ -16,9 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/coordinator"
-	"github.com/leatlog/leat/internal/dial/handover"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/queue/share"
 )
 
@@ -82,7 +82,7 @@ func (c *raw) login(user string) *raw {
 }
 
 func (c *raw) hello(lowest, highest byte, resume bool) []byte {
-	return c.roundTrip([]byte{handover.Key >> 8, 0, 0, lowest, 0, highest}, encode(new(""), &c.session, &resume, &c.received, new(false), new(false)))
+	return c.roundTrip([]byte{kafkatype.HandoverKey >> 8, 0, 0, lowest, 0, highest}, encode(new(""), &c.session, &resume, &c.received, new(false), new(false)))
 }
 
 // greet starts a session, after it has tried to resume or to end c.session.

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
 func TestShareFetchWaitsWhilePaused(t *testing.T) {
@@ -50,7 +50,7 @@ func TestShareGroupSessionTimeout(t *testing.T) {
 		time.Sleep(1900 * time.Millisecond)
 		require.Zero(x, m.RoundTrip(beat).(*kmsg.ShareGroupHeartbeatResponse).ErrorCode)
 		time.Sleep(2100 * time.Millisecond)
-		require.EqualValues(x, kafka.UnknownMemberID, m.RoundTrip(beat).(*kmsg.ShareGroupHeartbeatResponse).ErrorCode)
+		require.EqualValues(x, kafkatype.UnknownMemberID, m.RoundTrip(beat).(*kmsg.ShareGroupHeartbeatResponse).ErrorCode)
 	})
 }
 

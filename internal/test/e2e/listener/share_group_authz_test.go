@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/kafka"
 )
 
@@ -58,15 +59,15 @@ func TestShareGroupACLsOnTopics(t *testing.T) {
 			require.NoError(x, err)
 		}
 		deny(kmsg.ACLOperationWrite, "dlq.plain")
-		require.EqualValues(x, kafka.TopicAuthorizationFailed, join("foreign"))
+		require.EqualValues(x, kafkatype.TopicAuthorizationFailed, join("foreign"))
 		reset := m.RoundTrip(&kmsg.AlterShareGroupOffsetsRequest{GroupID: "foreign", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
 			{Topic: "t", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{}}}}})
-		require.EqualValues(x, kafka.TopicAuthorizationFailed, reset.(*kmsg.AlterShareGroupOffsetsResponse).ErrorCode)
+		require.EqualValues(x, kafkatype.TopicAuthorizationFailed, reset.(*kmsg.AlterShareGroupOffsetsResponse).ErrorCode)
 		require.Zero(x, join("plain"))
 
 		deny(kmsg.ACLOperationRead, "t")
-		require.EqualValues(x, kafka.TopicAuthorizationFailed, join("g"), "the group stops retention")
-		require.EqualValues(x, kafka.TopicAuthorizationFailed, join("new"), "so would a new group")
+		require.EqualValues(x, kafkatype.TopicAuthorizationFailed, join("g"), "the group stops retention")
+		require.EqualValues(x, kafkatype.TopicAuthorizationFailed, join("new"), "so would a new group")
 		for name, value := range map[string]string{topic: "dlq.own", "errors.deadletterqueue.copy.record.enable": "true", "leat.share.keep": "true"} {
 			require.ErrorIs(x, c.alter(groupKind, "plain", setConfig, name, value), kerr.TopicAuthorizationFailed, name)
 			require.NoError(x, c.alter(groupKind, "unused", setConfig, name, value), name)

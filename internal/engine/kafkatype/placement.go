@@ -1,4 +1,4 @@
-package kafka
+package kafkatype
 
 import "github.com/leatlog/leat/internal/base"
 
@@ -32,8 +32,8 @@ type Node struct {
 	Rack string
 }
 
-// node returns the live node with the given ID, or nil.
-func (c *Cluster) node(id int32) *Node {
+// Node returns the live node with the given ID, or nil.
+func (c *Cluster) Node(id int32) *Node {
 	for i := range c.Nodes {
 		if c.Nodes[i].ID == id {
 			return &c.Nodes[i]

@@ -1,8 +1,4 @@
-// Package handover is the boundary between a Kafka listener and the server of dialed Logs.
-//
-// A dialed Log starts as a Kafka client, with TLS, ApiVersions and SASL. Its next frame begins with [Key]. The listener
-// then hands the connection to a [Server], and still enforces its own limits, ACLs and quotas through [Conn].
-package handover
+package kafkatype
 
 import (
 	"context"
@@ -16,40 +12,43 @@ import (
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
-// Key takes the place of Kafka's API key in the frame that starts the handover.
-const Key = 0x7f00
+// A dialed Log starts as a Kafka client, with TLS, ApiVersions and SASL. Its next frame begins with HandoverKey. The listener
+// then hands the connection to a DialServer, and still enforces its own limits, ACLs and quotas through DialConn.
 
-// tag is a tagged field of ApiVersions. In a request it asks whether the listener serves dialed Logs.
-const tag = 1<<20 + 32
+// HandoverKey takes the place of Kafka's API key in the frame that starts the handover.
+const HandoverKey = 0x7f00
 
-// SetOffer adds that field to a request or its response.
-func SetOffer(tags *kmsg.Tags, enabled bool) {
+// handoverTag is a tagged field of ApiVersions. In a request it asks whether the listener serves dialed Logs.
+const handoverTag = 1<<20 + 32
+
+// SetDialOffer adds that field to a request or its response.
+func SetDialOffer(tags *kmsg.Tags, enabled bool) {
 	value := []byte{0}
 	if enabled {
 		value[0] = 1
 	}
-	tags.Set(tag, value)
+	tags.Set(handoverTag, value)
 }
 
-// Offer returns the value of SetOffer, and whether it was called.
-func Offer(tags *kmsg.Tags) (enabled, found bool) {
+// DialOffer returns the value of SetDialOffer, and whether it was called.
+func DialOffer(tags *kmsg.Tags) (enabled, found bool) {
 	tags.Each(func(key uint32, value []byte) {
-		if key == tag && len(value) > 0 {
+		if key == handoverTag && len(value) > 0 {
 			enabled, found = value[0] == 1, true
 		}
 	})
 	return enabled, found
 }
 
-// Server serves the dialed Logs of one listener.
-type Server interface {
-	// Serve serves a connection, whose first frame had the bytes hello after Key. The connection counts against the
+// DialServer serves the dialed Logs of one listener.
+type DialServer interface {
+	// Serve serves a connection, whose first frame had the bytes hello after HandoverKey. The connection counts against the
 	// listener's limits until Serve returns. ctx ends when the listener stops, which leaves c open.
-	Serve(ctx context.Context, c Conn, hello []byte) error
+	Serve(ctx context.Context, c DialConn, hello []byte) error
 }
 
-// Conn is an authenticated connection. Only Read and Write stop working when it is closed.
-type Conn interface {
+// DialConn is an authenticated connection. Only Read and Write stop working when it is closed.
+type DialConn interface {
 	Transport
 	Guard
 }
