@@ -15,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -54,7 +53,7 @@ func NewMover(o Options) *Mover { return &Mover{o: o, steady: base.Steady(o.Upda
 func (m *Mover) Dropped() int64 { return m.dropped.Load() }
 
 // Move implements share.Options.MoveDead.
-func (m *Mover) Move(ctx context.Context, from *share.Replica, member queue.Member, dead []queue.Delivery) (err error) {
+func (m *Mover) Move(ctx context.Context, group string, from base.TopicPartition, member queue.Member, dead []queue.Delivery) (err error) {
 	defer func() {
 		if errors.Is(err, engine.ErrClosed) {
 			<-ctx.Done() // not a failure to report: the Manager is about to close
@@ -68,24 +67,24 @@ func (m *Mover) Move(ctx context.Context, from *share.Replica, member queue.Memb
 	if err != nil {
 		return err
 	}
-	cfg := queueadmin.ReadConfig(m.o.Configs, from.Group)
+	cfg := queueadmin.ReadConfig(m.o.Configs, group)
 	// The setting was removed after the records died, or the queue would read the letters and loop.
 	if name := cfg.DeadLetterTopic; name == "" || name == from.Topic {
-		err := m.acceptWith(ctx, p, from.Group, member, dead, func(*update.Tx, engine.Record, *queue.Delivery) error { return nil })
+		err := m.acceptWith(ctx, p, group, member, dead, func(*update.Tx, engine.Record, *queue.Delivery) error { return nil })
 		if err == nil {
 			m.dropped.Add(int64(len(dead)))
-			m.o.Logger.Warn("dead letters dropped; the queue has no dead letter topic, or reads it", "group", from.Group,
+			m.o.Logger.Warn("dead letters dropped; the queue has no dead letter topic, or reads it", "group", group,
 				"topic", from.Topic, "partition", from.Partition, "offset", dead[0].Offset, "count", len(dead))
 		}
 		return err
 	}
-	if err := m.EnsureTopic(ctx, from.Group, cfg.DeadLetterTopic); err != nil {
+	if err := m.EnsureTopic(ctx, group, cfg.DeadLetterTopic); err != nil {
 		return err
 	}
 	move := func(dead []queue.Delivery, withCopy bool) error {
-		return m.acceptWith(ctx, p, from.Group, member, dead, func(tx *update.Tx, r engine.Record, d *queue.Delivery) error {
+		return m.acceptWith(ctx, p, group, member, dead, func(tx *update.Tx, r engine.Record, d *queue.Delivery) error {
 			r.Headers = slices.DeleteFunc(r.Headers, m.isPendingDelay)
-			letter := New(cfg.DeadLetterTopic, from.Group, r, d, withCopy)
+			letter := New(cfg.DeadLetterTopic, group, r, d, withCopy)
 			if !withCopy {
 				letter.Headers = append(letter.Headers, recordbatch.RecordHeader{Key: topicIDHeader, Value: []byte(t.ID.String())})
 			}
@@ -98,7 +97,7 @@ func (m *Mover) Move(ctx context.Context, from *share.Replica, member queue.Memb
 	for one := range slices.Chunk(dead, 1) {
 		if err = move(one, cfg.DeadLetterCopy); produce.IsTooLarge(err) {
 			if err = move(one, false); err == nil {
-				m.o.Logger.Warn(TooLargeMessage, "group", from.Group, "topic", from.Topic,
+				m.o.Logger.Warn(TooLargeMessage, "group", group, "topic", from.Topic,
 					"partition", from.Partition, "offset", one[0].Offset)
 			}
 		}

@@ -25,9 +25,9 @@ var mover = queue.Member{ID: "dead-letters", Embedded: true}
 func (p *partition) moveDead() {
 	backoff := base.NewBackoff(p.m.opts.Clock, moveRetryMin, moveRetryMax)
 	for failed := false; p.ctx.Err() == nil; {
-		res, err := p.Exchange(p.ctx, Request{Request: queue.Request{Member: mover, MaxRecords: moveRecordsMax, MaxBytes: moveBytesMax}, dead: true})
+		res, err := p.Exchange(p.ctx, Request{Request: queue.Request{Member: mover, MaxRecords: moveRecordsMax, MaxBytes: moveBytesMax}, Dead: true})
 		if len(res.Deliveries) > 0 {
-			if err = p.m.opts.MoveDead(p.ctx, &p.Replica, mover, res.Deliveries); err != nil {
+			if err = p.m.opts.MoveDead(p.ctx, p.Group, base.TopicPartition{Topic: p.Topic, Partition: p.Partition}, mover, res.Deliveries); err != nil {
 				_, left := p.Exchange(p.ctx, Request{Request: queue.Request{Member: mover}, Leave: queue.Return})
 				err = errors.Join(err, left)
 			}

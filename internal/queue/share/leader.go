@@ -17,7 +17,7 @@ var ErrNoState = errors.New("share group has no state in the partition")
 // DialedPrefix starts the member ids of the workers of dialed Logs, whose locks outlive the leader's process.
 const DialedPrefix = "dialed/"
 
-// ReclaimingPrefix starts the ids that dialed Logs choose for workers with queue.Presence.Reclaims. Those of 0.5.0 lack it.
+// ReclaimingPrefix starts the ids that dialed Logs choose for workers with queue.Presence.Reclaims.
 const ReclaimingPrefix = "reclaiming/"
 
 // Leader is one share partition, at its partition's leader. All methods may be called concurrently.
@@ -37,7 +37,7 @@ type Leader interface {
 	List(ctx context.Context, l queue.Listing) (Page, error)
 	// Act is queue.Queue.Act. It returns ErrNoState.
 	Act(ctx context.Context, a queue.Action) (queue.Outcome, error)
-	// Select is queue.Queue.Select. It returns ErrNoState, or errors.ErrUnsupported if the leader runs an earlier version.
+	// Select is queue.Queue.Select. It returns ErrNoState.
 	Select(ctx context.Context, s queue.Selection) (queue.Selected, error)
 }
 
@@ -57,8 +57,8 @@ type Request struct {
 	Leave queue.AckType
 	// Direct is set for a Kafka client, which finds the leader itself. A cluster does not forward the request.
 	Direct bool
-
-	dead bool // acquire dead records
+	// Dead acquires the records that are to become dead letters. Only the share partition itself sets it.
+	Dead bool
 }
 
 // Result is the result of Leader.Exchange.
@@ -219,7 +219,7 @@ func (p *partition) acquire(r *Request, res *Result) {
 	switch {
 	case r.MaxRecords <= 0 || r.Leave != 0:
 		return
-	case r.dead:
+	case r.Dead:
 		res.Deliveries = p.q.AcquireDead(nil, r.Request)
 	default:
 		// An unreadable batch must not void the acknowledgements, or the records before it.

@@ -58,7 +58,7 @@ type Options struct {
 	Config func(group string) (Config, <-chan struct{})
 	// MoveDead produces dead letters in transactions that accept them as member m. After an error,
 	// those that it has not accepted are passed to it again later.
-	MoveDead func(ctx context.Context, from *Replica, m queue.Member, dead []queue.Delivery) error
+	MoveDead func(ctx context.Context, group string, from base.TopicPartition, m queue.Member, dead []queue.Delivery) error
 	// KeepDead leaves dead letters in their partitions, for a Log that cannot produce.
 	KeepDead bool
 }
