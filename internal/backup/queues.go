@@ -13,8 +13,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -27,7 +27,7 @@ var errSnapshotRead = errors.New("reading queue state")
 // Queues holds the snapshots of share partitions that a Source has at its nodes. It is not safe for
 // concurrent use.
 type Queues struct {
-	export func(ctx context.Context, node int32, req share.ExportRequest) (share.ExportResponse, error)
+	export func(ctx context.Context, node int32, req sharetype.ExportRequest) (sharetype.ExportResponse, error)
 	nodes  map[int32]*pinned
 	// stale holds the snapshots of earlier calls of Pin that may still exist.
 	stale map[int32]string
@@ -35,9 +35,9 @@ type Queues struct {
 
 // pinned is one node's part of a call of Pin.
 type pinned struct {
-	req        share.ExportRequest
+	req        sharetype.ExportRequest
 	partitions []sourcePartition // those of req, in order
-	share.ExportResponse
+	sharetype.ExportResponse
 }
 
 type sourcePartition struct {
@@ -47,7 +47,7 @@ type sourcePartition struct {
 
 // NewQueues returns Queues that send their requests with export, which is called concurrently and must
 // limit its own time. The Source must call Release after the Run.
-func NewQueues(export func(ctx context.Context, node int32, req share.ExportRequest) (share.ExportResponse, error)) *Queues {
+func NewQueues(export func(ctx context.Context, node int32, req sharetype.ExportRequest) (sharetype.ExportResponse, error)) *Queues {
 	return &Queues{export: export, stale: make(map[int32]string)}
 }
 
@@ -60,11 +60,11 @@ func (q *Queues) Pin(ctx context.Context, topics []*Topic, leader func(t *Topic,
 			node := leader(t, number)
 			p := q.nodes[node]
 			if p == nil {
-				p = &pinned{req: share.ExportRequest{Release: q.stale[node]}}
+				p = &pinned{req: sharetype.ExportRequest{Release: q.stale[node]}}
 				q.nodes[node] = p
 			}
 			if n := len(p.req.Pin); n == 0 || p.req.Pin[n-1].ID != t.ID {
-				p.req.Pin = append(p.req.Pin, share.ExportTopic{ID: t.ID})
+				p.req.Pin = append(p.req.Pin, sharetype.ExportTopic{ID: t.ID})
 			}
 			last := &p.req.Pin[len(p.req.Pin)-1]
 			last.Partitions, p.partitions = append(last.Partitions, number), append(p.partitions, sourcePartition{t, number})
@@ -108,7 +108,7 @@ func (q *Queues) Release(ctx context.Context) {
 	q.retire()
 	var all sync.WaitGroup
 	for node, id := range q.stale {
-		all.Go(func() { _, _ = q.export(ctx, node, share.ExportRequest{Release: id}) }) // otherwise it expires
+		all.Go(func() { _, _ = q.export(ctx, node, sharetype.ExportRequest{Release: id}) }) // otherwise it expires
 	}
 	all.Wait()
 	clear(q.stale)
@@ -188,7 +188,7 @@ func (r *run) copyQueues(ctx context.Context) error {
 				if err := ctx.Err(); err != nil {
 					return err
 				}
-				resp, err := q.export(ctx, node, share.ExportRequest{Read: p.Snapshot, From: c.Next()})
+				resp, err := q.export(ctx, node, sharetype.ExportRequest{Read: p.Snapshot, From: c.Next()})
 				if err != nil {
 					return fmt.Errorf("%w from node %d: %w", errSnapshotRead, node, err)
 				}

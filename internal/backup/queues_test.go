@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -27,7 +28,7 @@ type queueSource struct {
 	log   *log
 	state store.Share
 	// exported, if not nil, may change each response.
-	exported func(req share.ExportRequest, resp *share.ExportResponse) error
+	exported func(req sharetype.ExportRequest, resp *sharetype.ExportResponse) error
 	pins     int
 }
 
@@ -42,7 +43,7 @@ func newQueueSource(t *testing.T, values ...string) *queueSource {
 	for _, v := range values {
 		c.log.append(t, nobody, v)
 	}
-	c.queues = backup.NewQueues(func(_ context.Context, _ int32, req share.ExportRequest) (share.ExportResponse, error) {
+	c.queues = backup.NewQueues(func(_ context.Context, _ int32, req sharetype.ExportRequest) (sharetype.ExportResponse, error) {
 		var ids []base.PartitionID
 		if req.Pin != nil {
 			ids = append(ids, 1)
@@ -115,7 +116,7 @@ func TestRunWithLostQueueSnapshot(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), newQueueSource(t, "a", "b")
 	lost, losses := errors.New("lost"), 1000
-	c.exported = func(req share.ExportRequest, _ *share.ExportResponse) error {
+	c.exported = func(req sharetype.ExportRequest, _ *sharetype.ExportResponse) error {
 		if req.Read == "" || losses == 0 {
 			return nil
 		}
@@ -140,7 +141,7 @@ func TestRunWhileQueuesAreCreated(t *testing.T) {
 		record := func(key string) {
 			offsets.put(batchtest.New(t, nobody, func(b *recordbatch.Builder) error { return b.Append(1, []byte(key), nil, nil) }))
 		}
-		c.exported = func(req share.ExportRequest, _ *share.ExportResponse) error {
+		c.exported = func(req sharetype.ExportRequest, _ *sharetype.ExportResponse) error {
 			if record("\x00\x01an offset"); req.Pin != nil && c.pins <= creations {
 				record("\x27\x11a share group's topic")
 			}
@@ -170,7 +171,7 @@ func TestRestoreEndsHolds(t *testing.T) {
 			holds = append(holds, queue.Hold{ID: id, Owner: owner})
 		}
 	})
-	c.exported = func(req share.ExportRequest, resp *share.ExportResponse) error {
+	c.exported = func(req sharetype.ExportRequest, resp *sharetype.ExportResponse) error {
 		if req.Pin != nil {
 			resp.Shares[0].Holds = holds
 		}

@@ -17,8 +17,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/raftmeta"
@@ -323,7 +323,7 @@ func TestNewLeaderAbortsHoldWithoutCommit(t *testing.T) {
 		w, _ := s.takeJobs(follower, 1)
 		require.NoError(t, w.Close()) // returns the job
 		router, jobs, member := s.at(leader).Parts.Queues, s.partition(leader, "jobs", 0).Partition, queue.Member{ID: "m", Embedded: true}
-		got, err := router.Leader(jobs, "workers").Exchange(ctx, share.Request{Request: queue.Request{Member: member, MaxRecords: 1, MaxBytes: 1 << 20}})
+		got, err := router.Leader(jobs, "workers").Exchange(ctx, sharetype.Request{Request: queue.Request{Member: member, MaxRecords: 1, MaxBytes: 1 << 20}})
 		require.NoError(t, err)
 		require.Len(t, got.Deliveries, 1)
 		at := got.Deliveries[0].Offset

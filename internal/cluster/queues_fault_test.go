@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store/producers"
 	"github.com/leatlog/leat/leattest"
 )
@@ -97,7 +97,7 @@ func TestHangingHoldCanBeAborted(t *testing.T) {
 		p, member := c.partition(1, "t", 0), queue.Member{ID: "m"}
 		leader, err := c.at(1).Share(p, "q")
 		require.NoError(t, err)
-		_, err = leader.Exchange(ctx, share.Request{Request: queue.Request{Member: member, MaxRecords: 1}})
+		_, err = leader.Exchange(ctx, sharetype.Request{Request: queue.Request{Member: member, MaxRecords: 1}})
 		require.NoError(t, err)
 		_, err = leader.Hold(ctx, member, queue.Owner{ProducerID: 1 << 40, Epoch: 7}, []queue.Ack{{First: 1, Last: 1, Type: queue.Accept}})
 		require.NoError(t, err)

@@ -16,9 +16,9 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
@@ -300,7 +300,7 @@ func TestQueueHoldEndsWithItsTransaction(t *testing.T) {
 		leader, err := c.at(1).Share(c.partition(1, "t", 0), "q")
 		require.NoError(t, err)
 		member := queue.Member{ID: "m"}
-		res, err := leader.Exchange(ctx, share.Request{Request: queue.Request{Member: member, MaxRecords: 1}})
+		res, err := leader.Exchange(ctx, sharetype.Request{Request: queue.Request{Member: member, MaxRecords: 1}})
 		require.NoError(t, err)
 		require.Len(t, res.Deliveries, 1)
 		acks := []queue.Ack{{First: 2, Last: 2, Type: queue.Accept}}
@@ -308,7 +308,7 @@ func TestQueueHoldEndsWithItsTransaction(t *testing.T) {
 		require.NoError(t, err)
 		_, err = leader.Hold(ctx, member, queue.Owner{ProducerID: ended.ProducerID, Epoch: ended.ProducerEpoch - 1}, acks)
 		require.ErrorIs(t, err, storetype.ErrInvalidProducerEpoch)
-		res, err = leader.Exchange(ctx, share.Request{Request: queue.Request{Member: member}, Acks: acks})
+		res, err = leader.Exchange(ctx, sharetype.Request{Request: queue.Request{Member: member}, Acks: acks})
 		require.NoError(t, err)
 		require.Nil(t, res.AckErrs)
 	})
@@ -408,16 +408,16 @@ func TestWorkerRecreatesLostSharePartition(t *testing.T) {
 		enqueue(ctx, t, c.Node(1), "a")
 		leader, err := c.at(1).Share(c.partition(1, "t", 0), "q")
 		require.NoError(t, err)
-		acquire := func(embedded bool) (share.Result, error) {
-			return leader.Exchange(ctx, share.Request{Request: queue.Request{Member: queue.Member{ID: "m", Embedded: embedded}, MaxRecords: 1}})
+		acquire := func(embedded bool) (sharetype.Result, error) {
+			return leader.Exchange(ctx, sharetype.Request{Request: queue.Request{Member: queue.Member{ID: "m", Embedded: embedded}, MaxRecords: 1}})
 		}
 		_, err = acquire(false)
-		require.ErrorIs(t, err, share.ErrNoState)
+		require.ErrorIs(t, err, sharetype.ErrNoState)
 		res, err := acquire(true)
 		require.NoError(t, err)
 		require.Len(t, res.Deliveries, 1)
-		require.NoError(t, leader.Alter(ctx, share.Change{Kind: share.Delete, Epoch: 1}))
+		require.NoError(t, leader.Alter(ctx, sharetype.Change{Kind: sharetype.Delete, Epoch: 1}))
 		_, err = acquire(true)
-		require.ErrorIs(t, err, share.ErrNoState)
+		require.ErrorIs(t, err, sharetype.ErrNoState)
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/queue/share"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -94,7 +94,7 @@ func TestExportWithoutQueuesNeedsNoPartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.OpenOldNode(t)
-		req := share.ExportRequest{Pin: []share.ExportTopic{{ID: [16]byte{1}, Partitions: []int32{0}}}}
+		req := sharetype.ExportRequest{Pin: []sharetype.ExportTopic{{ID: [16]byte{1}, Partitions: []int32{0}}}}
 		resp, err := n.ExportShares(t.Context(), req)
 		require.NoError(t, err)
 		require.Zero(t, resp)

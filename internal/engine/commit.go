@@ -41,7 +41,7 @@ type Committer interface {
 	// offsets, if not nil. Readers see all of it at once. An offset of a deleted topic is skipped.
 	//
 	// The records in seen.Acks are accepted if and only if the commit happens, even without batches. If
-	// one is no longer acquired, the error is that of share.Leader.Hold.
+	// one is no longer acquired, the error is that of sharetype.Leader.Hold.
 	//
 	// If a row in seen has changed, the error is storetype.ErrRowChanged. After ErrOutcomeUnknown the
 	// commit may or may not have happened. After any other error nothing is stored, and the batches

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -29,7 +29,7 @@ type Queues interface {
 	// ExportShares serves a backup's request to this node. A snapshot reflects every write that was
 	// acknowledged before the call. Once queues are enabled, it fails unless this node leads all partitions
 	// of req.Pin.
-	ExportShares(ctx context.Context, req share.ExportRequest) (share.ExportResponse, error)
+	ExportShares(ctx context.Context, req sharetype.ExportRequest) (sharetype.ExportResponse, error)
 }
 
 // WorkerQueues is the part of Queues that a worker needs.
@@ -38,7 +38,7 @@ type WorkerQueues interface {
 	// follows leader changes, and needs no closing. It repeats a request whose response was lost, so an
 	// acknowledgement that fails with queue.ErrNotAcquired may have been applied. The exception is an
 	// Exchange with Request.Direct, which is tried once, and only on this node.
-	Share(p Partition, group string) (share.Leader, error)
+	Share(p Partition, group string) (sharetype.Leader, error)
 	// NewWorkerID returns the member id for a worker, by which a cluster finds the locks of a dead node.
 	NewWorkerID() string
 	// Sickness reports whether this node is sick, and if so, whether its disk hangs. changed is closed when sick may

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 	"github.com/leatlog/leat/internal/wire/tableapi"
@@ -171,11 +171,11 @@ type Backend interface {
 type Shares interface {
 	// ShareConfig returns a group's settings, and whether its members may renew locks. It fails for
 	// an invalid group ID.
-	ShareConfig(group string) (c share.Config, renewable bool, err error)
+	ShareConfig(group string) (c sharetype.Config, renewable bool, err error)
 	// ShareTopics returns the topics in which a group may have state.
 	ShareTopics(ctx context.Context, group string) ([]string, error)
-	// ExchangeShare is share.Leader.Exchange, for a partition that this node leads.
-	ExchangeShare(ctx context.Context, t Topic, partition int32, group string, r share.Request) (share.Result, error)
+	// ExchangeShare is sharetype.Leader.Exchange, for a partition that this node leads.
+	ExchangeShare(ctx context.Context, t Topic, partition int32, group string, r sharetype.Request) (sharetype.Result, error)
 	// CreatesDeadLetterTopic reports whether the group's first dead letter would create the topic.
 	CreatesDeadLetterTopic(group, topic string) bool
 	// AdoptedDeadLetterTopic returns the existing topic that the group would get by default if it were created now, or "".
@@ -191,7 +191,7 @@ type Extensions interface {
 	// PollErasure serves a poll of package eraseapi.
 	PollErasure(ctx context.Context, id string) ([]eraseapi.Status, error)
 	// ExportShares exports the state of share groups for a backup.
-	ExportShares(ctx context.Context, req share.ExportRequest) (share.ExportResponse, error)
+	ExportShares(ctx context.Context, req sharetype.ExportRequest) (sharetype.ExportResponse, error)
 	// Redrive redrives the dead letters of a queue. It calls authorize, before it changes anything, with the topic that it
 	// will read and those that it may write to.
 	Redrive(ctx context.Context, group string, authorize func(from string, to []string) error) (int, error)

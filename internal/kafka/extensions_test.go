@@ -6,8 +6,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 	"github.com/leatlog/leat/internal/wire/tableapi"
@@ -28,8 +28,8 @@ func (*fakeNode) PollErasure(context.Context, string) ([]eraseapi.Status, error)
 	return nil, errors.ErrUnsupported
 }
 
-func (*fakeNode) ExportShares(context.Context, share.ExportRequest) (share.ExportResponse, error) {
-	return share.ExportResponse{}, errors.ErrUnsupported
+func (*fakeNode) ExportShares(context.Context, sharetype.ExportRequest) (sharetype.ExportResponse, error) {
+	return sharetype.ExportResponse{}, errors.ErrUnsupported
 }
 
 func (*fakeNode) Redrive(context.Context, string, func(string, []string) error) (int, error) {

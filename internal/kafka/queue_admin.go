@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
-	"github.com/leatlog/leat/internal/queue/share"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
@@ -116,11 +116,11 @@ func exportShares(ctx context.Context, c *conn, message []byte) kmsg.Response {
 
 // authorizedExport returns the ID of a snapshot only to a client that may read all its topics and groups.
 // The ID then authorizes reading the pages.
-func (c *conn) authorizedExport(ctx context.Context, message []byte) (none share.ExportResponse, err error) {
+func (c *conn) authorizedExport(ctx context.Context, message []byte) (none sharetype.ExportResponse, err error) {
 	if err := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationDescribe)); err != nil {
 		return none, err
 	}
-	var req share.ExportRequest
+	var req sharetype.ExportRequest
 	if len(message) > shareExportBytesMax || json.Unmarshal(message, &req) != nil {
 		return none, kafkatype.Errorf(kafkatype.InvalidRequest, "request for queue state is malformed, or exceeds %d bytes", shareExportBytesMax)
 	}
@@ -140,7 +140,7 @@ func (c *conn) authorizedExport(ctx context.Context, message []byte) (none share
 	groups := resp.Groups()
 	denied := c.authorizeEach(ctx, len(groups), func(i int) access.Action { return access.OnGroup(kmsg.ACLOperationRead, groups[i]) })
 	if denied != nil {
-		_, err := c.server.backend.ExportShares(ctx, share.ExportRequest{Release: resp.Snapshot})
+		_, err := c.server.backend.ExportShares(ctx, sharetype.ExportRequest{Release: resp.Snapshot})
 		return none, cmp.Or(append(denied, err)...)
 	}
 	return resp, nil

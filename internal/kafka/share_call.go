@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -185,7 +185,7 @@ func (s *shareCall) exchange(ctx context.Context) {
 		}
 	}
 	inParallel(due, func(p *sharePart) {
-		req := share.Request{Request: p.quota, Acks: p.acks}
+		req := sharetype.Request{Request: p.quota, Acks: p.acks}
 		req.Member, p.quota = s.session.member, queue.Request{}
 		if ready, wake := &p.ready, s.session.wake; req.MaxRecords > 0 {
 			p.used = true
@@ -240,7 +240,7 @@ func (s *shareCall) describe(err error) (code int16, text *string) {
 	code, text = s.conn.describe(err)
 	var transient interface{ Retriable() bool }
 	switch {
-	case errors.Is(err, share.ErrNoState): // the coordinator has not assigned it, or not yet
+	case errors.Is(err, sharetype.ErrNoState): // the coordinator has not assigned it, or not yet
 		return int16(kafkatype.UnknownTopicOrPartition), text
 	case errors.Is(err, queue.ErrNotAcquired), errors.Is(err, queue.ErrHeld):
 		return int16(kafkatype.InvalidRecordState), text

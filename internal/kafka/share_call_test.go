@@ -12,26 +12,28 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 )
 
 // emptyShares gives a node share groups that have no records.
 type emptyShares struct{}
 
-func (emptyShares) ShareConfig(string) (share.Config, bool, error) { return share.Config{}, true, nil }
+func (emptyShares) ShareConfig(string) (sharetype.Config, bool, error) {
+	return sharetype.Config{}, true, nil
+}
 
 func (emptyShares) ShareTopics(context.Context, string) ([]string, error) { return nil, nil }
 
-func (emptyShares) ExchangeShare(context.Context, Topic, int32, string, share.Request) (share.Result, error) {
-	return share.Result{}, nil
+func (emptyShares) ExchangeShare(context.Context, Topic, int32, string, sharetype.Request) (sharetype.Result, error) {
+	return sharetype.Result{}, nil
 }
 
-func (n *guardedNode) ExchangeShare(_ context.Context, _ Topic, _ int32, _ string, r share.Request) (share.Result, error) {
+func (n *guardedNode) ExchangeShare(_ context.Context, _ Topic, _ int32, _ string, r sharetype.Request) (sharetype.Result, error) {
 	if r.Leave == 0 {
 		n.do("acknowledge or acquire")
 	}
-	return share.Result{}, nil
+	return sharetype.Result{}, nil
 }
 
 func shareFetchRequest(n *guardedNode) kmsg.Request {

@@ -14,8 +14,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 )
 
 // shareSession holds the partitions that a member of a share group fetches from this listener
@@ -51,7 +51,7 @@ type sharePlace struct {
 // sharePartition is a partition of a share session.
 type sharePartition struct {
 	sharePlace
-	// ready is false only while the leader owes a call of share.Request.Notify.
+	// ready is false only while the leader owes a call of sharetype.Request.Notify.
 	ready    atomic.Bool
 	fetched  bool
 	rejected bool             // it was unknown or denied when a ShareFetch last named it
@@ -296,7 +296,7 @@ func (s *shareSession) release(c *conn, as queue.AckType) {
 		}
 		_, err := c.leading(t, p.number, noEpoch)
 		if err == nil {
-			_, err = server.backend.ExchangeShare(ctx, t, p.number, s.key.group, share.Request{Request: queue.Request{Member: s.member}, Leave: as})
+			_, err = server.backend.ExchangeShare(ctx, t, p.number, s.key.group, sharetype.Request{Request: queue.Request{Member: s.member}, Leave: as})
 		}
 		if err != nil {
 			server.opts.Logger.Debug("kafka: releasing the records of a share session failed", "group", s.key.group, "member", s.key.member,

@@ -4,10 +4,10 @@ import (
 	"context"
 	"sync"
 
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -15,7 +15,7 @@ import (
 
 // The methods in this file are the optional part of kafka.Backend for share groups.
 
-func (b *backend) ShareConfig(group string) (c share.Config, renewable bool, err error) {
+func (b *backend) ShareConfig(group string) (c sharetype.Config, renewable bool, err error) {
 	if err := catalog.ValidateGroupID(group); err != nil {
 		return c, false, err
 	}
@@ -36,27 +36,27 @@ func (b *backend) ShareTopics(ctx context.Context, group string) ([]string, erro
 	return c.ShareTopics(ctx, group)
 }
 
-func (b *backend) ExchangeShare(ctx context.Context, t kafka.Topic, partition int32, group string, r share.Request) (share.Result, error) {
+func (b *backend) ExchangeShare(ctx context.Context, t kafka.Topic, partition int32, group string, r sharetype.Request) (sharetype.Result, error) {
 	p, err := t.(topic).entry.Partition(partition)
 	if err != nil {
-		return share.Result{}, err
+		return sharetype.Result{}, err
 	}
 	if err := b.o.Calls.Begin(ctx); err != nil {
-		return share.Result{}, err
+		return sharetype.Result{}, err
 	}
 	defer b.o.Calls.End()
 	leader, err := b.o.Engine.Share(p.At, group)
 	if err != nil {
-		return share.Result{}, err
+		return sharetype.Result{}, err
 	}
 	r.Direct = true
 	return leader.Exchange(ctx, r)
 }
 
 // ExportShares serves a backup's request for queue state.
-func (b *backend) ExportShares(ctx context.Context, req share.ExportRequest) (share.ExportResponse, error) {
+func (b *backend) ExportShares(ctx context.Context, req sharetype.ExportRequest) (sharetype.ExportResponse, error) {
 	if err := b.o.Calls.Begin(ctx); err != nil {
-		return share.ExportResponse{}, err
+		return sharetype.ExportResponse{}, err
 	}
 	defer b.o.Calls.End()
 	return b.o.Engine.ExportShares(ctx, req)

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/offload"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
@@ -135,7 +136,7 @@ type shareLeader struct {
 	lane shareLane
 }
 
-func (s shareLeader) Alter(ctx context.Context, c share.Change) error {
+func (s shareLeader) Alter(ctx context.Context, c sharetype.Change) error {
 	return s.pool.Do(ctx, s.lane, func() error { return s.Local.Alter(ctx, c) })
 }
 
@@ -147,12 +148,12 @@ func (s shareLeader) Select(ctx context.Context, sel queue.Selection) (queue.Sel
 	return offload.Get(ctx, s.pool, s.lane, func() (queue.Selected, error) { return s.Local.Select(ctx, sel) })
 }
 
-func (s shareLeader) Describe(ctx context.Context) (share.Info, error) {
-	return read(ctx, s.pool, s.lane, func() (share.Info, error) { return s.Local.Describe(ctx) })
+func (s shareLeader) Describe(ctx context.Context) (sharetype.Info, error) {
+	return read(ctx, s.pool, s.lane, func() (sharetype.Info, error) { return s.Local.Describe(ctx) })
 }
 
-func (s shareLeader) List(ctx context.Context, l queue.Listing) (share.Page, error) {
-	return read(ctx, s.pool, s.lane, func() (share.Page, error) { return s.Local.List(ctx, l) })
+func (s shareLeader) List(ctx context.Context, l queue.Listing) (sharetype.Page, error) {
+	return read(ctx, s.pool, s.lane, func() (sharetype.Page, error) { return s.Local.List(ctx, l) })
 }
 
 // read is offload.Get for a caller that has asked for no change, so that no outcome is in doubt.

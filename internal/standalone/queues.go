@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
@@ -19,13 +20,13 @@ func (e *Engine) ShareGroups(_ context.Context, p engine.Partition) ([]storetype
 }
 
 // ExportShares implements engine.Queues.
-func (e *Engine) ExportShares(_ context.Context, req share.ExportRequest) (share.ExportResponse, error) {
+func (e *Engine) ExportShares(_ context.Context, req sharetype.ExportRequest) (sharetype.ExportResponse, error) {
 	var ids []base.PartitionID
 	for _, pin := range req.Pin {
 		parts := e.topic(pin.ID).parts()
 		for _, number := range pin.Partitions {
 			if number < 0 || int(number) >= len(parts) {
-				return share.ExportResponse{}, engine.ErrTopicDeleted
+				return sharetype.ExportResponse{}, engine.ErrTopicDeleted
 			}
 			ids = append(ids, parts[number].ID())
 		}
@@ -45,7 +46,7 @@ func (e *Engine) DropJob(_ context.Context, group string, job queueapi.JobID) er
 }
 
 // Share implements engine.Queues.
-func (e *Engine) Share(p engine.Partition, group string) (share.Leader, error) {
+func (e *Engine) Share(p engine.Partition, group string) (sharetype.Leader, error) {
 	local, err := e.localShare(p.(*partition), group)
 	if err != nil {
 		return nil, err

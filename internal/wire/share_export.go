@@ -3,8 +3,8 @@ package wire
 import "github.com/twmb/franz-go/pkg/kmsg"
 
 // shareExportTag is a leat-specific tagged field of DescribeShareGroupOffsets, which other implementations
-// skip. A backup reads queue state through it. In a request without groups it holds a share.ExportRequest,
-// and in the response a share.ExportResponse, both as JSON. An error is reported as that of one group,
+// skip. A backup reads queue state through it. In a request without groups it holds a sharetype.ExportRequest,
+// and in the response a sharetype.ExportResponse, both as JSON. An error is reported as that of one group,
 // without the field.
 const shareExportTag = 1<<20 + 16
 

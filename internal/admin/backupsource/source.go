@@ -23,7 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/queue/share"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -385,7 +385,7 @@ func (s *Source) leader(t *backup.Topic, partition int32) int32 {
 
 // exportShares sends one request for queue state. For a broker that does not expose any, it sets
 // queuesHidden and returns an empty response.
-func (s *Source) exportShares(ctx context.Context, node int32, export share.ExportRequest) (result share.ExportResponse, err error) {
+func (s *Source) exportShares(ctx context.Context, node int32, export sharetype.ExportRequest) (result sharetype.ExportResponse, err error) {
 	if node < 0 {
 		return result, kerr.LeaderNotAvailable
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/queues"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -281,7 +281,7 @@ func (s source) Hold(ctx context.Context, on bool) error {
 	return all.Wait()
 }
 
-func (cp *Checkpointer) serveExport(ctx context.Context, req share.ExportRequest) (share.ExportResponse, error) {
+func (cp *Checkpointer) serveExport(ctx context.Context, req sharetype.ExportRequest) (sharetype.ExportResponse, error) {
 	resp, err := cp.queues.ExportShares(ctx, req)
 	if err != nil && !errors.Is(err, storetype.ErrCorrupt) {
 		err = &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
@@ -290,14 +290,14 @@ func (cp *Checkpointer) serveExport(ctx context.Context, req share.ExportRequest
 }
 
 // exportFrom makes one attempt to have a node serve a request. Node 0 stands for no leader.
-func (cp *Checkpointer) exportFrom(ctx context.Context, node int32, req share.ExportRequest) (share.ExportResponse, error) {
+func (cp *Checkpointer) exportFrom(ctx context.Context, node int32, req sharetype.ExportRequest) (sharetype.ExportResponse, error) {
 	switch id := base.NodeID(node); id {
 	case 0:
-		return share.ExportResponse{}, errNoLeader
+		return sharetype.ExportResponse{}, errNoLeader
 	case cp.core.Self:
 		return cp.queues.ExportShares(ctx, req)
 	default:
-		return rpc.Ask[share.ExportResponse](ctx, cp.core.Transport, cp.core.RaftAddr(id), rpc.KindExport, req)
+		return rpc.Ask[sharetype.ExportResponse](ctx, cp.core.Transport, cp.core.RaftAddr(id), rpc.KindExport, req)
 	}
 }
 

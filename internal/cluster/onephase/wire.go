@@ -11,9 +11,9 @@ import (
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -124,7 +124,7 @@ type wireError struct {
 // another attempt may avoid it.
 func isRejection(err error) bool {
 	for _, known := range []error{storetype.ErrRowChanged, ErrDeclined, storetype.ErrDiskFull, storetype.ErrCorrupt, engine.ErrInvalidRecord,
-		queue.ErrNotAcquired, queue.ErrHeld, queue.ErrInvalidAck, share.ErrNoState} {
+		queue.ErrNotAcquired, queue.ErrHeld, queue.ErrInvalidAck, sharetype.ErrNoState} {
 		if errors.Is(err, known) {
 			return true
 		}

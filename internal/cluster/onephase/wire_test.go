@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -25,7 +25,7 @@ func TestRejectionsKeepTheirIdentity(t *testing.T) {
 		require.Equal(t, notProposed, r.progress)
 		return r.err
 	}
-	for _, want := range []error{storetype.ErrRowChanged, ErrDeclined, storetype.ErrCorrupt, queue.ErrNotAcquired, queue.ErrHeld, queue.ErrInvalidAck, share.ErrNoState} {
+	for _, want := range []error{storetype.ErrRowChanged, ErrDeclined, storetype.ErrCorrupt, queue.ErrNotAcquired, queue.ErrHeld, queue.ErrInvalidAck, sharetype.ErrNoState} {
 		require.ErrorIs(t, through(want), want)
 		require.True(t, isRejection(through(want)), want)
 	}

@@ -11,12 +11,13 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
 )
 
 // ExportShares implements engine.Queues.
-func (q *Router) ExportShares(ctx context.Context, req share.ExportRequest) (none share.ExportResponse, err error) {
+func (q *Router) ExportShares(ctx context.Context, req sharetype.ExportRequest) (none sharetype.ExportResponse, err error) {
 	if len(req.Pin) > 0 && !q.core.HasVersion(core.QueuesVersion) {
 		// One barrier for the metadata replaces those of the shards. If it fails, they still give the result.
 		if q.core.CatchUp(ctx) == nil && !q.core.HasVersion(core.QueuesVersion) {

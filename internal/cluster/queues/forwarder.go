@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -146,7 +146,7 @@ func (f *shareForwarder) serve(ctx context.Context, from base.NodeID, body []byt
 }
 
 func (f *shareForwarder) serveRequest(ctx context.Context, req *shareRequest) (shareReply, error) {
-	if req.Op == alter && req.Change.Kind == share.Create { // the topic and the group's settings may be new
+	if req.Op == alter && req.Change.Kind == sharetype.Create { // the topic and the group's settings may be new
 		if err := f.core.CatchUp(ctx); err != nil {
 			return shareReply{}, err
 		}

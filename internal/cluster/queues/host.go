@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
@@ -63,7 +64,7 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 			return reply, err
 		}
 		if !h.core.HasVersion(core.QueuesVersion) {
-			return reply, share.ErrNoState
+			return reply, sharetype.ErrNoState
 		}
 	}
 	records, group := p.Here(), string(req.Group)
@@ -74,7 +75,7 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 	local := h.manager.Local(share.Replica{Group: group, Topic: p.Topic.Name, Partition: p.Number, Records: records, Backend: backend})
 	switch req.Op {
 	case exchange:
-		r := share.Request{Request: req.Request, Acks: req.Acks, Independent: req.Independent, Leave: req.Leave, Notify: req.notify}
+		r := sharetype.Request{Request: req.Request, Acks: req.Acks, Independent: req.Independent, Leave: req.Leave, Notify: req.notify}
 		node, _ := coordinator.NodeOfMember(r.Member.ID)
 		if r.MaxRecords > 0 && h.withholdsJobs(subscription{group, p.Topic.Name}, node, r.Member.Embedded && !h.core.May(node, fitness.TakeLocks)) {
 			return exchangeWithoutJobs(ctx, local, r)
@@ -123,7 +124,7 @@ func (h *shareHost) withholdsJobs(s subscription, node base.NodeID, shunned bool
 }
 
 // exchangeWithoutJobs applies a worker's acknowledgements, and makes it ask for jobs again after a pause.
-func exchangeWithoutJobs(ctx context.Context, local *share.Local, r share.Request) (reply shareReply, err error) {
+func exchangeWithoutJobs(ctx context.Context, local *share.Local, r sharetype.Request) (reply shareReply, err error) {
 	r.MaxRecords, r.Notify = 0, nil
 	reply.result, err = exchangeAt(ctx, local, r)
 	if err != nil {
@@ -135,13 +136,13 @@ func exchangeWithoutJobs(ctx context.Context, local *share.Local, r share.Reques
 
 // exchangeAt is Exchange, but recreates a worker's share partition if a quorum loss has erased it. A
 // worker registers before its first request, so the coordinator believes that the state exists.
-func exchangeAt(ctx context.Context, local *share.Local, r share.Request) (share.Result, error) {
+func exchangeAt(ctx context.Context, local *share.Local, r sharetype.Request) (sharetype.Result, error) {
 	res, err := local.Exchange(ctx, r)
-	if !errors.Is(err, share.ErrNoState) || !r.Member.Embedded {
+	if !errors.Is(err, sharetype.ErrNoState) || !r.Member.Embedded {
 		return res, err
 	}
 	// Every deletion fences the lowest epoch.
-	if failed := local.Alter(ctx, share.Change{Kind: share.Create, Epoch: 1}); errors.Is(failed, queue.ErrFencedEpoch) {
+	if failed := local.Alter(ctx, sharetype.Change{Kind: sharetype.Create, Epoch: 1}); errors.Is(failed, queue.ErrFencedEpoch) {
 		return res, err
 	} else if failed != nil {
 		return res, failed

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
@@ -62,12 +63,12 @@ func (q *Router) EnableQueues(ctx context.Context) error {
 }
 
 // Share implements engine.Queues.
-func (q *Router) Share(p engine.Partition, group string) (share.Leader, error) {
+func (q *Router) Share(p engine.Partition, group string) (sharetype.Leader, error) {
 	return q.Leader(core.PartitionOf(p), group), nil
 }
 
 // Leader is Share for a partition of the cluster.
-func (q *Router) Leader(p *core.Partition, group string) share.Leader {
+func (q *Router) Leader(p *core.Partition, group string) sharetype.Leader {
 	return shareLeader{q, p, group}
 }
 
@@ -116,7 +117,7 @@ type shareLeader struct {
 	group  string
 }
 
-var _ share.Leader = shareLeader{}
+var _ sharetype.Leader = shareLeader{}
 
 // acksAtOnce limits the independent acknowledgements in one request, so that it fits in a frame.
 const acksAtOnce = 4096
@@ -125,8 +126,8 @@ const acksAtOnce = 4096
 // no capacity for, and a queue without other workers continues. It is real time.
 const sickDelay = 250 * time.Millisecond
 
-// Exchange implements share.Leader.
-func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Result, error) {
+// Exchange implements sharetype.Leader.
+func (l shareLeader) Exchange(ctx context.Context, r sharetype.Request) (sharetype.Result, error) {
 	if r.Independent && len(r.Acks) > acksAtOnce {
 		return l.exchangeInHalves(ctx, r)
 	}
@@ -138,7 +139,7 @@ func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Resul
 	defer cancel()
 	if c := l.router.core; acquiresForWorker && !c.May(c.Self, fitness.TakeWork) {
 		if err := base.Sleep(ctx, base.SystemClock{}, sickDelay); err != nil {
-			return share.Result{}, err
+			return sharetype.Result{}, err
 		}
 	}
 	req, serve := shareRequest{Op: exchange, Request: r.Request, Acks: r.Acks, Independent: r.Independent, Leave: r.Leave, notify: r.Notify}, l.call
@@ -151,9 +152,9 @@ func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Resul
 
 // exchangeAfterFailure acquires nothing, because a failed node stops following the cluster. It still reaches remote
 // leaders, so it sends a worker's acknowledgements before it returns the error that stops the worker.
-func (l shareLeader) exchangeAfterFailure(ctx context.Context, r share.Request, failed error) (share.Result, error) {
+func (l shareLeader) exchangeAfterFailure(ctx context.Context, r sharetype.Request, failed error) (sharetype.Result, error) {
 	if len(r.Acks) == 0 {
-		return share.Result{}, failed
+		return sharetype.Result{}, failed
 	}
 	r.MaxRecords, r.Notify = 0, nil
 	res, err := l.Exchange(ctx, r)
@@ -161,9 +162,9 @@ func (l shareLeader) exchangeAfterFailure(ctx context.Context, r share.Request, 
 	return res, err
 }
 
-func (l shareLeader) exchangeInHalves(ctx context.Context, r share.Request) (share.Result, error) {
+func (l shareLeader) exchangeInHalves(ctx context.Context, r sharetype.Request) (sharetype.Result, error) {
 	half, errs := len(r.Acks)/2, make([]error, len(r.Acks))
-	first, err := l.Exchange(ctx, share.Request{Request: queue.Request{Member: r.Member, Presence: r.Presence}, Acks: r.Acks[:half], Independent: true})
+	first, err := l.Exchange(ctx, sharetype.Request{Request: queue.Request{Member: r.Member, Presence: r.Presence}, Acks: r.Acks[:half], Independent: true})
 	if err != nil {
 		return first, err
 	}
@@ -179,32 +180,32 @@ func (l shareLeader) exchangeInHalves(ctx context.Context, r share.Request) (sha
 	return res, nil
 }
 
-// Hold implements share.Leader. The partition must be part of the owner's transaction. If that has
+// Hold implements sharetype.Leader. The partition must be part of the owner's transaction. If that has
 // ended, Hold returns storetype.ErrInvalidProducerEpoch.
 func (l shareLeader) Hold(ctx context.Context, m queue.Member, owner queue.Owner, acks []queue.Ack) (int64, error) {
 	reply, err := l.call(ctx, shareRequest{Op: hold, Request: queue.Request{Member: m}, Acks: acks, Owner: owner})
 	return reply.Hold, err
 }
 
-// Alter implements share.Leader.
-func (l shareLeader) Alter(ctx context.Context, c share.Change) error {
+// Alter implements sharetype.Leader.
+func (l shareLeader) Alter(ctx context.Context, c sharetype.Change) error {
 	_, err := l.call(ctx, shareRequest{Op: alter, Change: c})
 	return err
 }
 
-// Describe implements share.Leader.
-func (l shareLeader) Describe(ctx context.Context) (share.Info, error) {
+// Describe implements sharetype.Leader.
+func (l shareLeader) Describe(ctx context.Context) (sharetype.Info, error) {
 	reply, err := l.call(ctx, shareRequest{Op: describe})
 	return reply.Info, err
 }
 
-// List implements share.Leader.
-func (l shareLeader) List(ctx context.Context, listing queue.Listing) (share.Page, error) {
+// List implements sharetype.Leader.
+func (l shareLeader) List(ctx context.Context, listing queue.Listing) (sharetype.Page, error) {
 	reply, err := l.call(ctx, shareRequest{Op: list, Listing: listing})
 	return reply.Page, err
 }
 
-// Act implements share.Leader.
+// Act implements sharetype.Leader.
 func (l shareLeader) Act(ctx context.Context, a queue.Action) (queue.Outcome, error) {
 	if err := l.router.core.RequireVersion(ctx, core.JobControlVersion); err != nil {
 		return queue.Outcome{}, err
@@ -213,7 +214,7 @@ func (l shareLeader) Act(ctx context.Context, a queue.Action) (queue.Outcome, er
 	return reply.Outcome, err
 }
 
-// Select implements share.Leader.
+// Select implements sharetype.Leader.
 func (l shareLeader) Select(ctx context.Context, s queue.Selection) (queue.Selected, error) {
 	if err := l.router.core.RequireVersion(ctx, core.JobControlVersion); err != nil {
 		return queue.Selected{}, err

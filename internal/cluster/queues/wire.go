@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 )
 
 // shareOp is the operation of a shareRequest.
@@ -27,7 +27,7 @@ const (
 	listGroups shareOp = "groups"
 )
 
-// shareRequest is a call of a share.Leader, or of ShareGroups. The field names of the types of packages
+// shareRequest is a call of a sharetype.Leader, or of ShareGroups. The field names of the types of packages
 // queue and share are part of the protocol. Group names need not be UTF-8.
 type shareRequest struct {
 	Op        shareOp        `json:"op"`
@@ -35,14 +35,14 @@ type shareRequest struct {
 	Partition int32          `json:"partition"`
 	Group     []byte         `json:"group"`
 
-	Request     queue.Request `json:"request,omitzero"`
-	Acks        []queue.Ack   `json:"acks,omitempty"`
-	Independent bool          `json:"independent,omitempty"`
-	Leave       queue.AckType `json:"leave,omitempty"`
-	Owner       queue.Owner   `json:"owner,omitzero"`
-	Change      share.Change  `json:"change,omitzero"`
-	Listing     queue.Listing `json:"listing,omitzero"`
-	Action      queue.Action  `json:"action,omitzero"`
+	Request     queue.Request    `json:"request,omitzero"`
+	Acks        []queue.Ack      `json:"acks,omitempty"`
+	Independent bool             `json:"independent,omitempty"`
+	Leave       queue.AckType    `json:"leave,omitempty"`
+	Owner       queue.Owner      `json:"owner,omitzero"`
+	Change      sharetype.Change `json:"change,omitzero"`
+	Listing     queue.Listing    `json:"listing,omitzero"`
+	Action      queue.Action     `json:"action,omitzero"`
 	// Selection replaces the Listing of list.
 	Selection *queue.Selection `json:"selection,omitempty"`
 
@@ -60,12 +60,12 @@ type shareRequest struct {
 type shareReply struct {
 	Err      *rpc.Error       `json:"error,omitempty"`
 	Hold     int64            `json:"hold,omitempty"`
-	Info     share.Info       `json:"info,omitzero"`
+	Info     sharetype.Info   `json:"info,omitzero"`
 	Groups   []wireShareGroup `json:"groups,omitempty"`
-	Page     share.Page       `json:"page,omitzero"`
+	Page     sharetype.Page   `json:"page,omitzero"`
 	Outcome  queue.Outcome    `json:"outcome,omitzero"`
 	Selected *queue.Selected  `json:"selected,omitempty"`
-	result   share.Result
+	result   sharetype.Result
 }
 
 type wireShareGroup struct {

@@ -7,14 +7,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 )
 
 func sampleShareReply() shareReply {
 	d := queue.Delivery{Lock: 1, Count: 2, Losses: 1, Suspect: true, LastError: "failed"}
 	d.Offset, d.Timestamp, d.LeaderEpoch, d.Key, d.NumHeaders, d.RawHeaders = 3, 4, 5, []byte{}, 1, []byte{0, 0}
-	return shareReply{result: share.Result{Deliveries: []queue.Delivery{d, {}}, More: true, Suspects: true, Unreceived: []queue.Ack{{Lock: 2, Type: queue.Return}},
+	return shareReply{result: sharetype.Result{Deliveries: []queue.Delivery{d, {}}, More: true, Suspects: true, Unreceived: []queue.Ack{{Lock: 2, Type: queue.Return}},
 		AckErrs: []error{nil, fmt.Errorf("offset 3: %w", queue.ErrHeld)}, ReadErr: errors.New("unreadable")}}
 }
 

@@ -4,9 +4,9 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 )
 
 // Error is an error from another node. Kind is a key of wireErrors, or "".
@@ -17,7 +17,7 @@ type Error struct {
 
 // wireErrors lists the errors that keep their identity on another node. No error matches two of them.
 var wireErrors = map[string]error{
-	"no-state":        share.ErrNoState,
+	"no-state":        sharetype.ErrNoState,
 	"fenced-epoch":    queue.ErrFencedEpoch,
 	"invalid-ack":     queue.ErrInvalidAck,
 	"not-acquired":    queue.ErrNotAcquired,

@@ -24,7 +24,7 @@ const (
 	KindAge       uint8 = 21 // ageRequest: the sender's directory age
 	KindRebuild   uint8 = 22 // KindJoin for a stale directory
 	KindHold      uint8 = 23 // holdRequest: briefly pause transaction commits
-	KindExport    uint8 = 24 // share.ExportRequest: queue state for a backup
+	KindExport    uint8 = 24 // sharetype.ExportRequest: queue state for a backup
 	KindLocate    uint8 = 26 // locateRequest: the current Raft addresses
 	KindDisk      uint8 = 30 // diskReport: the sender's disk is full, or no longer full
 	KindTurn      uint8 = 31 // turnRequest, to a shard leader

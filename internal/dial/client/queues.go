@@ -11,23 +11,23 @@ import (
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
 // NewWorkerID implements engine.WorkerQueues.
-func (c *Client) NewWorkerID() string { return share.ReclaimingPrefix + rand.Text() }
+func (c *Client) NewWorkerID() string { return sharetype.ReclaimingPrefix + rand.Text() }
 
 // Sickness implements engine.WorkerQueues. A dialed Log leaves a sick node instead.
 func (c *Client) Sickness() (sick, hung bool, changed <-chan struct{}) { return false, false, nil }
 
 // Share implements engine.WorkerQueues.
-func (c *Client) Share(p engine.Partition, group string) (share.Leader, error) {
+func (c *Client) Share(p engine.Partition, group string) (sharetype.Leader, error) {
 	return leader{p.(*partition), group, c.lastID.Add(1), new(atomic.Int64)}, nil
 }
 
-// leader implements share.Leader for one worker.
+// leader implements sharetype.Leader for one worker.
 type leader struct {
 	in     *partition
 	group  string
@@ -36,8 +36,8 @@ type leader struct {
 	fetchBytes *atomic.Int64
 }
 
-// Exchange implements share.Leader.
-func (l leader) Exchange(ctx context.Context, r share.Request) (res share.Result, err error) {
+// Exchange implements sharetype.Leader.
+func (l leader) Exchange(ctx context.Context, r sharetype.Request) (res sharetype.Result, err error) {
 	c := l.in.c
 	c.signals.set(l.signal, r.Notify)
 	if r.Leave != 0 {
@@ -46,7 +46,7 @@ func (l leader) Exchange(ctx context.Context, r share.Request) (res share.Result
 	size := max(int(l.fetchBytes.Load()), fetchBytesMin)
 	r.MaxBytes = min(r.MaxBytes, size)
 	for err = session.ErrNotSent; session.Ended(err); {
-		var p pending[share.Result]
+		var p pending[sharetype.Result]
 		p, err = start(ctx, c, protocol.Exchange, 0, at(l.in, protocol.ExchangeRequest{Group: l.group, Request: r, Signal: l.signal}))
 		if err == nil {
 			res, err = p.wait(ctx)
@@ -62,7 +62,7 @@ func (l leader) Exchange(ctx context.Context, r share.Request) (res share.Result
 }
 
 // Describe sets only Info.Exists.
-func (l leader) Describe(ctx context.Context) (info share.Info, err error) {
+func (l leader) Describe(ctx context.Context) (info sharetype.Info, err error) {
 	info.Exists, err = callAt(ctx, l.in, protocol.HasShare, l.group)
 	return info, err
 }

@@ -5,8 +5,8 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 )
 
 // The interfaces that a Client shares with the engines have these further methods. Only a coordinator, a commit or an
@@ -33,10 +33,10 @@ func (leader) Hold(context.Context, queue.Member, queue.Owner, []queue.Ack) (int
 	return 0, engine.ErrDialed
 }
 
-func (leader) Alter(context.Context, share.Change) error { return engine.ErrDialed }
+func (leader) Alter(context.Context, sharetype.Change) error { return engine.ErrDialed }
 
-func (leader) List(context.Context, queue.Listing) (share.Page, error) {
-	return share.Page{}, engine.ErrDialed
+func (leader) List(context.Context, queue.Listing) (sharetype.Page, error) {
+	return sharetype.Page{}, engine.ErrDialed
 }
 
 func (leader) Act(context.Context, queue.Action) (none queue.Outcome, _ error) {

@@ -9,11 +9,11 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/jobadmin"
 	"github.com/leatlog/leat/internal/queue/schedule"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -47,7 +47,7 @@ var sentinels = map[string]error{
 	"failed": storetype.ErrFailed, "corrupt": storetype.ErrCorrupt, "disk-full": storetype.ErrDiskFull, "bucket": storetype.ErrRemote,
 	"dropped": storetype.ErrPartitionDropped, "sequence": storetype.ErrOutOfOrderSequence, "producer-epoch": storetype.ErrInvalidProducerEpoch,
 
-	"no-share-state": share.ErrNoState, "invalid-ack": queue.ErrInvalidAck, "not-acquired": queue.ErrNotAcquired, "held": queue.ErrHeld,
+	"no-share-state": sharetype.ErrNoState, "invalid-ack": queue.ErrInvalidAck, "not-acquired": queue.ErrNotAcquired, "held": queue.ErrHeld,
 	"job-state": jobadmin.ErrJobState, "unknown-schedule": schedule.ErrUnknownSchedule,
 
 	"group-unavailable": coordinator.ErrNotAvailable, "not-coordinator": coordinator.ErrNotCoordinator,

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/coordinator"
-	"github.com/leatlog/leat/internal/queue/share"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -30,9 +30,9 @@ func (c *coder) layout(p any) bool {
 	case *coordinator.MemberDescription:
 		c.fields(&v.Member, &v.InstanceID, &v.ClientID, &v.ClientHost, &v.Epoch, &v.Topics, &v.RebalanceTimeout, &v.SessionTimeout,
 			&v.Assigned, &v.Revoking, &v.Target)
-	case *share.Request:
+	case *sharetype.Request:
 		c.fields(&v.Member.ID, &v.MaxRecords, &v.MaxBytes, &v.Suspect, &v.NextLock, &v.Acks, &v.Leave)
-	case *share.Result:
+	case *sharetype.Result:
 		c.fields(&v.AckErrs, &v.Deliveries, &v.Unreceived, &v.ReadErr, &v.More, &v.Suspects)
 	case *queueapi.Request:
 		c.fields(&v.Op, &v.Group, &v.State, &v.Page, &v.Limit, &v.Key, &v.All, &v.Job, &v.At, &v.Topic, &v.Schedule)

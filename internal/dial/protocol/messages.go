@@ -6,9 +6,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -228,7 +228,7 @@ type (
 	// ExchangeRequest is a worker's request. Signal stands for its Notify function.
 	ExchangeRequest struct {
 		Group   string
-		Request share.Request
+		Request sharetype.Request
 		Signal  uint64
 	}
 	// QueueTopic names a topic of a queue.

@@ -5,9 +5,9 @@ import (
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -121,7 +121,7 @@ const (
 
 // The operations on queues.
 const (
-	Exchange Op[At[ExchangeRequest], share.Result] = 50 | Repeatable
+	Exchange Op[At[ExchangeRequest], sharetype.Result] = 50 | Repeatable
 	// HasShare reports whether a queue has state in a partition.
 	HasShare Op[At[string], bool] = 51 | Query
 	// AddWorker keeps a worker of a queue in the count.

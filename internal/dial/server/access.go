@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
@@ -128,5 +128,5 @@ func (c *call) coordinator(acl kmsg.ACLOperation, group string, create bool) (en
 func (c *call) worker(id string) queue.Member {
 	user, _ := c.Conn.Client()
 	sum := sha256.Sum256(append(binfmt.AppendBytes(nil, user), id...))
-	return queue.Member{ID: share.DialedPrefix + hex.EncodeToString(sum[:16]), Embedded: true}
+	return queue.Member{ID: sharetype.DialedPrefix + hex.EncodeToString(sum[:16]), Embedded: true}
 }

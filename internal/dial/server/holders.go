@@ -11,9 +11,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
@@ -54,7 +54,7 @@ func (h *holders) noteHeartbeat(q *coordinator.HeartbeatRequest) {
 }
 
 // noteExchange follows a worker's successful requests.
-func (h *holders) noteExchange(p *catalog.Partition, group string, r *share.Request, res *share.Result) {
+func (h *holders) noteExchange(p *catalog.Partition, group string, r *sharetype.Request, res *sharetype.Result) {
 	holder := lockHolder{p, unique.Make(group), r.Member}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -130,7 +130,7 @@ func (p *peer) tellLeaders(ctx context.Context, complete func(*queue.Request)) {
 		complete(&r)
 		leader, err := p.Engine.Share(w.in.At, w.group.Value())
 		if err == nil {
-			_, err = leader.Exchange(ctx, share.Request{Request: r})
+			_, err = leader.Exchange(ctx, sharetype.Request{Request: r})
 		}
 		if !queueadmin.IsGone(queueadmin.ShareError(w.in, w.group.Value(), err)) {
 			p.reportUntold(w.group.Value(), err)

@@ -14,9 +14,9 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -81,7 +81,7 @@ func (c *call) needQueue(acl kmsg.ACLOperation, group string) error {
 	return c.needGroup(acl, group)
 }
 
-func (c *call) share(p *catalog.Partition, group string) (share.Leader, error) {
+func (c *call) share(p *catalog.Partition, group string) (sharetype.Leader, error) {
 	if err := cmp.Or(c.needQueue(aclRead, group), catalog.RejectInternal(p.Topic.Name, "cannot be a queue")); err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func checkAcks(acks []queue.Ack) error {
 	return nil
 }
 
-func (c *call) exchange(p *catalog.Partition, q protocol.ExchangeRequest) (none share.Result, _ error) {
+func (c *call) exchange(p *catalog.Partition, q protocol.ExchangeRequest) (none sharetype.Result, _ error) {
 	r, events, signal := q.Request, c.events, q.Signal
 	leader, err := c.share(p, q.Group)
 	if err = cmp.Or(err, checkAcks(r.Acks)); err != nil {
@@ -107,7 +107,7 @@ func (c *call) exchange(p *catalog.Partition, q protocol.ExchangeRequest) (none 
 	if r.Leave != 0 && r.Leave != queue.Return || r.MaxRecords < 0 || r.MaxBytes < 1 || r.NextLock < 0 {
 		return none, malformed("invalid request for jobs")
 	}
-	r.Presence.Reclaims = strings.HasPrefix(r.Member.ID, share.ReclaimingPrefix)
+	r.Presence.Reclaims = strings.HasPrefix(r.Member.ID, sharetype.ReclaimingPrefix)
 	r.Member, r.Independent, r.Notify = c.worker(r.Member.ID), true, func() { events.signal(signal) }
 	r.MaxRecords, r.MaxBytes = min(r.MaxRecords, jobsMax), min(r.MaxBytes, jobsBytesMax)
 	// The worker's renewals wait for this call, so it gets no jobs rather than wait long for its quota.

@@ -9,9 +9,9 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -107,7 +107,7 @@ func (g guard) Groups(here *coordinator.Coordinator) engine.Groups {
 	return groups{g.Engine.Groups(here)}
 }
 
-func (g guard) Share(p engine.Partition, group string) (share.Leader, error) {
+func (g guard) Share(p engine.Partition, group string) (sharetype.Leader, error) {
 	l, err := g.Engine.Share(p, group)
 	if err != nil {
 		return nil, err
@@ -147,17 +147,17 @@ func (groups) DeleteShareOffsets(context.Context, string, []string, coordinator.
 	return nil, engine.ErrReadOnly
 }
 
-type leader struct{ share.Leader }
+type leader struct{ sharetype.Leader }
 
-func (leader) Exchange(context.Context, share.Request) (share.Result, error) {
-	return share.Result{}, engine.ErrReadOnly
+func (leader) Exchange(context.Context, sharetype.Request) (sharetype.Result, error) {
+	return sharetype.Result{}, engine.ErrReadOnly
 }
 
 func (leader) Hold(context.Context, queue.Member, queue.Owner, []queue.Ack) (int64, error) {
 	return 0, engine.ErrReadOnly
 }
 
-func (leader) Alter(context.Context, share.Change) error {
+func (leader) Alter(context.Context, sharetype.Change) error {
 	return engine.ErrReadOnly
 }
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/consume"
 )
 
@@ -64,7 +64,7 @@ func (r *redrive) renew(ctx context.Context) error {
 		return nil
 	}
 	r.renewed = now
-	req := share.Request{Request: queue.Request{Member: r.member}}
+	req := sharetype.Request{Request: queue.Request{Member: r.member}}
 	for i := range r.held {
 		req.Acks = append(req.Acks, ackOf(&r.held[i], queue.Renew))
 	}

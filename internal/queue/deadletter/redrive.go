@@ -13,9 +13,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/offload"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -107,7 +107,7 @@ func (m *Mover) leave(ctx context.Context, p *catalog.Partition, group string, m
 	leader, err := m.o.Queues.Share(p.At, group)
 	if err == nil {
 		err = m.o.Calls.Offload.Do(ctx, member, func() error {
-			_, err := leader.Exchange(m.o.Calls.Draining(), share.Request{Request: queue.Request{Member: member}, Leave: queue.Return})
+			_, err := leader.Exchange(m.o.Calls.Draining(), sharetype.Request{Request: queue.Request{Member: member}, Leave: queue.Return})
 			return err
 		})
 	}
@@ -159,7 +159,7 @@ func (r *redrive) run(ctx context.Context) (err error) {
 	}
 	leader, err := m.o.Queues.Share(p.At, queueadmin.RedriveGroup(r.group))
 	if err == nil {
-		err = leader.Alter(ctx, share.Change{Kind: share.Create})
+		err = leader.Alter(ctx, sharetype.Change{Kind: sharetype.Create})
 	}
 	if err != nil {
 		return p.MapError(err)
@@ -167,8 +167,8 @@ func (r *redrive) run(ctx context.Context) (err error) {
 	defer func() { err = cmp.Or(err, m.Leave(ctx, p, r.group, r.member)) }()
 	clear(r.left)
 	for {
-		res, err := offload.Get(ctx, m.o.Calls.Offload, r, func() (share.Result, error) {
-			return leader.Exchange(ctx, share.Request{Request: queue.Request{Member: r.member, MaxRecords: redriveRecordsMax, MaxBytes: redriveBytesMax, Suspect: true}})
+		res, err := offload.Get(ctx, m.o.Calls.Offload, r, func() (sharetype.Result, error) {
+			return leader.Exchange(ctx, sharetype.Request{Request: queue.Request{Member: r.member, MaxRecords: redriveRecordsMax, MaxBytes: redriveBytesMax, Suspect: true}})
 		})
 		if err = cmp.Or(err, res.ReadErr); err != nil {
 			return p.MapError(err)

@@ -15,11 +15,11 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/deadletter"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/tx/update"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -197,7 +197,7 @@ func (x *action) onLetter(ctx context.Context, home *catalog.Partition) (o queue
 		return o, err
 	}
 	group := queueadmin.RedriveGroup(x.Group)
-	if err := queueadmin.AlterShare(ctx, x.Queues.Queues, p, group, share.Change{Kind: share.Create}); err != nil {
+	if err := queueadmin.AlterShare(ctx, x.Queues.Queues, p, group, sharetype.Change{Kind: sharetype.Create}); err != nil {
 		return o, p.MapError(err)
 	}
 	if x.Op == queueapi.CancelJob {

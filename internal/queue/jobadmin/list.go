@@ -15,10 +15,10 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/deadletter"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -90,7 +90,7 @@ func (a *Admin) List(ctx context.Context, req *queueapi.Request, authorize queue
 	limit, bytes := cmp.Or(req.Limit, limitDefault), 0
 	for continued := 0; len(sources) > 0 && len(resp.Jobs) < limit && bytes < queue.PageBytes && continued < continuationsMax && err == nil; {
 		s := &sources[0]
-		var page share.Page
+		var page sharetype.Page
 		page, err = a.read(ctx, req.Group, s, queue.Listing{State: queueapi.States[s.State], From: s.From, Limit: limit - len(resp.Jobs)})
 		for i := range page.Jobs {
 			job, malformed := jobOf(s, &page.Jobs[i])
@@ -182,7 +182,7 @@ func (a *Admin) letterPartitions(group string) []*catalog.Partition {
 var errStalled = errors.New("the records are still being downloaded or indexed")
 
 // read returns a page of one source. For dead letters, l.Headers may narrow it further.
-func (a *Admin) read(ctx context.Context, group string, s *source, l queue.Listing) (page share.Page, err error) {
+func (a *Admin) read(ctx context.Context, group string, s *source, l queue.Listing) (page sharetype.Page, err error) {
 	if s.Letters {
 		headers := map[string]string{deadletter.GroupHeader: group} // queues may share the topic
 		maps.Copy(headers, l.Headers)
@@ -198,11 +198,11 @@ func (a *Admin) read(ctx context.Context, group string, s *source, l queue.Listi
 		}
 		l.From = page.Next
 		if base.Sleep(ctx, base.SystemClock{}, pollInterval) != nil {
-			page, err = share.Page{}, fmt.Errorf("%w: %w", errStalled, ctx.Err())
+			page, err = sharetype.Page{}, fmt.Errorf("%w: %w", errStalled, ctx.Err())
 		}
 	}
 	if err = s.partition.MapError(err); errors.Is(err, engine.ErrTopicDeleted) {
-		return share.Page{}, nil
+		return sharetype.Page{}, nil
 	}
 	return page, err
 }

@@ -17,10 +17,10 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/deadletter"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/tx/update"
@@ -268,7 +268,7 @@ func (x *selection) stepInQueue(ctx context.Context, s *source) (out queue.Selec
 func (x *selection) stepInLetters(ctx context.Context, s *source) (out queue.Selected, err error) {
 	p, group := s.partition, queueadmin.RedriveGroup(x.Group)
 	if s.At.End == 0 {
-		if err := queueadmin.AlterShare(ctx, x.Queues.Queues, p, group, share.Change{Kind: share.Create}); err != nil {
+		if err := queueadmin.AlterShare(ctx, x.Queues.Queues, p, group, sharetype.Change{Kind: sharetype.Create}); err != nil {
 			return out, p.MapError(err)
 		}
 	}

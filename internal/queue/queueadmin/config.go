@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
@@ -166,13 +166,13 @@ func RedriveGroup(group string) string { return group + redriveSuffix }
 func IsRedriveGroup(name string) bool { return strings.HasSuffix(name, redriveSuffix) }
 
 // ShareConfig implements share.Options.Config.
-func ShareConfig(configs engine.Configs, group string) (share.Config, <-chan struct{}) {
+func ShareConfig(configs engine.Configs, group string) (sharetype.Config, <-chan struct{}) {
 	changed := configs.ResourceChanged(groupconfig.Resource(group))
 	c := ReadConfig(configs, group)
 	if IsRedriveGroup(group) {
 		c.ReadCommitted, c.MaxAttempts, c.MaxLocks = true, math.MaxInt32, redriveLeftMax
 	}
-	return share.Config{ReadCommitted: c.ReadCommitted, Keep: c.Keep, Internal: IsRedriveGroup(group), Config: queue.Config{
+	return sharetype.Config{ReadCommitted: c.ReadCommitted, Keep: c.Keep, Internal: IsRedriveGroup(group), Config: queue.Config{
 		Group: group, DeliveryLimit: c.MaxAttempts, MaxLocks: c.MaxLocks, LockMillis: c.LockDuration.Milliseconds(),
 		BackoffMillis: c.Backoff.Milliseconds(), BackoffMaxMillis: c.BackoffMax.Milliseconds(),
 		OrderByKey: c.OrderByKey, DeadLetters: c.DeadLetterTopic != "", Paused: c.Paused,

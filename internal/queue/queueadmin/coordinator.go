@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/group/groupconfig"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
@@ -42,21 +42,21 @@ func (s *SharePartitions) HasWorker(ctx context.Context, group string) (bool, er
 }
 
 func (s *SharePartitions) Create(ctx context.Context, c coordinator.ShareChange) []error {
-	return s.alter(ctx, share.Create, c)
+	return s.alter(ctx, sharetype.Create, c)
 }
 
 func (s *SharePartitions) Reset(ctx context.Context, c coordinator.ShareChange) []error {
-	return s.alter(ctx, share.Reset, c)
+	return s.alter(ctx, sharetype.Reset, c)
 }
 
 func (s *SharePartitions) Delete(ctx context.Context, c coordinator.ShareChange) []error {
 	if err := forget(ctx, s.Configs, c.Group, c.Topic); err != nil {
 		return slices.Repeat([]error{err}, len(c.Partitions))
 	}
-	return s.alter(ctx, share.Delete, c)
+	return s.alter(ctx, sharetype.Delete, c)
 }
 
-func (s *SharePartitions) alter(ctx context.Context, kind share.ChangeKind, c coordinator.ShareChange) []error {
+func (s *SharePartitions) alter(ctx context.Context, kind sharetype.ChangeKind, c coordinator.ShareChange) []error {
 	errs := make([]error, len(c.Partitions))
 	start := ReadConfig(s.Configs, c.Group).Start
 	if remembersOther(s.Configs, c.Group, c.Topic, c.ID) { // the queue is older than all records, however late it attaches them
@@ -65,11 +65,11 @@ func (s *SharePartitions) alter(ctx context.Context, kind share.ChangeKind, c co
 	InParallel(len(errs), func(i int) {
 		p, err := s.Catalog.Partition(engine.TopicID(c.ID), c.Partitions[i].Partition)
 		offset := c.Partitions[i].Offset
-		if err == nil && kind == share.Create && offset == coordinator.ShareStartConfigured {
+		if err == nil && kind == sharetype.Create && offset == coordinator.ShareStartConfigured {
 			offset, err = s.startOffset(ctx, p, start)
 		}
 		if err == nil {
-			err = AlterShare(ctx, s.Queues, p, c.Group, share.Change{Kind: kind, Epoch: c.Epoch, Offset: offset})
+			err = AlterShare(ctx, s.Queues, p, c.Group, sharetype.Change{Kind: kind, Epoch: c.Epoch, Offset: offset})
 		}
 		errs[i] = err
 	})
@@ -79,7 +79,7 @@ func (s *SharePartitions) alter(ctx context.Context, kind share.ChangeKind, c co
 func (s *SharePartitions) Describe(ctx context.Context, group string, tp coordinator.TopicPartitions) []coordinator.ShareProgress {
 	all := slices.Repeat([]coordinator.ShareProgress{coordinator.NoShareProgress()}, len(tp.Partitions))
 	InParallel(len(all), func(i int) {
-		var info share.Info
+		var info sharetype.Info
 		p, err := s.Catalog.Partition(engine.TopicID(tp.ID), tp.Partitions[i])
 		if err == nil {
 			info, err = DescribeShare(ctx, s.Queues, p, group)

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/queue/share"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -79,7 +79,7 @@ func (a *Admin) Describe(ctx context.Context, group string) (Info, error) {
 		}
 	})
 	wg.Go(func() { info.Workers = a.Workers(ctx, group) })
-	described, errs := make([]share.Info, len(partitions)), make([]error, len(partitions))
+	described, errs := make([]sharetype.Info, len(partitions)), make([]error, len(partitions))
 	InParallel(len(partitions), func(i int) { described[i], errs[i] = DescribeShare(ctx, a.Queues, partitions[i], group) })
 	wg.Wait()
 	if complete && len(partitions) > 0 { // otherwise records may be waiting in a topic that is not listed
@@ -106,7 +106,7 @@ func (a *Admin) Describe(ctx context.Context, group string) (Info, error) {
 	return info, errors.Join(err, deadErr)
 }
 
-func shareCounts(i *share.Info) wire.QueueCounts {
+func shareCounts(i *sharetype.Info) wire.QueueCounts {
 	c := wire.QueueCounts{Ready: i.UnreadRecords + i.Available + i.Due, InFlight: i.Acquired, Delayed: i.Delayed - i.Due,
 		Blocked: i.InLines, Dead: i.Dead, Oldest: i.Since, Retrying: -1, Scheduled: -1}
 	if i.Retrying+i.Scheduled == i.Delayed {

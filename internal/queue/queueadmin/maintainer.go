@@ -13,8 +13,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -140,5 +140,5 @@ func (m *Maintainer) redrivenBefore(topic string, floors map[string]base.Offset)
 
 // DeleteRecords makes a queue drop the records below an offset.
 func (m *Maintainer) DeleteRecords(ctx context.Context, p *catalog.Partition, group string, before base.Offset) error {
-	return AlterShare(ctx, m.Queues, p, group, share.Change{Kind: share.DeleteRecords, Offset: before})
+	return AlterShare(ctx, m.Queues, p, group, sharetype.Change{Kind: sharetype.DeleteRecords, Offset: before})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
-	"github.com/leatlog/leat/internal/queue/share"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
@@ -22,7 +22,7 @@ const (
 )
 
 // AlterShare changes a share partition. It returns the errors of the engine; see ShareError.
-func AlterShare(ctx context.Context, queues engine.WorkerQueues, p *catalog.Partition, group string, c share.Change) error {
+func AlterShare(ctx context.Context, queues engine.WorkerQueues, p *catalog.Partition, group string, c sharetype.Change) error {
 	leader, err := queues.Share(p.At, group)
 	if err != nil {
 		return err
@@ -32,22 +32,22 @@ func AlterShare(ctx context.Context, queues engine.WorkerQueues, p *catalog.Part
 
 // DescribeShare describes a share partition, which also loads it. For a partition without state, it returns
 // ErrGroupNotFound along with a description.
-func DescribeShare(ctx context.Context, queues engine.WorkerQueues, p *catalog.Partition, group string) (info share.Info, err error) {
+func DescribeShare(ctx context.Context, queues engine.WorkerQueues, p *catalog.Partition, group string) (info sharetype.Info, err error) {
 	leader, err := queues.Share(p.At, group)
 	if err == nil {
 		info, err = leader.Describe(ctx)
 	}
 	if err == nil && !info.Exists {
-		err = share.ErrNoState
+		err = sharetype.ErrNoState
 	} else if err != nil {
-		info = share.Info{}
+		info = sharetype.Info{}
 	}
 	return info, ShareError(p, group, err)
 }
 
 // ShareError is p.MapError for the errors of a share partition.
 func ShareError(p *catalog.Partition, group string, err error) error {
-	if errors.Is(err, share.ErrNoState) {
+	if errors.Is(err, sharetype.ErrNoState) {
 		err = fmt.Errorf("%w: queue %q was deleted", coordinator.ErrGroupNotFound, group)
 	}
 	return p.MapError(err)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 )
 
@@ -25,14 +26,14 @@ var mover = queue.Member{ID: "dead-letters", Embedded: true}
 func (p *partition) moveDead() {
 	backoff := base.NewBackoff(p.m.opts.Clock, moveRetryMin, moveRetryMax)
 	for failed := false; p.ctx.Err() == nil; {
-		res, err := p.Exchange(p.ctx, Request{Request: queue.Request{Member: mover, MaxRecords: moveRecordsMax, MaxBytes: moveBytesMax}, Dead: true})
+		res, err := p.Exchange(p.ctx, sharetype.Request{Request: queue.Request{Member: mover, MaxRecords: moveRecordsMax, MaxBytes: moveBytesMax}, Dead: true})
 		if len(res.Deliveries) > 0 {
 			if err = p.m.opts.MoveDead(p.ctx, p.Group, base.TopicPartition{Topic: p.Topic, Partition: p.Partition}, mover, res.Deliveries); err != nil {
-				_, left := p.Exchange(p.ctx, Request{Request: queue.Request{Member: mover}, Leave: queue.Return})
+				_, left := p.Exchange(p.ctx, sharetype.Request{Request: queue.Request{Member: mover}, Leave: queue.Return})
 				err = errors.Join(err, left)
 			}
 		}
-		if err != nil && !errors.Is(err, ErrNoState) {
+		if err != nil && !errors.Is(err, sharetype.ErrNoState) {
 			// A lost lock fails one attempt, and a lost leadership unloads the partition before the next.
 			if failed && p.ctx.Err() == nil {
 				p.reportFailedMove(res.Deliveries, err)

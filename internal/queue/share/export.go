@@ -3,49 +3,18 @@ package share
 import (
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
 // exportPageBytes is the size of a page. As JSON, it fits in the smallest frame of a cluster.
 const exportPageBytes = 2 << 20
 
-// ExportRequest is a backup's request to one node, which takes, reads or releases a snapshot of share
-// partitions. It may be served twice. Its JSON, and that of ExportResponse, is part of two protocols:
-// between nodes, and in a tagged field of Kafka's.
-type ExportRequest struct {
-	// Release, unless empty, is a snapshot to release first.
-	Release string `json:"release,omitempty"`
-	// Pin takes a snapshot of the share partitions in these partitions, which the node must lead.
-	Pin []ExportTopic `json:"pin,omitempty"`
-	// Read, unless empty, is a snapshot whose page at From is returned.
-	Read string                  `json:"read,omitempty"`
-	From storetype.SharePosition `json:"from,omitzero"`
-}
-
-// ExportTopic names partitions of a topic.
-type ExportTopic struct {
-	ID         [16]byte `json:"id"`
-	Partitions []int32  `json:"partitions"`
-}
-
-// ExportResponse is the result of an ExportRequest.
-type ExportResponse struct {
-	// Enabled reports that share groups may exist, even without state in these partitions.
-	Enabled bool `json:"enabled,omitempty"`
-	// Snapshot is empty if there are no Shares. Their partitions are numbered in the order of the request,
-	// across its topics.
-	Snapshot string                  `json:"snapshot,omitempty"`
-	Shares   []storetype.PinnedShare `json:"shares,omitempty"`
-	Page     []byte                  `json:"page,omitempty"`
-}
-
 // Export serves a request from a store. ids are the partitions of req.Pin, in order. Their replicas must
 // reflect all acknowledged writes.
-func Export(s *store.Store, req ExportRequest, ids []base.PartitionID) (resp ExportResponse, err error) {
+func Export(s *store.Store, req sharetype.ExportRequest, ids []base.PartitionID) (resp sharetype.ExportResponse, err error) {
 	if len(slices.Compact(slices.Sorted(slices.Values(ids)))) < len(ids) { // the response could have any size
 		return resp, errors.New("request names a partition twice")
 	}
@@ -58,15 +27,4 @@ func Export(s *store.Store, req ExportRequest, ids []base.PartitionID) (resp Exp
 	}
 	resp.Enabled = s.HasShares()
 	return resp, err
-}
-
-// Groups returns the sorted groups that own the Shares. The state of a redrive, whose name continues with
-// a NUL byte, belongs to its queue's group.
-func (r *ExportResponse) Groups() (groups []string) {
-	for _, x := range r.Shares {
-		group, _, _ := strings.Cut(string(x.Group), "\x00")
-		groups = append(groups, group)
-	}
-	slices.Sort(groups)
-	return slices.Compact(groups)
 }

@@ -4,19 +4,13 @@ import (
 	"context"
 	"errors"
 
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 )
 
-// Page is the result of Leader.List.
-type Page struct {
-	queue.Page
-	// Behind reports that an open transaction hides the last records of the partition.
-	Behind bool
-}
-
 // List implements Leader.
-func (l *Local) List(ctx context.Context, listing queue.Listing) (page Page, err error) {
+func (l *Local) List(ctx context.Context, listing queue.Listing) (page sharetype.Page, err error) {
 	err = l.do(ctx, &call{stored: func(p *partition) (err error) {
 		_, end := p.log.Bounds()
 		page.Behind = end < p.Records.HighWatermark()
@@ -27,7 +21,7 @@ func (l *Local) List(ctx context.Context, listing queue.Listing) (page Page, err
 		return markCorrupt(err)
 	}})
 	if err != nil {
-		return Page{}, err
+		return sharetype.Page{}, err
 	}
 	size := 0
 	for i := range page.Jobs {
@@ -44,7 +38,7 @@ func (l *Local) List(ctx context.Context, listing queue.Listing) (page Page, err
 func (l *Local) Act(ctx context.Context, a queue.Action) (o queue.Outcome, err error) {
 	err = l.do(ctx, &call{alone: true, apply: func(p *partition) error {
 		if !p.q.Exists() {
-			return ErrNoState
+			return sharetype.ErrNoState
 		}
 		if err := p.withoutWaiting(func() { o = p.q.Act(a) }); o.Again {
 			return err
@@ -64,7 +58,7 @@ func (l *Local) Act(ctx context.Context, a queue.Action) (o queue.Outcome, err e
 func (l *Local) Select(ctx context.Context, s queue.Selection) (out queue.Selected, err error) {
 	err = l.do(ctx, &call{alone: true, apply: func(p *partition) error {
 		if !p.q.Exists() {
-			return ErrNoState
+			return sharetype.ErrNoState
 		}
 		if err := p.withoutWaiting(func() { out = p.q.Select(s, p.Records.HighWatermark()) }); len(out.Changed) == 0 {
 			return err // otherwise the next step reports it

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/base/memory"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
@@ -38,16 +39,6 @@ type Replica struct {
 	Backend   Backend
 }
 
-// Config holds a group's settings.
-type Config struct {
-	queue.Config
-	ReadCommitted bool
-	// Keep reports that retention waits for the group.
-	Keep bool
-	// Internal excludes the group from Manager.Totals and from log lines about jobs.
-	Internal bool
-}
-
 // Options configure a Manager. All fields are required.
 type Options struct {
 	Clock  base.Clock
@@ -55,7 +46,7 @@ type Options struct {
 	Labels *goroutine.Labels
 	Memory memory.Budget
 	// Config returns a group's settings, and a channel that is closed when they may have changed.
-	Config func(group string) (Config, <-chan struct{})
+	Config func(group string) (sharetype.Config, <-chan struct{})
 	// MoveDead produces dead letters in transactions that accept them as member m. After an error,
 	// those that it has not accepted are passed to it again later.
 	MoveDead func(ctx context.Context, group string, from base.TopicPartition, m queue.Member, dead []queue.Delivery) error
@@ -179,7 +170,7 @@ func (m *Manager) submit(l *Local, c *call) error {
 }
 
 func (m *Manager) forgetLocked(p *partition) {
-	p.stop(ErrNoState)
+	p.stop(sharetype.ErrNoState)
 	id := p.Records.ID()
 	if groups := m.partitions[id]; groups[p.Group] == p {
 		delete(groups, p.Group)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -40,8 +41,8 @@ func inManagerTest(t *testing.T, budgetBytes int, fn func(x *managerTest)) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Close()) }()
 		m := NewManager(Options{Clock: base.SystemClock{}, Logger: slog.New(slog.DiscardHandler), Labels: new(goroutine.NewLabels("d")),
-			Config: func(string) (Config, <-chan struct{}) {
-				return Config{Config: queue.Config{DeliveryLimit: 5, MaxLocks: 10_000, LockMillis: 30_000}}, nil
+			Config: func(string) (sharetype.Config, <-chan struct{}) {
+				return sharetype.Config{Config: queue.Config{DeliveryLimit: 5, MaxLocks: 10_000, LockMillis: 30_000}}, nil
 			}})
 		m.readAhead.limit = budgetBytes
 		fn(&managerTest{t, s, m})
@@ -67,12 +68,12 @@ func (x *managerTest) queueOf(id base.PartitionID, records int) *Local {
 	require.NoError(x, x.store.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 	require.NoError(x, a.Err)
 	l := x.m.Local(Replica{Group: "g", Records: p, Backend: testBackend{p.Share("g")}})
-	require.NoError(x, l.Alter(x.Context(), Change{Kind: Create}))
+	require.NoError(x, l.Alter(x.Context(), sharetype.Change{Kind: sharetype.Create}))
 	return l
 }
 
 func (x *managerTest) exchange(l *Local, records int, acks ...queue.Ack) []queue.Delivery {
-	res, err := l.Exchange(x.Context(), Request{Request: queue.Request{Member: worker, MaxRecords: records}, Acks: acks, Independent: true})
+	res, err := l.Exchange(x.Context(), sharetype.Request{Request: queue.Request{Member: worker, MaxRecords: records}, Acks: acks, Independent: true})
 	require.NoError(x, err)
 	require.NoError(x, res.ReadErr)
 	require.Nil(x, res.AckErrs)
@@ -143,7 +144,7 @@ func TestWriteWakesMembersOnlyForRecords(t *testing.T) {
 		l := x.queueOf(1, 2)
 		x.exchange(l, 2)
 		woken := make(chan struct{}, 1)
-		_, err := l.Exchange(x.Context(), Request{Request: queue.Request{Member: queue.Member{ID: "idle"}, MaxRecords: 1}, Notify: func() { base.Signal(woken) }})
+		_, err := l.Exchange(x.Context(), sharetype.Request{Request: queue.Request{Member: queue.Member{ID: "idle"}, MaxRecords: 1}, Notify: func() { base.Signal(woken) }})
 		require.NoError(x, err)
 		for offset, outcome := range []queue.AckType{queue.Accept, queue.Return} {
 			x.exchange(l, 0, queue.Ack{First: base.Offset(offset), Last: base.Offset(offset), Type: outcome})
@@ -195,7 +196,7 @@ func TestHoldsAreSettledLazily(t *testing.T) {
 		time.Sleep(time.Nanosecond)
 		require.Equal(x, 2, settled(), "a further lazy call does not extend the delay")
 
-		_, err := l.Exchange(x.Context(), Request{Request: queue.Request{Member: worker, MaxRecords: 1}, Notify: func() {}})
+		_, err := l.Exchange(x.Context(), sharetype.Request{Request: queue.Request{Member: worker, MaxRecords: 1}, Notify: func() {}})
 		require.NoError(x, err)
 		commit(2)
 		require.Equal(x, 3, settled(), "a waiting member may need the lock")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 )
@@ -70,7 +71,7 @@ type partition struct {
 	recovered     bool                     // the locks of an earlier leader or process have been dealt with
 	gone          *func(queue.Member) bool // Manager.gone as of the last step
 	started       *serverStart             // Manager.started as of the last step
-	config        Config
+	config        sharetype.Config
 	configChanged <-chan struct{}
 	waiting       map[queue.Member]func() // see Request.Notify
 	due           int64                   // the Time.Wall at which to notify them
@@ -363,7 +364,7 @@ func (p *partition) begin(now queue.Time) (err error) {
 		p.q.EndLocks(func(m queue.Member) bool { return m == mover }, queue.Return)
 	}
 	if !survive {
-		p.q.EndLocks(func(m queue.Member) bool { return m.Embedded && !strings.HasPrefix(m.ID, DialedPrefix) }, queue.Lose)
+		p.q.EndLocks(func(m queue.Member) bool { return m.Embedded && !strings.HasPrefix(m.ID, sharetype.DialedPrefix) }, queue.Lose)
 	}
 	if gone := p.m.gone.Load(); gone != nil && (loads || gone != p.gone) {
 		p.gone = gone

@@ -9,10 +9,10 @@ import (
 
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
 
@@ -38,7 +38,7 @@ func (w *Worker) maintain() {
 		if sick {
 			delay = min(delay, blockedAfter)
 		}
-		if strings.HasPrefix(w.member.ID, share.ReclaimingPrefix) {
+		if strings.HasPrefix(w.member.ID, sharetype.ReclaimingPrefix) {
 			delay = min(delay, reclaimInterval)
 		}
 		timer := o.Clock.NewTimer(delay)

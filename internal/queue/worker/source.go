@@ -11,9 +11,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/tx/update"
 )
@@ -58,7 +58,7 @@ type demand struct {
 type source struct {
 	w         *Worker
 	partition *catalog.Partition
-	leader    share.Leader
+	leader    sharetype.Leader
 	rank      int // the index of its topic with Config.Priority, else 0
 
 	// Guarded by Worker.mu.
@@ -235,7 +235,7 @@ func (s *source) run() {
 		if s.quota > 0 && s.released == 0 && w.candidatesUpToLocked(s.rank) == 0 {
 			s.grantLocked(w.creditLocked()) // what has accumulated since the grant
 		}
-		req := share.Request{Request: queue.Request{Member: w.member, MaxBytes: requestBytesMax, NextLock: s.lastLock + 1},
+		req := sharetype.Request{Request: queue.Request{Member: w.member, MaxBytes: requestBytesMax, NextLock: s.lastLock + 1},
 			Acks: acks, Independent: true, Notify: s.wake}
 		if w.stopped.Err() == nil {
 			req.MaxRecords = s.quota
@@ -277,7 +277,7 @@ func (s *source) run() {
 }
 
 // exchange sends a request and converts the deliveries.
-func (s *source) exchange(req share.Request, suspects bool, expires time.Time) (share.Result, []Job, error) {
+func (s *source) exchange(req sharetype.Request, suspects bool, expires time.Time) (sharetype.Result, []Job, error) {
 	set, p := s.w.set, s.partition
 	req.Suspect = suspects && req.MaxRecords > 0 && set.suspects.acquire(s)
 	res, err := s.leader.Exchange(s.w.requests, req)
@@ -346,7 +346,7 @@ func (s *source) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs []erro
 
 // returnUnreceivedLocked returns the jobs of earlier responses that were lost, as at a change of leader. Otherwise they
 // would wait for their locks, and lose an attempt without having run.
-func (s *source) returnUnreceivedLocked(res *share.Result) {
+func (s *source) returnUnreceivedLocked(res *sharetype.Result) {
 	if n := len(res.Deliveries); n > 0 {
 		s.lastLock = res.Deliveries[n-1].Lock
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
-	"github.com/leatlog/leat/internal/queue/share"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 )
 
 // The kinds of frames.
@@ -155,7 +155,7 @@ func call[Q, R any](c *raw, op protocol.Op[Q, R], q Q) (r R, err error) {
 		err = r[0].Err
 	case []coordinator.PartitionResult:
 		err = r[0].Err
-	case share.Result:
+	case sharetype.Result:
 		err = cmp.Or(r.AckErrs...)
 	}
 	return r, err

@@ -11,9 +11,9 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
@@ -54,7 +54,7 @@ func prepare(l *leat.Log, c *raw) *raw {
 }
 
 func work(jobs int, acks ...queue.Ack) protocol.At[protocol.ExchangeRequest] {
-	return at("in", protocol.ExchangeRequest{Group: "q", Request: share.Request{Request: queue.Request{Member: queue.Member{ID: "w"}, MaxRecords: jobs, MaxBytes: 1 << 10}, Acks: acks}})
+	return at("in", protocol.ExchangeRequest{Group: "q", Request: sharetype.Request{Request: queue.Request{Member: queue.Member{ID: "w"}, MaxRecords: jobs, MaxBytes: 1 << 10}, Acks: acks}})
 }
 
 func ack(job base.Offset, as queue.AckType) queue.Ack {

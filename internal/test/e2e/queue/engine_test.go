@@ -15,11 +15,11 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -41,16 +41,16 @@ type engineSpy struct {
 
 	mu sync.Mutex
 	// wrap, unless it is nil, replaces the handles that Share returns.
-	wrap func(engine.Partition, share.Leader) share.Leader
+	wrap func(engine.Partition, sharetype.Leader) sharetype.Leader
 	// last is the latest request of a worker for records.
 	last spiedRequest
 	// opened is the latest handle of the queue "q".
-	opened share.Leader
+	opened sharetype.Leader
 }
 
 // spiedRequest is the origin and destination of a request.
 type spiedRequest struct {
-	leader share.Leader
+	leader sharetype.Leader
 	member queue.Member
 }
 
@@ -107,7 +107,7 @@ func (g newerGroups) ShareTopics(ctx context.Context, group string) ([]string, e
 	return append(names, "new"), err
 }
 
-func (e *engineSpy) Share(p engine.Partition, group string) (share.Leader, error) {
+func (e *engineSpy) Share(p engine.Partition, group string) (sharetype.Leader, error) {
 	leader, err := e.Engine.Share(p, group)
 	if err != nil {
 		return nil, err
@@ -124,9 +124,9 @@ func (e *engineSpy) Share(p engine.Partition, group string) (share.Leader, error
 }
 
 // wrapShares replaces the handles that are created from now on, of one partition.
-func (x *queueTest) wrapShares(topic string, partition int32, wrap func(share.Leader) share.Leader) {
+func (x *queueTest) wrapShares(topic string, partition int32, wrap func(sharetype.Leader) sharetype.Leader) {
 	id, e := fixture.StoredPartition(x, x.l, topic, partition).ID(), x.engine
-	e.setWrap(func(p engine.Partition, leader share.Leader) share.Leader {
+	e.setWrap(func(p engine.Partition, leader sharetype.Leader) sharetype.Leader {
 		if p.ID() == id {
 			return wrap(leader)
 		}
@@ -134,7 +134,7 @@ func (x *queueTest) wrapShares(topic string, partition int32, wrap func(share.Le
 	})
 }
 
-func (e *engineSpy) setWrap(wrap func(engine.Partition, share.Leader) share.Leader) {
+func (e *engineSpy) setWrap(wrap func(engine.Partition, sharetype.Leader) sharetype.Leader) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.wrap = wrap
@@ -147,11 +147,11 @@ func (e *engineSpy) lastRequest() spiedRequest {
 }
 
 type spiedShare struct {
-	share.Leader
+	sharetype.Leader
 	spy *engineSpy
 }
 
-func (s spiedShare) Exchange(ctx context.Context, r share.Request) (share.Result, error) {
+func (s spiedShare) Exchange(ctx context.Context, r sharetype.Request) (sharetype.Result, error) {
 	if r.MaxRecords > 0 {
 		s.spy.mu.Lock()
 		s.spy.last = spiedRequest{s.Leader, r.Member}
@@ -161,7 +161,7 @@ func (s spiedShare) Exchange(ctx context.Context, r share.Request) (share.Result
 }
 
 // leader returns the share partition of the queue "q" in the topic "t", which must have one partition.
-func (x *queueTest) leader() share.Leader {
+func (x *queueTest) leader() sharetype.Leader {
 	_, err := x.l.DescribeQueue(x.ctx, "q")
 	require.NoError(x, err)
 	x.engine.mu.Lock()
@@ -191,7 +191,7 @@ func TestStartingQueueWakesNoOther(t *testing.T) {
 func TestQueueDeletedUnderWorker(t *testing.T) {
 	onBothEngines(t, nil, func(x *queueTest) {
 		w := x.worker("q", "t")
-		require.NoError(x, x.leader().Alter(x.ctx, share.Change{Kind: share.Delete}))
+		require.NoError(x, x.leader().Alter(x.ctx, sharetype.Change{Kind: sharetype.Delete}))
 		_, err := w.Take(x.ctx, 1)
 		require.ErrorIs(x, err, leat.ErrUnknownGroup)
 	})
@@ -203,7 +203,7 @@ func TestQueueLockExpires(t *testing.T) {
 		x.produce(jobRecord("a"))
 		leader, start := x.leader(), time.Now()
 		for _, m := range []queue.Member{{ID: "kafka"}, {ID: "dead worker", Embedded: true}} {
-			res, err := leader.Exchange(x.ctx, share.Request{Request: queue.Request{Member: m, MaxRecords: 1}})
+			res, err := leader.Exchange(x.ctx, sharetype.Request{Request: queue.Request{Member: m, MaxRecords: 1}})
 			require.NoError(x, err)
 			require.Len(x, res.Deliveries, 1)
 			x.produce(jobRecord("b"))
@@ -222,7 +222,7 @@ func TestQueueLockExpires(t *testing.T) {
 			return nil
 		})
 		require.Equal(x, leat.QueueCounts{InFlight: 3}, x.counts())
-		require.NoError(x, leader.Alter(x.ctx, share.Change{Kind: share.Reset, Offset: 3}))
+		require.NoError(x, leader.Alter(x.ctx, sharetype.Change{Kind: sharetype.Reset, Offset: 3}))
 		require.ErrorIs(x, <-causes, leat.ErrLockLost)
 		stop()
 	})
@@ -248,7 +248,7 @@ func TestDeleteQueueWithCorruptCopies(t *testing.T) {
 		require.NoError(x, w.Close())
 		x.loseState(disk, []byte(unrepeated(300)[20:36]), func() {
 			require.Equal(x, leat.QueueCounts{Ready: 1, Delayed: 600}, x.counts())
-			require.ErrorIs(x, x.leader().Alter(x.ctx, share.Change{Kind: share.Reset}), leat.ErrCorrupt)
+			require.ErrorIs(x, x.leader().Alter(x.ctx, sharetype.Change{Kind: sharetype.Reset}), leat.ErrCorrupt)
 		})
 		require.NoError(x, x.l.DeleteQueue(x.ctx, "q"))
 		x.settle()
@@ -258,21 +258,21 @@ func TestDeleteQueueWithCorruptCopies(t *testing.T) {
 
 // unavailableShare fails each request after a minute, until it is reachable.
 type unavailableShare struct {
-	share.Leader
+	sharetype.Leader
 	reachable atomic.Bool
 }
 
-func (*unavailableShare) Describe(ctx context.Context) (share.Info, error) {
+func (*unavailableShare) Describe(ctx context.Context) (sharetype.Info, error) {
 	<-ctx.Done()
-	return share.Info{}, ctx.Err()
+	return sharetype.Info{}, ctx.Err()
 }
 
-func (u *unavailableShare) Exchange(ctx context.Context, r share.Request) (share.Result, error) {
+func (u *unavailableShare) Exchange(ctx context.Context, r sharetype.Request) (sharetype.Result, error) {
 	if u.reachable.Load() {
 		return u.Leader.Exchange(ctx, r)
 	}
 	time.Sleep(time.Minute)
-	return share.Result{}, errors.New("no leader")
+	return sharetype.Result{}, errors.New("no leader")
 }
 
 func TestDescribeQueueReturnsWhatIsKnown(t *testing.T) {
@@ -283,7 +283,7 @@ func TestDescribeQueueReturnsWhatIsKnown(t *testing.T) {
 		require.NoError(x, x.worker("q", "t").Close())
 		synctest.Wait()
 		describeWithout := func(topic string) leat.QueueInfo {
-			x.wrapShares(topic, 0, func(share.Leader) share.Leader { return new(unavailableShare) })
+			x.wrapShares(topic, 0, func(sharetype.Leader) sharetype.Leader { return new(unavailableShare) })
 			ctx, cancel := context.WithTimeout(x.ctx, time.Second)
 			defer cancel()
 			info, err := x.l.DescribeQueue(ctx, "q")
@@ -306,7 +306,7 @@ func TestQueueUnavailablePartitionBlocksNoOther(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		require.NoError(x, x.l.AddPartitions(x.ctx, "t", 2))
 		down := new(unavailableShare)
-		x.wrapShares("t", 0, func(leader share.Leader) share.Leader {
+		x.wrapShares("t", 0, func(leader sharetype.Leader) sharetype.Leader {
 			down.Leader = leader
 			return down
 		})
@@ -352,11 +352,11 @@ func TestQueueDefaultsCompletePresetProperties(t *testing.T) {
 
 // slowShare delays the response with the first delivery.
 type slowShare struct {
-	share.Leader
+	sharetype.Leader
 	delay *time.Duration // shared, because a server gets a handle for each request
 }
 
-func (s *slowShare) Exchange(ctx context.Context, r share.Request) (share.Result, error) {
+func (s *slowShare) Exchange(ctx context.Context, r sharetype.Request) (sharetype.Result, error) {
 	res, err := s.Leader.Exchange(ctx, r)
 	if len(res.Deliveries) > 0 {
 		time.Sleep(*s.delay)
@@ -369,7 +369,7 @@ func TestWorkerTakesNoExpiredJob(t *testing.T) {
 	runQueueTest(t, (*queueTest).openCluster, func(c *leat.QueueConfig) { c.LockDuration = time.Second }, func(x *queueTest) {
 		x.produce(jobRecord("a"))
 		delay := 1200 * time.Millisecond
-		x.engine.setWrap(func(_ engine.Partition, leader share.Leader) share.Leader {
+		x.engine.setWrap(func(_ engine.Partition, leader sharetype.Leader) sharetype.Leader {
 			return &slowShare{leader, &delay}
 		})
 		w := x.worker("q", "t")
@@ -451,7 +451,7 @@ func TestQueueAckInProcess(t *testing.T) {
 		}
 		// The worker does not know that it has lost this job, so only the commit can fail.
 		lost, r := jobs["lost"].Offset, x.engine.lastRequest()
-		_, err = r.leader.Exchange(x.ctx, share.Request{Request: queue.Request{Member: r.member}, Acks: []queue.Ack{{First: lost, Last: lost, Type: queue.Return}}})
+		_, err = r.leader.Exchange(x.ctx, sharetype.Request{Request: queue.Request{Member: r.member}, Acks: []queue.Ack{{First: lost, Last: lost, Type: queue.Return}}})
 		require.NoError(x, err)
 		fixture.Produce(x, x.l, "replies", 0, "write", "a", "read", "b", "read", "lost", "read", "a")
 		process := func() error {

@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -276,7 +276,7 @@ func TestCancelAndAcknowledgementExcludeEachOther(t *testing.T) {
 }
 
 // fullShare is a share partition with too many canceled jobs.
-type fullShare struct{ share.Leader }
+type fullShare struct{ sharetype.Leader }
 
 func (fullShare) Act(context.Context, queue.Action) (queue.Outcome, error) {
 	return queue.Outcome{State: queue.Blocked, Full: true}, nil
@@ -286,7 +286,7 @@ func (fullShare) Act(context.Context, queue.Action) (queue.Outcome, error) {
 func TestActionLimitIsNoJobState(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		x.worker("q", "t")
-		x.wrapShares("t", 0, func(l share.Leader) share.Leader { return fullShare{l} })
+		x.wrapShares("t", 0, func(l sharetype.Leader) sharetype.Leader { return fullShare{l} })
 		_, err := x.l.CancelJob(x.ctx, "q", leat.JobID{Topic: "t"})
 		require.ErrorContains(x, err, "too many changed jobs")
 		require.NotErrorIs(x, err, leat.ErrJobState)

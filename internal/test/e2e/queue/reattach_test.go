@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/queue/share"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -94,15 +94,17 @@ func TestRetentionWaitsForJobsOfAddedPartition(t *testing.T) {
 }
 
 // unalterableShare cannot create a queue's state.
-type unalterableShare struct{ share.Leader }
+type unalterableShare struct{ sharetype.Leader }
 
-func (unalterableShare) Alter(context.Context, share.Change) error { return errors.New("no leader") }
+func (unalterableShare) Alter(context.Context, sharetype.Change) error {
+	return errors.New("no leader")
+}
 
 // failAttaching makes the topic "other" the only one that can be attached.
 func (x *queueTest) failAttaching() {
 	fixture.CreateTopic(x, x.l, "other", leat.TopicConfig{})
 	other := fixture.StoredPartition(x, x.l, "other", 0).ID()
-	x.engine.setWrap(func(p engine.Partition, leader share.Leader) share.Leader {
+	x.engine.setWrap(func(p engine.Partition, leader sharetype.Leader) sharetype.Leader {
 		if p.ID() == other {
 			return leader
 		}

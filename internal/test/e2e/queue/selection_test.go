@@ -20,9 +20,9 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/deadletter"
-	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -189,7 +189,7 @@ func TestRedriveOfSelectionLeavesLetterOfAnotherTopic(t *testing.T) {
 
 // faultyShare passes the steps of selections through a function.
 type faultyShare struct {
-	share.Leader
+	sharetype.Leader
 	step func(serve func() (queue.Selected, error)) (queue.Selected, error)
 }
 
@@ -198,7 +198,7 @@ func (s faultyShare) Select(ctx context.Context, sel queue.Selection) (queue.Sel
 }
 
 func (x *queueTest) onSteps(step func(serve func() (queue.Selected, error)) (queue.Selected, error)) {
-	x.engine.setWrap(func(_ engine.Partition, l share.Leader) share.Leader { return faultyShare{l, step} })
+	x.engine.setWrap(func(_ engine.Partition, l sharetype.Leader) sharetype.Leader { return faultyShare{l, step} })
 }
 
 func TestSelectionCountsRepeatedStepOnce(t *testing.T) {
