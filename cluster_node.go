@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/directory/loss"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/standalone"
 	"github.com/leatlog/leat/internal/store"
@@ -36,7 +37,7 @@ var _ [engine.ClusterBatchBytesMax]struct{} = [core.MaxBatchBytes]struct{}{}
 func checkClusterSupport() error { return nil }
 
 // openNode opens the cluster engine, and starts serving its client listeners.
-func (l *Log) openNode(ctx context.Context, m engine.Machine) (err error) {
+func (l *Log) openNode(ctx context.Context, m local.Machine) (err error) {
 	cfg := l.cfg.clusterConfig()
 	cfg.Held, err = standalone.Holdings(host{l}, l.store)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/directory/loss"
-	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -18,8 +18,8 @@ func checkClusterSupport() error {
 	return &ConfigError{Property: "Cluster", Value: "set", Rule: "must be nil: " + noClusterSupport}
 }
 
-func (*Log) openNode(context.Context, engine.Machine) error { return checkClusterSupport() }
-func (*Config) checkNodeCertificate() error                 { return checkClusterSupport() }
+func (*Log) openNode(context.Context, local.Machine) error { return checkClusterSupport() }
+func (*Config) checkNodeCertificate() error                { return checkClusterSupport() }
 
 func (*Config) openStoppedNode(*store.Store) (loss.Node, error) {
 	return nil, errors.New("the directory belongs to a cluster node, but " + noClusterSupport)

@@ -11,18 +11,11 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
-	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // DefaultsFile holds the engine.Defaults of the source until a Log opens the backup. A standalone
 // checkpoint has it too.
 const DefaultsFile = "DEFAULTS"
-
-// Inheritable reports whether a topic property has a broker default and an effect in leat.
-func Inheritable(name string) bool {
-	p := properties.Topic(name)
-	return p != nil && p.Node != "" && !p.Idle
-}
 
 // WriteDefaults stores d in the backup in dir, durably.
 func WriteDefaults(fsys store.FS, dir string, d engine.Defaults) error {

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -69,7 +70,7 @@ func TestCheckpointKeepsInheritedConfigs(t *testing.T) {
 		MinCleanableDirtyRatio: 0.9, Compression: leat.Zstd, TimestampType: leat.LogAppendTime,
 		MessageTimestampBeforeMax: day, MessageTimestampAfterMax: day, MinInSyncReplicas: 2, LocalRetention: day, LocalRetentionBytes: 1 << 30}
 	for name, builtin := range (leat.TopicConfig{}).Properties() {
-		require.Equal(t, backup.Inheritable(name), defaults.Properties()[name] != builtin, "the test must change %s", name)
+		require.Equal(t, properties.Inheritable(name), defaults.Properties()[name] != builtin, "the test must change %s", name)
 	}
 	for _, fromNode := range []bool{false, true} {
 		for _, toNode := range []bool{false, true} {

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -87,7 +88,7 @@ func (h logHost) ServeKafka(ctx context.Context, _ string, ln net.Listener) erro
 // Closing a node before its listener starts serving returns no error.
 func TestCloseBeforeServing(t *testing.T) {
 	t.Parallel()
-	ls := listen.NewListeners(core.New(logHost{log: leattest.New(t)}, engine.Machine{}, core.Config{ClientListen: "127.0.0.1:0"}))
+	ls := listen.NewListeners(core.New(logHost{log: leattest.New(t)}, local.Machine{}, core.Config{ClientListen: "127.0.0.1:0"}))
 	require.NoError(t, ls.Bind())
 	ls.Serve()
 	require.NoError(t, ls.Close())

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/leattest"
 )
@@ -36,7 +37,7 @@ func TestCompactsAllReplicas(t *testing.T) {
 		for _, id := range has {
 			require.Eventually(t, func() bool { // everything is applied and the Raft log is compacted
 				c.at(id).ReleaseSpace(t.Context(), 0)
-				replica, err := c.partition(id, "t", 0).Local()
+				replica, err := local.Open(c.partition(id, "t", 0))
 				if err != nil {
 					return false
 				}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -80,7 +81,7 @@ func TestReadOnlyUpdateNeedsNoTransaction(t *testing.T) {
 	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
 		c := newContendedCluster(t, 1, path)
 		follower := 1 + c.leader%3
-		stored := c.partition(c.leader, "t", 0).Opened()
+		stored := store.PartitionOf(c.partition(c.leader, "t", 0).Opened())
 		old := ""
 		for _, value := range []string{"created", "changed", ""} {
 			var end leat.Offset

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
@@ -353,7 +354,7 @@ func TestLockedRowIsNotReportedAsMissingLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newContendedCluster(t, 1, lowestVersion)
 		holder, other := 1+c.leader%3, 1+(c.leader+1)%3
-		stored := c.partition(c.leader, "t", 0).Opened()
+		stored := store.PartitionOf(c.partition(c.leader, "t", 0).Opened())
 		end := stored.HighWatermark()
 		var held sync.WaitGroup
 		held.Go(func() { _ = c.increment(t.Context(), holder, "n") }) // fails with its node

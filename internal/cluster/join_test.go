@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/join"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -42,7 +43,7 @@ func TestAgeGrowsEachMinute(t *testing.T) {
 		c := clustertest.Open(t, 2)
 		one, two := c.Nodes[0], c.Nodes[1]
 		clock := manualClock{fire: make(chan time.Time), set: make(chan time.Time)}
-		c1 := core.New(nil, engine.Machine{Store: one.Core.Store, Clock: clock, Logger: one.Core.Logger}, one.Core.Config)
+		c1 := core.New(nil, local.Machine{Store: one.Core.Store, Clock: clock, Logger: one.Core.Logger}, one.Core.Config)
 		c1.Transport = one.Core.Transport
 		j := join.New(c1)
 		require.NoError(t, j.Load())
@@ -72,7 +73,7 @@ func TestAgeIsAnnouncedAndPersisted(t *testing.T) {
 		own := one.Parts.Joiner.Ages.Own()
 		require.Equal(t, own, two.Parts.Joiner.Ages.Known(1))
 		require.NoError(t, two.Parts.Joiner.Ages.Advance(t.Context(), false))
-		again := join.New(core.New(nil, engine.Machine{Store: two.Core.Store, Logger: two.Core.Logger}, two.Core.Config))
+		again := join.New(core.New(nil, local.Machine{Store: two.Core.Store, Logger: two.Core.Logger}, two.Core.Config))
 		require.NoError(t, again.Load())
 		require.Equal(t, own, again.Ages.Known(1))
 

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 )
 
 // This file has the order in which a node starts and stops. A Log calls Open and ServeClients, and at
@@ -16,7 +17,7 @@ import (
 
 // Open starts a cluster node for the Log. It blocks until the node is an active member, which may
 // require waiting for other nodes, or until ctx ends.
-func Open(ctx context.Context, host engine.Host, m engine.Machine, cfg core.Config) (*Node, error) {
+func Open(ctx context.Context, host engine.Host, m local.Machine, cfg core.Config) (*Node, error) {
 	n := newNode(host, m, cfg)
 	ctx, stop := context.WithCancel(ctx)
 	defer context.AfterFunc(n.Core.Failing, stop)()

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/producers"
@@ -102,7 +103,7 @@ func TestHangingHoldCanBeAborted(t *testing.T) {
 		_, err = leader.Hold(ctx, member, queue.Owner{ProducerID: 1 << 40, Epoch: 7}, []queue.Ack{{First: 1, Last: 1, Type: queue.Accept}})
 		require.NoError(t, err)
 
-		stored, err := p.Local()
+		stored, err := local.Open(p)
 		require.NoError(t, err)
 		states, err := stored.Producers()
 		require.NoError(t, err)

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/clustertest"
 	"github.com/leatlog/leat/internal/cluster/controller"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -26,7 +26,7 @@ func TestMeasureOmitsUnreadableReplicas(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, closed.Close())
 		var logged strings.Builder
-		c := core.New(nil, engine.Machine{Store: closed, Clock: n.Core.Clock, Logger: slog.New(slog.NewTextHandler(&logged, nil))}, n.Core.Config)
+		c := core.New(nil, local.Machine{Store: closed, Clock: n.Core.Clock, Logger: slog.New(slog.NewTextHandler(&logged, nil))}, n.Core.Config)
 		defer c.Cancel()
 		c.Raft = n.Core.Raft
 		surveyor := controller.NewSurveyor(c, nil)

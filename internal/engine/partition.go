@@ -6,7 +6,6 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // Partition is a node's handle to a local or remote partition.
@@ -14,7 +13,7 @@ type Partition interface {
 	// ID returns the partition's id in the store.
 	ID() base.PartitionID
 	// Local returns the replica in this node's store, or ErrNoReplica.
-	Local() (*store.Partition, error)
+	Local() (LocalReplica, error)
 	LogStart() base.Offset
 	HighWatermark() base.Offset
 	// Bounds asks the nearest replica, LeaderBounds the leader.
@@ -35,7 +34,15 @@ type Partition interface {
 	// StaleRow is Row with the guarantees of leat.Table.AllowStale.
 	StaleRow(ctx context.Context, key []byte) (r storetype.Row, ok bool, err error)
 	// Opened returns the local replica if it is already open, else nil.
-	Opened() *store.Partition
+	Opened() LocalReplica
+}
+
+// LocalReplica is the part of a *store.Partition that features read. Package local converts it back.
+type LocalReplica interface {
+	storetype.Handle
+	Read(f *storetype.Fetch, from base.Offset, maxBytes int) error
+	CompactedTo() base.Offset
+	TombstonesFrom() base.Offset
 }
 
 // Reader reads one partition for a Consumer. No method waits for another node.
@@ -63,3 +70,6 @@ type Info struct {
 	Leader                  uint64
 	Replicas                []uint64
 }
+
+// MaxDecompressedBytes bounds the decompressed size of one batch.
+const MaxDecompressedBytes = 1 << 30

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
@@ -63,7 +64,7 @@ func (b *backend) admitOffsets(ctx context.Context, partition int32, req *kmsg.T
 	if t == nil {
 		return 0, engine.WithTopic(engine.OffsetsTopic, engine.ErrUnknownTopic)
 	}
-	r, err := t.Partitions()[partition].At.Local()
+	r, err := local.Open(t.Partitions()[partition].At)
 	if errors.Is(err, engine.ErrNoReplica) {
 		return 0, fmt.Errorf("%w: %w", coordinator.ErrNotCoordinator, err)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -81,7 +82,7 @@ func (t topic) Sizes(ctx context.Context) (sizes []kafkatype.ReplicaSize, err er
 			sizes = append(sizes, kafkatype.ReplicaSize{Partition: p.Number, Bytes: max(0, r.Bytes-tiered)})
 			continue
 		}
-		r, err := p.Local()
+		r, err := local.Open(p)
 		switch {
 		case errors.Is(err, engine.ErrNoReplica):
 		case err != nil:

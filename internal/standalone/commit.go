@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/tx/turn"
@@ -46,7 +47,7 @@ type rows struct {
 func (r rows) Durable() error { return r.RowView.Durable(r.ctx) }
 
 func (r rows) Row(p engine.Partition, key []byte) (storetype.Row, bool, error) {
-	in, err := p.Local()
+	in, err := local.Open(p)
 	if err != nil {
 		return storetype.Row{}, false, err
 	}
@@ -54,7 +55,7 @@ func (r rows) Row(p engine.Partition, key []byte) (storetype.Row, bool, error) {
 }
 
 func (r rows) Rows(p engine.Partition, keys storetype.KeyRange) iter.Seq2[storetype.Row, error] {
-	in, err := p.Local()
+	in, err := local.Open(p)
 	if err != nil {
 		return func(yield func(storetype.Row, error) bool) { yield(storetype.Row{}, err) }
 	}
@@ -62,7 +63,7 @@ func (r rows) Rows(p engine.Partition, keys storetype.KeyRange) iter.Seq2[storet
 }
 
 func (r rows) Newest(p engine.Partition) (base.Offset, error) {
-	in, err := p.Local()
+	in, err := local.Open(p)
 	if err != nil {
 		return 0, err
 	}
@@ -70,7 +71,7 @@ func (r rows) Newest(p engine.Partition) (base.Offset, error) {
 }
 
 func (r rows) LastRecord(p engine.Partition, _ base.Offset) (storetype.LastRecord, error) {
-	in, err := p.Local()
+	in, err := local.Open(p)
 	if err != nil {
 		return storetype.LastRecord{}, err
 	}
@@ -81,13 +82,13 @@ func (r rows) LastRecord(p engine.Partition, _ base.Offset) (storetype.LastRecor
 // atomically with it.
 func dependOn(a *storetype.Append, seen engine.Seen, holds []storetype.ShareHold) {
 	for _, r := range seen.Rows {
-		a.Reads = append(a.Reads, storetype.RowRead{Partition: r.In.Opened(), Key: r.Key, Offset: r.Offset})
+		a.Reads = append(a.Reads, storetype.RowRead{Partition: local.Opened(r.In), Key: r.Key, Offset: r.Offset})
 	}
 	for _, r := range seen.Ranges {
-		a.Ranges = append(a.Ranges, storetype.RangeRead{Partition: r.In.Opened(), RangeCondition: r.RangeCondition})
+		a.Ranges = append(a.Ranges, storetype.RangeRead{Partition: local.Opened(r.In), RangeCondition: r.RangeCondition})
 	}
 	for _, r := range seen.Lasts {
-		a.Lasts = append(a.Lasts, storetype.LastRead{Partition: r.In.Opened(), LastRecord: r.LastRecord})
+		a.Lasts = append(a.Lasts, storetype.LastRead{Partition: local.Opened(r.In), LastRecord: r.LastRecord})
 	}
 	a.AsOf, a.Holds = seen.AsOf, holds
 }
@@ -107,7 +108,7 @@ func (e *Engine) commit(ctx context.Context, batches []*engine.Append, seen engi
 	list := make([]*storetype.Append, len(batches))
 	for i, a := range batches {
 		var err error
-		a.Partition, err = a.To.Local()
+		a.Partition, err = local.Open(a.To)
 		if err != nil {
 			return err
 		}
@@ -143,7 +144,7 @@ func outcome(batches []*engine.Append, seen engine.Seen, err error) error {
 	switch {
 	case errors.Is(err, storetype.ErrPartitionDropped): // the commit has finished, so the batches are no longer in use
 		for _, p := range partitionsOf(batches, seen) {
-			if p.Opened().Leaving() {
+			if local.Opened(p).Leaving() {
 				return p.(*partition).topic.gone()
 			}
 		}

@@ -168,9 +168,9 @@ func read[T any](ctx context.Context, pool *offload.Pool, lane any, op func() (T
 // local is Local for a caller with a context. The first use of a table's partition writes its rows.
 func (p *partition) local(ctx context.Context) (*store.Partition, error) {
 	if p.stored.Load() != nil || !p.topic.table.Load() {
-		return p.Local()
+		return p.open()
 	}
-	return read(ctx, p.topic.e.Offload, p, p.Local)
+	return read(ctx, p.topic.e.Offload, p, p.open)
 }
 
 // CheckReady implements engine.Lifecycle. It waits for writes that are slow, until they end or count as hung.

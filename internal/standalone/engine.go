@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/erasure/step"
@@ -25,7 +26,7 @@ import (
 // Engine is the standalone engine. It keeps all data in one store.
 type Engine struct {
 	host engine.Host
-	engine.Machine
+	local.Machine
 	*configs
 	epoch   base.LeaderEpoch // leader epoch of all partitions
 	updates updates
@@ -40,7 +41,7 @@ type Engine struct {
 var _ engine.Engine = (*Engine)(nil)
 
 // Open returns an Engine and reports the existing topics to host.
-func Open(host engine.Host, m engine.Machine) (*Engine, error) {
+func Open(host engine.Host, m local.Machine) (*Engine, error) {
 	set, err := openConfigs(m.Store)
 	if err != nil {
 		return nil, err
@@ -93,7 +94,7 @@ func (e *Engine) RetainsBatches() bool { return true }
 func (e *Engine) Append(appends []*engine.Append, hooks storetype.AppendHooks) error {
 	list := make([]*storetype.Append, 0, len(appends))
 	for _, a := range appends {
-		a.Partition, a.Err = a.To.Local()
+		a.Partition, a.Err = local.Open(a.To)
 		if a.Err == nil {
 			a.Records, a.Epoch = true, e.epoch
 			list = append(list, &a.Append)
@@ -109,11 +110,11 @@ func (e *Engine) GroupLog(_ context.Context, number int32) (coordinator.Log, err
 	if err != nil {
 		return nil, err
 	}
-	return &groupLog{engine.OffsetsLog{Stored: r, Clock: e.Clock}, e}, nil
+	return &groupLog{local.OffsetsLog{Stored: r, Clock: e.Clock}, e}, nil
 }
 
 type groupLog struct {
-	engine.OffsetsLog
+	local.OffsetsLog
 	e *Engine
 }
 
@@ -268,9 +269,9 @@ func (e *Engine) Placements(id engine.TopicID) []kafkatype.Placement {
 
 func (e *Engine) Locate(p engine.Partition) (kafkatype.Location, error) {
 	at := kafkatype.Location{Leader: nodeID, Epoch: e.epoch}
-	r, err := p.Local()
+	r, err := local.Open(p)
 	if err == nil {
-		at.Replica = engine.Replica{Partition: r}
+		at.Replica = local.Replica{Partition: r}
 	}
 	return at, err
 }
@@ -293,7 +294,7 @@ func (e *Engine) Resting(one engine.Partition) (kafkatype.Resting, bool) {
 func (e *Engine) AppendHere(_ context.Context, appends []*kafkatype.Append, _ time.Duration, hooks storetype.AppendHooks) error {
 	list := make([]*storetype.Append, len(appends))
 	for i, a := range appends {
-		a.Partition, a.Records = a.Replica.(engine.Replica).Partition, true
+		a.Partition, a.Records = a.Replica.(local.Replica).Partition, true
 		list[i] = &a.Append
 	}
 	return e.Store.Append(list, hooks)

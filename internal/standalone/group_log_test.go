@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
-	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -37,7 +37,7 @@ func TestGroupLogTransactions(t *testing.T) {
 	defer func() { require.NoError(t, s.Close()) }()
 	p, err := s.Partition(1)
 	require.NoError(t, err)
-	log := &groupLog{engine.OffsetsLog{Stored: p, Clock: base.SystemClock{}}, &Engine{Machine: engine.Machine{Store: s}}}
+	log := &groupLog{local.OffsetsLog{Stored: p, Clock: base.SystemClock{}}, &Engine{Machine: local.Machine{Store: s}}}
 	c, err := coordinator.New(coordinator.Options{Topics: someTopic{}, Partitions: 1,
 		Logs: func(context.Context, int32) (coordinator.Log, error) { return log, nil }})
 	require.NoError(t, err)

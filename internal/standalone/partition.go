@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -44,7 +45,7 @@ func (t *topic) keepRows(r *store.Partition, number int32) error {
 func (t *topic) becomeTable(commit func() error) error {
 	parts := t.parts()
 	for _, p := range parts {
-		if _, err := p.Local(); err != nil { // takes t.rows
+		if _, err := local.Open(p); err != nil { // takes t.rows
 			return err
 		}
 	}
@@ -54,7 +55,7 @@ func (t *topic) becomeTable(commit func() error) error {
 		return commit()
 	}
 	for i, p := range parts {
-		r, at := p.Opened(), recordbatch.Placement{Partition: int32(i), Partitions: int32(len(parts))}
+		r, at := local.Opened(p), recordbatch.Placement{Partition: int32(i), Partitions: int32(len(parts))}
 		r.SetPlacement(at)
 		if err := r.KeepRows(true); err != nil {
 			return err
@@ -77,7 +78,7 @@ func (t *topic) becomeTable(commit func() error) error {
 // keepAllRows calls keepRows for every partition.
 func (t *topic) keepAllRows() error {
 	for i, p := range t.parts() {
-		r, err := p.Local()
+		r, err := local.Open(p)
 		if err == nil {
 			err = t.keepRows(r, int32(i))
 		}
@@ -112,11 +113,12 @@ type partition struct {
 
 var _ engine.Partition = (*partition)(nil)
 
-func (p *partition) ID() base.PartitionID     { return p.id }
-func (p *partition) Opened() *store.Partition { return p.stored.Load() }
+func (p *partition) ID() base.PartitionID                { return p.id }
+func (p *partition) Opened() engine.LocalReplica         { return local.OrNil(p.stored.Load()) }
+func (p *partition) Local() (engine.LocalReplica, error) { return p.open() }
 
-// Local implements engine.Partition.
-func (p *partition) Local() (*store.Partition, error) {
+// open returns the partition in the store, which it opens at the first call.
+func (p *partition) open() (*store.Partition, error) {
 	if p.topic.deleted.Load() {
 		return nil, p.topic.gone()
 	}
@@ -197,7 +199,7 @@ func (p *partition) StaleRow(ctx context.Context, key []byte) (storetype.Row, bo
 // get returns fn's result, or the zero value if the partition cannot be opened. Callers have
 // already opened the partition or requested its bounds.
 func get[T any](p *partition, fn func(*store.Partition) T) (v T) {
-	if r, err := p.Local(); err == nil {
+	if r, err := p.open(); err == nil {
 		v = fn(r)
 	}
 	return v
@@ -240,11 +242,11 @@ func (p *partition) OffsetForTime(ctx context.Context, ms int64) (base.Offset, t
 	if err != nil {
 		return 0, time.Time{}, err
 	}
-	return engine.AwaitOffsetForTime(ctx, r, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
+	return local.AwaitOffsetForTime(ctx, r, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
 }
 
 func (p *partition) Trim(_ context.Context, to base.Offset) (storetype.TrimStats, error) {
-	r, err := p.Local()
+	r, err := p.open()
 	if err != nil {
 		return storetype.TrimStats{}, err
 	}
@@ -272,7 +274,7 @@ func describe(number int32, r *store.Partition) engine.Info {
 
 // Reader implements engine.Partition.
 func (p *partition) Reader(wake chan<- struct{}, _ int, _ bool) (engine.Reader, error) {
-	r, err := p.Local()
+	r, err := p.open()
 	if err != nil {
 		return nil, err
 	}

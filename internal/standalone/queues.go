@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
@@ -55,7 +56,7 @@ func (e *Engine) Share(p engine.Partition, group string) (sharetype.Leader, erro
 }
 
 func (e *Engine) localShare(p *partition, group string) (*share.Local, error) {
-	r, err := p.Local()
+	r, err := p.open()
 	if err != nil {
 		return nil, err
 	}
@@ -74,15 +75,15 @@ func (b shareBackend) Recover() (membersSurvive bool, err error) { return false,
 // not wait for an fsync: the commit follows the holds in the write-ahead log.
 func (e *Engine) hold(ctx context.Context, acks []engine.Acks) (holds []storetype.ShareHold, err error) {
 	for _, a := range acks {
-		local, err := e.localShare(a.In.(*partition), a.Group)
+		leader, err := e.localShare(a.In.(*partition), a.Group)
 		if err != nil {
 			return holds, err
 		}
-		id, err := local.Hold(ctx, a.Member, queue.NoOwner(), a.List)
+		id, err := leader.Hold(ctx, a.Member, queue.NoOwner(), a.List)
 		if err != nil {
 			return holds, err
 		}
-		holds = append(holds, a.In.Opened().Share(a.Group).Hold(id))
+		holds = append(holds, local.Opened(a.In).Share(a.Group).Hold(id))
 	}
 	return holds, nil
 }

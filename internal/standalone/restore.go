@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
@@ -26,7 +27,7 @@ import (
 // Restore converts the store to a standalone Log if it holds a backup. It must be the first step of
 // opening a Log, and runs again after a crash. If rows is set, table rows are built now instead of
 // on first use, as converting the directory to a cluster node requires.
-func Restore(ctx context.Context, host engine.SettingsHost, m engine.Machine, rows bool) error {
+func Restore(ctx context.Context, host engine.SettingsHost, m local.Machine, rows bool) error {
 	r, err := backup.Load(m.Store)
 	if err != nil {
 		return err
@@ -46,7 +47,7 @@ func Restore(ctx context.Context, host engine.SettingsHost, m engine.Machine, ro
 }
 
 // restoreCheckpoint separates a standalone Log's checkpoint from the clients of its source.
-func restoreCheckpoint(ctx context.Context, m engine.Machine, source *engine.Defaults) error {
+func restoreCheckpoint(ctx context.Context, m local.Machine, source *engine.Defaults) error {
 	if err := archive.Disown(m.Store); err != nil {
 		return err
 	}
@@ -74,7 +75,7 @@ func restoreCheckpoint(ctx context.Context, m engine.Machine, source *engine.Def
 }
 
 // restoreRecord creates the topics and configs that the record of a cluster's backup lists.
-func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machine, r *backup.Record, source *engine.Defaults, rows bool) error {
+func restoreRecord(ctx context.Context, host engine.SettingsHost, m local.Machine, r *backup.Record, source *engine.Defaults, rows bool) error {
 	if !r.Whole {
 		whole, _ := strings.CutSuffix(m.Dir, ".unfinished")
 		return &engine.DirectoryError{Dir: m.Dir, Rule: fmt.Sprintf("the backup is incomplete: run the backup again to resume it, then open %s", whole)}
@@ -134,7 +135,7 @@ func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machi
 }
 
 // fenceClients removes the source's clients from both coordinators. It returns the result of abandonTransactions.
-func fenceClients(ctx context.Context, m engine.Machine, r *backup.Record) (producers int64, err error) {
+func fenceClients(ctx context.Context, m local.Machine, r *backup.Record) (producers int64, err error) {
 	producers, err = abandonTransactions(ctx, m, r, nil)
 	if err != nil {
 		return 0, err
@@ -152,7 +153,7 @@ func partitionIDs(r *backup.Record, topic string) []base.PartitionID {
 
 // restoreQueues commits the holds of the transactions that were decided to commit. The other holds are
 // aborted like those that a crash leaves.
-func restoreQueues(m engine.Machine, r *backup.Record, outcomes map[int64]txn.Outcome) error {
+func restoreQueues(m local.Machine, r *backup.Record, outcomes map[int64]txn.Outcome) error {
 	for _, c := range r.Configured {
 		if _, isQueue := c.Configs[properties.ShareKeep]; isQueue && !m.Store.HasShares() {
 			m.Logger.Warn("restore: the backup lacks the queue's state; delete the queue to use it again", "group", c.Name)

@@ -12,17 +12,18 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
 // removeMembers empties all groups. A member that survives the source would otherwise continue from its position in
 // memory, and commit past records whose effects the backup lacks.
-func removeMembers(ctx context.Context, m engine.Machine, r *backup.Record) error {
+func removeMembers(ctx context.Context, m local.Machine, r *backup.Record) error {
 	for number, id := range partitionIDs(r, engine.OffsetsTopic) {
 		var records []coordinator.KV
 		p, err := m.Store.Partition(id)
-		log := engine.OffsetsLog{Stored: p, Clock: m.Clock}
+		log := local.OffsetsLog{Stored: p, Clock: m.Clock}
 		if err == nil {
 			records, err = coordinator.RemoveAllMembers(ctx, log.Replay, m.Clock.Now())
 		}
@@ -64,7 +65,7 @@ func restoredEpoch(highest int64, asOf, now time.Time) int64 {
 }
 
 // raiseLeaderEpoch stores the restoredEpoch. copied is the highest epoch in a cluster's backup, and source may be nil.
-func raiseLeaderEpoch(tx *store.Tx, m engine.Machine, copied base.LeaderEpoch, source *engine.Defaults) error {
+func raiseLeaderEpoch(tx *store.Tx, m local.Machine, copied base.LeaderEpoch, source *engine.Defaults) error {
 	stored, err := number(tx.Get(engine.LeaderEpochSetting))
 	if err != nil {
 		return fmt.Errorf("setting %q: %w", engine.LeaderEpochSetting, err)

@@ -6,13 +6,14 @@ import (
 
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // restoreDefaults stores what the topics and groups of a backup inherited from its source. The file
 // is removed last, so a crash repeats the restore.
-func restoreDefaults(host engine.SettingsHost, m engine.Machine, source *engine.Defaults) error {
+func restoreDefaults(host engine.SettingsHost, m local.Machine, source *engine.Defaults) error {
 	if err := restorePolicy(host, m, source); err != nil {
 		return fmt.Errorf("restoring the deletion policy of the backup in %s: %w", m.Dir, err)
 	}
@@ -56,7 +57,7 @@ func restoreDefaults(host engine.SettingsHost, m engine.Machine, source *engine.
 }
 
 // restorePolicy stores the source's deletion policy, and reports it to host.
-func restorePolicy(host engine.SettingsHost, m engine.Machine, source *engine.Defaults) error {
+func restorePolicy(host engine.SettingsHost, m local.Machine, source *engine.Defaults) error {
 	set := &configs{store: m.Store}
 	var restored map[string]string
 	err := set.AlterConfigured(context.Background(), engine.PolicyResource(), func(now map[string]string) (map[string]string, error) {

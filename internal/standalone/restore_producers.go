@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -29,7 +30,7 @@ const producerIDsSpread = 1 << 38
 // have issued more since, and if two producers share an id, the batches of one are dropped as
 // duplicates of the other's. The clock separates two restores of the same backup, and a random
 // distance does so if the clock is wrong, or an earlier restore has taken the ids ahead of it.
-func skipProducerIDs(tx *store.Tx, m engine.Machine, highest int64) error {
+func skipProducerIDs(tx *store.Tx, m local.Machine, highest int64) error {
 	next := max(highest+1, highest+producerIDsSkipped, m.Clock.Now().UnixMicro()) // the second term can overflow
 	next = max(next, next+rand.Int64N(producerIDsSpread))
 	return tx.Set(producerIDsSetting, binary.BigEndian.AppendUint64(nil, uint64(next)))
@@ -37,7 +38,7 @@ func skipProducerIDs(tx *store.Tx, m engine.Machine, highest int64) error {
 
 // AbandonTransactions ends every open transaction of a closed Log and deletes all transactional ids, as a restore does.
 // It is for a Log that has lost records in the partitions of __transaction_state that are listed in incomplete.
-func AbandonTransactions(ctx context.Context, m engine.Machine, incomplete []int32) error {
+func AbandonTransactions(ctx context.Context, m local.Machine, incomplete []int32) error {
 	topics, _, err := ReadCatalog(m.Store)
 	if err != nil {
 		return err
@@ -62,19 +63,19 @@ func AbandonTransactions(ctx context.Context, m engine.Machine, incomplete []int
 //
 // The decisions in the incomplete partitions do not count. The last surviving record of an id may decide
 // to commit one transaction, while the transaction that is open now began in a lost record.
-func abandonTransactions(ctx context.Context, m engine.Machine, r *backup.Record, incomplete []int32) (producers int64, err error) {
+func abandonTransactions(ctx context.Context, m local.Machine, r *backup.Record, incomplete []int32) (producers int64, err error) {
 	ids := partitionIDs(r, engine.TransactionsTopic)
 	failed := func(number int, err error) error {
 		return engine.WithTopic(engine.TransactionsTopic, fmt.Errorf("partition %d: %w", number, err))
 	}
-	logs, known := make([]engine.OffsetsLog, len(ids)), make([]txn.Replayer, len(ids))
+	logs, known := make([]local.OffsetsLog, len(ids)), make([]txn.Replayer, len(ids))
 	unfinished, outcomes := make(map[string][]int32), make(map[int64]txn.Outcome)
 	for number, id := range ids {
 		p, err := m.Store.Partition(id)
 		if err != nil {
 			return 0, failed(number, err)
 		}
-		logs[number] = engine.OffsetsLog{Stored: p, Clock: m.Clock}
+		logs[number] = local.OffsetsLog{Stored: p, Clock: m.Clock}
 		if err := logs[number].ReplayRecords(ctx, known[number].Add); err != nil {
 			return 0, failed(number, err)
 		}
@@ -105,7 +106,7 @@ func abandonTransactions(ctx context.Context, m engine.Machine, r *backup.Record
 const recordsPerBatch = 1000
 
 // appendRecords appends to a coordinator's partition.
-func appendRecords(ctx context.Context, m engine.Machine, log engine.OffsetsLog, all []coordinator.KV) (err error) {
+func appendRecords(ctx context.Context, m local.Machine, log local.OffsetsLog, all []coordinator.KV) (err error) {
 	for records := range slices.Chunk(all, recordsPerBatch) {
 		a := &storetype.Append{Partition: log.Stored}
 		a.Batch, a.Header, err = log.Encode(ctx, nil, records)
@@ -119,7 +120,7 @@ func appendRecords(ctx context.Context, m engine.Machine, log engine.OffsetsLog,
 	return nil
 }
 
-func appendAll(m engine.Machine, list ...*storetype.Append) error {
+func appendAll(m local.Machine, list ...*storetype.Append) error {
 	err := m.Store.Append(list, storetype.AppendHooks{})
 	for _, a := range list {
 		err = errors.Join(err, a.Err)
@@ -129,7 +130,7 @@ func appendAll(m engine.Machine, list ...*storetype.Append) error {
 
 // endTransactions writes markers for the transactions that are open in the partitions that the backup
 // or the coordinator lists. It uses the decided outcome if there is one, and aborts otherwise.
-func endTransactions(m engine.Machine, r *backup.Record, unfinished map[string][]int32, outcomes map[int64]txn.Outcome) error {
+func endTransactions(m local.Machine, r *backup.Record, unfinished map[string][]int32, outcomes map[int64]txn.Outcome) error {
 	now := m.Clock.Now().UnixMilli()
 	for _, t := range r.Topics {
 		for _, number := range slices.Concat(t.Open, unfinished[t.Name]) {

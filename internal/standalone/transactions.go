@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -21,7 +22,7 @@ func (e *Engine) TransactionLog(_ context.Context, number int32) (txn.Log, error
 	if err != nil {
 		return nil, err
 	}
-	return &transactionLog{engine.OffsetsLog{Stored: r, Clock: e.Clock}, e}, nil
+	return &transactionLog{local.OffsetsLog{Stored: r, Clock: e.Clock}, e}, nil
 }
 
 // replica returns a partition by topic name and number.
@@ -36,12 +37,12 @@ func (e *Engine) replica(topic string, number int32) (*store.Partition, error) {
 	if number < 0 || int(number) >= len(parts) {
 		return nil, engine.NoPartition(topic, len(parts), number)
 	}
-	return parts[number].Local()
+	return local.Open(parts[number])
 }
 
 // transactionLog is a partition of __transaction_state. It ends a transaction in a single commit.
 type transactionLog struct {
-	engine.OffsetsLog
+	local.OffsetsLog
 	e *Engine
 }
 

@@ -224,7 +224,7 @@ func (s *Source) readTopicConfigs(ctx context.Context, names []string) (map[stri
 			switch {
 			case entry.Source == kmsg.ConfigSourceDynamicTopicConfig:
 				c.own[entry.Key] = entry.MaybeValue()
-			case backup.Inheritable(entry.Key) && entry.Value != nil:
+			case properties.Inheritable(entry.Key) && entry.Value != nil:
 				c.inherited[entry.Key] = *entry.Value
 			}
 		}

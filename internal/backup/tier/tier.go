@@ -34,6 +34,7 @@ import (
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -209,7 +210,7 @@ type pass struct {
 }
 
 func (p *pass) partition(ctx context.Context, partition *catalog.Partition) error {
-	r, err := partition.Local()
+	r, err := local.Open(partition)
 	if err == nil {
 		err = p.move(ctx, partition, r)
 		tiered, failed := p.o.Store.TieredBytes(r.ID())

@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/updates"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
@@ -107,7 +108,7 @@ func (br *Broker) Locate(part engine.Partition) (kafkatype.Location, error) {
 		return kafkatype.Location{Leader: kafkatype.NoNode, Epoch: at.Epoch()}, nil
 	}
 	if r := p.Here(); r != nil && (at.Node == br.core.Self || p.Complete() != nil && br.keepsUp(at)) {
-		l.Replica = engine.Replica{Partition: r}
+		l.Replica = local.Replica{Partition: r}
 	} else if at.Node == br.core.Self {
 		l.Leader = kafkatype.NoNode // the partition is not created yet
 	}
@@ -157,7 +158,7 @@ func (br *Broker) AppendHere(ctx context.Context, batches []*kafkatype.Append, t
 	}
 	all := make([]sent, 0, len(batches))
 	for _, a := range batches {
-		p := a.Replica.(engine.Replica).Partition
+		p := a.Replica.(local.Replica).Partition
 		a.Partition = p
 		if a.AcksAll {
 			a.Err = br.health.CheckStoredInSync(p)
@@ -195,7 +196,7 @@ func (br *Broker) AppendHere(ctx context.Context, batches []*kafkatype.Append, t
 func (br *Broker) ReadBarrier(ctx context.Context, replicas []kafkatype.Replica) []error {
 	byShard := make(map[base.ShardID]*error)
 	for _, r := range replicas {
-		byShard[r.(engine.Replica).Shard()] = new(error)
+		byShard[r.(local.Replica).Shard()] = new(error)
 	}
 	var all sync.WaitGroup
 	for id, err := range byShard {
@@ -208,7 +209,7 @@ func (br *Broker) ReadBarrier(ctx context.Context, replicas []kafkatype.Replica)
 	all.Wait()
 	errs := make([]error, len(replicas))
 	for i, r := range replicas {
-		errs[i] = *byShard[r.(engine.Replica).Shard()]
+		errs[i] = *byShard[r.(local.Replica).Shard()]
 	}
 	return errs
 }

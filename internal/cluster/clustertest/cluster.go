@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
@@ -117,7 +118,7 @@ func (c *Cluster) Start(i int) error {
 	h, shares := &Host{}, share.NewManager(share.Options{Clock: base.SystemClock{}}) // which loads no partition
 	c.t.Cleanup(shares.Close)
 	h.ctx, h.close = context.WithCancel(context.Background())
-	h.node, err = cluster.Open(ctx, h, engine.Machine{Store: s, Dir: dir, Clock: base.SystemClock{},
+	h.node, err = cluster.Open(ctx, h, local.Machine{Store: s, Dir: dir, Clock: base.SystemClock{},
 		Guard: clockguard.New(base.SystemClock{}, logger), Logger: logger, Shares: shares}, cfg)
 	if err != nil {
 		h.close()

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/replication"
 )
@@ -36,7 +37,7 @@ type coordinatorPartition struct {
 // ledLog is a coordinator partition that this node leads. Its appends succeed only in the term in
 // which it was loaded.
 type ledLog struct {
-	engine.OffsetsLog
+	local.OffsetsLog
 	core  *core.Core
 	part  *core.Partition
 	at    routing.Leadership
@@ -102,7 +103,7 @@ func (ll *loadedLogs) leadLog(ctx context.Context, b coordinatorPartition, elsew
 	if p.Leader() != at || stored == nil {
 		return nil, reject(ll.core.NotLeader(at.Shard))
 	}
-	l.OffsetsLog = engine.OffsetsLog{Stored: stored, Clock: ll.core.Clock}
+	l.OffsetsLog = local.OffsetsLog{Stored: stored, Clock: ll.core.Clock}
 	return l, nil
 }
 

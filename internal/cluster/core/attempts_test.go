@@ -10,13 +10,13 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/routing"
-	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 )
 
 func TestAttempts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := New(nil, engine.Machine{Clock: base.SystemClock{}}, Config{NodeID: 1})
+		c := New(nil, local.Machine{Clock: base.SystemClock{}}, Config{NodeID: 1})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var first, delayed []bool

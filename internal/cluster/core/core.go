@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
@@ -96,7 +97,7 @@ type Hooks struct {
 }
 
 // New returns a core that has started nothing.
-func New(host engine.Host, m engine.Machine, cfg Config) *Core {
+func New(host engine.Host, m local.Machine, cfg Config) *Core {
 	c := &Core{
 		Self: base.NodeID(cfg.NodeID), Config: cfg, Host: host,
 		Store: m.Store, Dir: m.Dir, Clock: m.Clock, Guard: m.Guard, Logger: m.Logger, Faults: statelog.New(m.Logger, m.Clock),

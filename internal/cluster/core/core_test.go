@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/routing"
-	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -40,8 +40,8 @@ func TestReportBlockedLogsOnce(t *testing.T) {
 func TestAskControllerRetriesAfterQuorumLoss(t *testing.T) {
 	t.Parallel()
 	hooks := Hooks{Founders: func() []identity.Member { return nil }, RaftName: func(n base.NodeID) string { return map[base.NodeID]string{2: "two"}[n] }}
-	other := New(nil, engine.Machine{Clock: base.SystemClock{}}, Config{NodeID: 2})
-	c := New(nil, engine.Machine{Clock: base.SystemClock{}}, Config{NodeID: 1})
+	other := New(nil, local.Machine{Clock: base.SystemClock{}}, Config{NodeID: 2})
+	c := New(nil, local.Machine{Clock: base.SystemClock{}}, Config{NodeID: 1})
 	c.hooks, other.hooks = hooks, hooks
 	c.Leaders.Learn(routing.Leadership{Shard: raftmeta.MetadataShard, Node: 2, Term: 7})
 	remote := func(err error) error { // as received from another node

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/replication"
@@ -63,7 +64,7 @@ func (p *Partition) leaderOffsetForTime(ctx context.Context, ms int64) (at base.
 		if r == nil {
 			return p.c.NotLeader(p.Shard)
 		}
-		at, t, err = engine.AwaitOffsetForTime(ctx, r, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
+		at, t, err = local.AwaitOffsetForTime(ctx, r, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
 		return err
 	}, func(ctx context.Context, node base.NodeID) error {
 		// Fetch the end first, so that no record falls between the two responses.

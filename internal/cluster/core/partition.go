@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -145,7 +146,7 @@ func (p *Partition) MaxTimestamp() int64 {
 }
 
 // Local implements engine.Partition.
-func (p *Partition) Local() (*store.Partition, error) {
+func (p *Partition) Local() (engine.LocalReplica, error) {
 	if local := p.Here(); local != nil {
 		return local, nil
 	}
@@ -191,8 +192,8 @@ func (p *Partition) CountRecords(ctx context.Context, from, to base.Offset, comm
 
 // OffsetForTime implements engine.Partition.
 func (p *Partition) OffsetForTime(ctx context.Context, ms int64) (base.Offset, time.Time, error) {
-	if local := p.Current(ctx); local != nil {
-		return engine.AwaitOffsetForTime(ctx, local, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
+	if stored := p.Current(ctx); stored != nil {
+		return local.AwaitOffsetForTime(ctx, stored, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
 	}
 	return p.leaderOffsetForTime(ctx, ms)
 }
@@ -300,4 +301,4 @@ func PartitionOf(handle engine.Partition) *Partition {
 func (p *Partition) embedded() *Partition { return p }
 
 // Opened implements engine.Partition.
-func (p *Partition) Opened() *store.Partition { return p.stored.Load() }
+func (p *Partition) Opened() engine.LocalReplica { return local.OrNil(p.stored.Load()) }

@@ -9,13 +9,14 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/raftmeta"
 )
 
 func TestNodeOfAnOldReleaseIsRefused(t *testing.T) {
 	t.Parallel()
 	const remedy = "node 2 runs a release before 0.6.0, which cannot run beside this one; upgrade all nodes to 0.6.0 first"
-	j := New(core.New(nil, engine.Machine{Clock: base.SystemClock{}}, core.Config{NodeID: 1}))
+	j := New(core.New(nil, local.Machine{Clock: base.SystemClock{}}, core.Config{NodeID: 1}))
 	_, err := j.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataV10})
 	require.ErrorContains(t, err, remedy)
 	_, err = j.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataV11})
@@ -29,7 +30,7 @@ func TestNodeOfAnOldReleaseIsRefused(t *testing.T) {
 // Earlier builds may not read what the standalone Log has stored.
 func TestFoundingUsesLatestVersion(t *testing.T) {
 	t.Parallel()
-	j := New(core.New(nil, engine.Machine{Clock: base.SystemClock{}}, core.Config{NodeID: 1}))
+	j := New(core.New(nil, local.Machine{Clock: base.SystemClock{}}, core.Config{NodeID: 1}))
 	f, err := j.newFounding(&engine.StandaloneState{NextPartition: 1})
 	require.NoError(t, err)
 	require.Equal(t, raftmeta.MetadataVersionMax, f.command.MetadataVersion)

@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // confirmTimeout limits, in real time, the wait for leaders to confirm floors.
@@ -35,11 +34,11 @@ type partition struct {
 
 var _ engine.Partition = (*partition)(nil)
 
-func (p *partition) ID() base.PartitionID             { return p.id }
-func (p *partition) Local() (*store.Partition, error) { return nil, engine.ErrNoReplica }
-func (p *partition) Opened() *store.Partition         { return nil }
-func (p *partition) LogStart() base.Offset            { return base.Offset(p.low.Load()) }
-func (p *partition) HighWatermark() base.Offset       { return p.high.load() }
+func (p *partition) ID() base.PartitionID                { return p.id }
+func (p *partition) Local() (engine.LocalReplica, error) { return nil, engine.ErrNoReplica }
+func (p *partition) Opened() engine.LocalReplica         { return nil }
+func (p *partition) LogStart() base.Offset               { return base.Offset(p.low.Load()) }
+func (p *partition) HighWatermark() base.Offset          { return p.high.load() }
 
 // learn raises the known offsets. A new session replaces the log start offset, because readers would otherwise skip
 // records after a rollback.

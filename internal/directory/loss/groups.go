@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
@@ -95,7 +96,7 @@ func (a *acceptance) readGroups(ctx context.Context, p raftmeta.Partition) (foun
 	if err != nil {
 		return found, err
 	}
-	return coordinator.List(ctx, (&engine.OffsetsLog{Stored: stored}).Replay)
+	return coordinator.List(ctx, (&local.OffsetsLog{Stored: stored}).Replay)
 }
 
 // restartQueues creates the state that a coordinator or a queue's config expects, and that is missing.

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/directory/dirlock"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/standalone"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
@@ -151,7 +152,7 @@ func (a *acceptance) endTransactions(ctx context.Context) error {
 		return nil
 	}
 	o := a.opts.Store
-	return standalone.AbandonTransactions(ctx, engine.Machine{Store: a.store, Clock: o.Clock, Logger: o.Logger}, incomplete)
+	return standalone.AbandonTransactions(ctx, local.Machine{Store: a.store, Clock: o.Clock, Logger: o.Logger}, incomplete)
 }
 
 // fillHoles fills and reports the holes of which no other replica has the batches.

@@ -15,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
@@ -24,10 +23,17 @@ import (
 // resumeDelay lets a new leader apply its log, and combines a burst of leader changes.
 const resumeDelay = time.Second
 
+// Store is the part of *store.Store that a Maintainer reads.
+type Store interface {
+	HasShares() bool
+	ShareGroups(id base.PartitionID) ([]storetype.ShareGroup, error)
+	Failure() error
+}
+
 // Maintainer does the work that would otherwise wait for a queue's next use. It implements maintenance.Queues.
 type Maintainer struct {
 	Catalog *catalog.Catalog
-	Store   *store.Store
+	Store   Store
 	Queues  engine.Queues
 	Configs engine.Configs
 	Members engine.Members

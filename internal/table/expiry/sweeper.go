@@ -8,7 +8,6 @@ import (
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
 )
 
 const (
@@ -35,8 +34,6 @@ type Partition interface {
 	NextBatch(after base.Offset) (base.Offset, error)
 	Row(key []byte) (r storetype.Row, ok bool, err error)
 }
-
-var _ Partition = (*store.Partition)(nil)
 
 // Sweeper finds the expired rows of one partition. It reads each record when it is new, and again
 // when a deadline in its span has passed. It is not safe for concurrent use.

@@ -67,7 +67,7 @@ func (p *memPartition) StableEnd(context.Context) (base.Offset, error) {
 	return max(p.HighWatermark(), p.leaderEnd), nil
 }
 
-func (*memPartition) Opened() *store.Partition { return new(store.Partition) }
+func (*memPartition) Opened() engine.LocalReplica { return new(store.Partition) }
 
 func (p *memPartition) Reader(wake chan<- struct{}, _ int, _ bool) (engine.Reader, error) {
 	p.mu.Lock()

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/standalone"
@@ -41,7 +42,7 @@ func Open(t testing.TB) *Log {
 	s, err := store.Open(store.Options{Dir: "/leat", FS: store.NewMemFS(), Clock: base.SystemClock{}, Logger: l.Logger})
 	l.check(err)
 	l.Store = s
-	l.Engine, err = standalone.Open(host{catalog: l.Catalog}, engine.Machine{Store: s, Clock: base.SystemClock{}, Logger: l.Logger})
+	l.Engine, err = standalone.Open(host{catalog: l.Catalog}, local.Machine{Store: s, Clock: base.SystemClock{}, Logger: l.Logger})
 	l.check(err)
 	l.Admin = &catalog.Admin{Catalog: l.Catalog, Calls: l.Calls, Topics: l.Engine, Members: l.Engine}
 	t.Cleanup(func() {

@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
 )
 
 // Partition is a partition of a Topic. Its methods return errors that name the topic and partition.
@@ -80,7 +79,7 @@ func (p *Partition) OffsetForTime(ctx context.Context, t time.Time) (base.Offset
 
 // Local returns the partition in this node's store. It fails with ErrTopicDeleted or, in a cluster,
 // ErrNoReplica.
-func (p *Partition) Local() (*store.Partition, error) {
+func (p *Partition) Local() (engine.LocalReplica, error) {
 	if err := p.Topic.Err(); err != nil {
 		return nil, err
 	}

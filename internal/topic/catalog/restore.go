@@ -9,7 +9,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
@@ -20,7 +19,7 @@ import (
 func (c *Catalog) Inherited() map[string]string {
 	values := make(map[string]string)
 	for _, e := range new(topicconfig.Config).Entries(c.Defaults()) {
-		if backup.Inheritable(e.Name) {
+		if properties.Inheritable(e.Name) {
 			values[e.Name] = e.Values[0].Value
 		}
 	}

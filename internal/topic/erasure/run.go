@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/erasure/step"
@@ -126,7 +127,7 @@ func (r *run) begin() error {
 	}
 	for _, t := range r.topics {
 		for _, p := range t.Partitions() {
-			if replica, failed := p.Local(); failed == nil {
+			if replica, failed := local.Open(p); failed == nil {
 				r.local = append(r.local, localPartition{Partition: p, replica: replica})
 			} else if r.matters(p) {
 				err = cmp.Or(err, failed)

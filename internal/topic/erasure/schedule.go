@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
@@ -143,15 +144,15 @@ func describe(o *Options, t *catalog.Topic, now time.Time) string {
 		if !o.Engine.Stores(p.At) {
 			continue
 		}
-		local, err := p.Local()
+		stored, err := local.Open(p)
 		queues, failed := o.Store.ShareGroups(p.At.ID())
-		if err != nil || failed != nil || len(queues) > 0 || local.Revisit() != 0 || t.Config().RowTTL != 0 {
+		if err != nil || failed != nil || len(queues) > 0 || stored.Revisit() != 0 || t.Config().RowTTL != 0 {
 			return now.String() // time alone may have deleted something, and the run reports an error
 		}
-		if t.Config().CleanupPolicy.Compacts() && local.CompactedTo() < local.HighWatermark() {
+		if t.Config().CleanupPolicy.Compacts() && stored.CompactedTo() < stored.HighWatermark() {
 			return now.String() // the run may leave a tail
 		}
-		sums = [4]int64{sums[0] + 1, sums[1] + int64(local.LogStart()), sums[2] + int64(local.HighWatermark()), sums[3] + local.Records()}
+		sums = [4]int64{sums[0] + 1, sums[1] + int64(stored.LogStart()), sums[2] + int64(stored.HighWatermark()), sums[3] + stored.Records()}
 	}
 	return fmt.Sprint(sums)
 }

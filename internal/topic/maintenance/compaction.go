@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -79,7 +80,7 @@ func (m *Manager) CompactLocal(ctx context.Context, id engine.TopicID, numbers [
 // CompactTo compacts a local replica, unless it is compacted up to an offset and has no expired tombstones. It skips
 // the active segment from segmentFrom on.
 func (m *Manager) CompactTo(ctx context.Context, p *catalog.Partition, end, segmentFrom base.Offset) error {
-	r, err := p.Local()
+	r, err := local.Open(p)
 	// The first compaction that sees a tombstone never removes it.
 	for run := 0; run < 2 && err == nil; run++ {
 		if run == 0 && max(r.CompactedTo(), r.LogStart()) < end || isPast(r.Revisit(), m.o.Guard.Read().Reached) { // the store checks the confirmed time
@@ -92,7 +93,7 @@ func (m *Manager) CompactTo(ctx context.Context, p *catalog.Partition, end, segm
 // ResumeTo continues a CompactTo that the end of an earlier run of the program has interrupted. It begins no pass once the
 // replica is compacted up to the offset, because this run may be too short for a whole one.
 func (m *Manager) ResumeTo(ctx context.Context, p *catalog.Partition, end, segmentFrom base.Offset) error {
-	r, err := p.Local()
+	r, err := local.Open(p)
 	// The first compaction may only complete an interrupted pass, which ends below the offset.
 	for run := 0; run < 2 && err == nil && max(r.CompactedTo(), r.LogStart()) < end; run++ {
 		_, err = m.compactNow(ctx, p, compactionScope{skipsSegment: true, segmentFrom: segmentFrom, onlyResumes: true})
@@ -104,7 +105,7 @@ func (m *Manager) ResumeTo(ctx context.Context, p *catalog.Partition, end, segme
 func (m *Manager) compactNow(ctx context.Context, p *catalog.Partition, scope compactionScope) (res engine.Compacted, err error) {
 	for ran := false; !ran && err == nil; {
 		var r *store.Partition
-		r, err = p.Local()
+		r, err = local.Open(p)
 		if err != nil {
 			break
 		}
@@ -168,7 +169,7 @@ func (m *Manager) compact(ctx context.Context, p *catalog.Partition, lane *compa
 	if err != nil {
 		return res, err
 	}
-	r, err := p.Local()
+	r, err := local.Open(p)
 	if err != nil {
 		return res, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -203,7 +204,7 @@ func (m *Manager) eachUnclean(t *catalog.Topic, fn func(p *catalog.Partition, by
 			return
 		}
 		for _, p := range chunk {
-			switch r := p.At.Opened(); {
+			switch r := local.Opened(p.At); {
 			case compactionOf(p).running.Load() != nil:
 			case r != nil:
 				if isPast(r.Revisit(), now) || hasNewRecords(r) {
@@ -229,7 +230,7 @@ func (m *Manager) peekForCompaction(t *catalog.Topic, partitions []*catalog.Part
 	var unseen []*catalog.Partition
 	var ids []base.PartitionID
 	for _, p := range partitions {
-		if !compactionOf(p).seen && p.At.Opened() == nil {
+		if !compactionOf(p).seen && local.Opened(p.At) == nil {
 			unseen = append(unseen, p)
 			ids = append(ids, p.At.ID())
 		}
@@ -269,7 +270,7 @@ func (m *Manager) checkCompactable(p *catalog.Partition, delay time.Duration) (o
 	if f := compactionOf(p).failed.Load(); f != nil && now.Before(f.notBefore) && f.notBefore.Sub(now) <= f.backoff {
 		return out, false, nil
 	}
-	r, err := p.Local()
+	r, err := local.Open(p)
 	if err != nil {
 		return out, false, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/table/expiry"
@@ -207,11 +208,11 @@ func (m *Manager) sweepPartition(s *partitionSweep, now clockguard.Reading, d *r
 		return expiry.Result{}, err
 	}
 	defer m.o.Calls.End()
-	local, err := s.p.Local()
+	stored, err := local.Open(s.p)
 	if err != nil {
 		return expiry.Result{}, err
 	}
-	res, err := s.Step(local, now, d, func(keys [][]byte) error {
+	res, err := s.Step(stored, now, d, func(keys [][]byte) error {
 		ctx, cancel := context.WithTimeout(m.o.Calls.Context(), sweepTimeout)
 		defer cancel()
 		return m.o.DeleteExpired(ctx, s.p, keys, now)

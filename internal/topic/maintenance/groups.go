@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 )
 
 // offsetCheckInterval is the coordinator's time between checks for expired offsets.
@@ -43,8 +44,8 @@ func (m *Manager) eachGroupPartition(ctx context.Context, fn func(ctx context.Co
 	}
 	succeeded := true
 	for _, p := range m.led(t.Partitions()) {
-		local, err := p.Local()
-		if err == nil && local.SizeBytes() > 0 {
+		stored, err := local.Open(p)
+		if err == nil && stored.SizeBytes() > 0 {
 			err = fn(ctx, p.Number)
 		}
 		succeeded = succeeded && err == nil

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -142,9 +143,9 @@ func retentionOf(p *catalog.Partition) *retentionState { return catalog.State[re
 func (r *retentionRule) due(p *catalog.Partition) bool {
 	s := retentionOf(p)
 	bytes := s.bytes
-	if local := p.At.Opened(); local != nil {
-		bytes = local.SizeBytes()
-		if local.LogStart() == local.HighWatermark() {
+	if stored := local.Opened(p.At); stored != nil {
+		bytes = stored.SizeBytes()
+		if stored.LogStart() == stored.HighWatermark() {
 			return false
 		}
 	}
@@ -223,7 +224,7 @@ func (m *Manager) peekForRetention(t *catalog.Topic, partitions []*catalog.Parti
 
 // retainPartition applies retention to one partition.
 func (m *Manager) retainPartition(p *catalog.Partition, rule *retentionRule) (storetype.TrimStats, error) {
-	r, err := p.Local()
+	r, err := local.Open(p)
 	if err != nil {
 		return storetype.TrimStats{}, err
 	}

@@ -9,12 +9,11 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
 )
 
 type remotePartition struct{ engine.Partition }
 
-func (remotePartition) Local() (*store.Partition, error) { return nil, engine.ErrNoReplica }
+func (remotePartition) Local() (engine.LocalReplica, error) { return nil, engine.ErrNoReplica }
 
 // busyLeader is a view of a partition in which every row is rewritten between any two calls.
 type busyLeader struct {

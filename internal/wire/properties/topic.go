@@ -149,3 +149,9 @@ func gzipLevel(value string) string {
 	}
 	return "must be from 1 to 9, or -1 for gzip's own default"
 }
+
+// Inheritable reports whether a topic property has a broker default and an effect in leat.
+func Inheritable(name string) bool {
+	p := Topic(name)
+	return p != nil && p.Node != "" && !p.Idle
+}

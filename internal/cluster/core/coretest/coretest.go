@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -32,7 +33,7 @@ func (host) CallTopicHooks(string, int, bool) {}
 // partition.
 func New(t testing.TB, n, partitions, factor int) Core {
 	t.Helper()
-	c := Core{core.New(host{}, engine.Machine{Clock: base.SystemClock{}, Logger: slog.New(slog.DiscardHandler)}, core.Config{NodeID: 1}), t}
+	c := Core{core.New(host{}, local.Machine{Clock: base.SystemClock{}, Logger: slog.New(slog.DiscardHandler)}, core.Config{NodeID: 1}), t}
 	c.SetHooks(core.Hooks{Handle: func(*core.Partition) engine.Partition { return nil }})
 	c.Apply(&raftmeta.Bootstrap{ClusterID: "c", Founders: []raftmeta.NodeID{1}, ShardsPerFactor: partitions})
 	for id := range raftmeta.NodeID(n) {

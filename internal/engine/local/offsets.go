@@ -1,4 +1,4 @@
-package engine
+package local
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -54,7 +55,7 @@ func (o *OffsetsLog) Confirm(context.Context) error { return nil }
 func (o *OffsetsLog) Replay(ctx context.Context, fn func(coordinator.Entry) error) error {
 	var f storetype.Fetch
 	var it recordbatch.Iterator
-	d := recordbatch.NewDecompressor(MaxDecompressedBytes)
+	d := recordbatch.NewDecompressor(engine.MaxDecompressedBytes)
 	end := o.Stored.HighWatermark()
 	for at := o.Stored.LogStart(); at < end; {
 		if err := ctx.Err(); err != nil {

@@ -1,4 +1,4 @@
-package engine
+package local
 
 import (
 	"context"
@@ -6,14 +6,12 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
-
-// MaxDecompressedBytes bounds the decompressed size of one batch.
-const MaxDecompressedBytes = 1 << 30
 
 // AwaitOffsetForTime is OffsetForTime, but waits for a download from remote storage.
 func AwaitOffsetForTime(ctx context.Context, r *store.Partition, d *recordbatch.Decompressor, ms int64) (at base.Offset, t time.Time, err error) {
@@ -82,7 +80,7 @@ func (r Replica) RecordForTime(d *recordbatch.Decompressor, ms int64) (at base.O
 	if errors.Is(err, recordbatch.ErrDecompressedTooLarge) {
 		// The application wrote this batch directly: the listener rejects batches that d cannot
 		// decompress.
-		at, t, err = OffsetForTime(r.Partition, recordbatch.NewDecompressor(MaxDecompressedBytes), ms)
+		at, t, err = OffsetForTime(r.Partition, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
 	}
 	if err != nil || t.IsZero() {
 		return 0, 0, false, err
