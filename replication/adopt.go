@@ -6,13 +6,14 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 )
 
 // AdoptShard converts unreplicated partitions into a new shard whose only replica has id 1 and the
 // address raftAddr. No Node may have opened the store yet. See store.Tx.AdoptShard for details.
 func AdoptShard(tx *store.Tx, shard base.ShardID, raftAddr string, partitions []store.AdoptedPartition) error {
-	r := store.LogReplica{Shard: shard, Replica: 1}
+	r := storetype.LogReplica{Shard: shard, Replica: 1}
 	return tx.AdoptShard(store.AdoptedShard{Shard: shard, Replica: r.Replica, Partitions: partitions,
 		Records: func(index base.RaftIndex, term uint64) (store.AdoptedRecords, error) {
 			return soleMemberRecords(r, raftAddr, false, index, term, term, nil)
@@ -21,7 +22,7 @@ func AdoptShard(tx *store.Tx, shard base.ShardID, raftAddr string, partitions []
 
 // soleMemberRecords returns the Raft records of a data shard's only member, whose log starts after the entry with the given
 // index and term.
-func soleMemberRecords(r store.LogReplica, addr string, joined bool, index base.RaftIndex, term, currentTerm uint64, removed []base.ReplicaID) (records store.AdoptedRecords, err error) {
+func soleMemberRecords(r storetype.LogReplica, addr string, joined bool, index base.RaftIndex, term, currentTerm uint64, removed []base.ReplicaID) (records store.AdoptedRecords, err error) {
 	members := map[uint64]string{uint64(r.Replica): addr}
 	b := pb.Bootstrap{Type: pb.OnDiskStateMachine, Join: joined}
 	if !joined { // dragonboat compares the record with the arguments of each start

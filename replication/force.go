@@ -35,14 +35,14 @@ type replicaLog struct {
 }
 
 // readIntactLog is readReplicaLog, but returns store.ErrReplicaLost for a replica that a salvage has marked.
-func readIntactLog(s *store.Store, r store.LogReplica) (replicaLog, error) {
+func readIntactLog(s *store.Store, r storetype.LogReplica) (replicaLog, error) {
 	if err := s.CheckReplica(r.Shard, r.Replica); err != nil {
 		return replicaLog{}, err
 	}
 	return readReplicaLog(s, r)
 }
 
-func readReplicaLog(s *store.Store, r store.LogReplica) (p replicaLog, err error) {
+func readReplicaLog(s *store.Store, r storetype.LogReplica) (p replicaLog, err error) {
 	v, ok, err := s.LogState(r.Shard, r.Replica)
 	if err == nil && ok {
 		p.state, err = decodeRaftState(v)
@@ -91,7 +91,7 @@ func readReplicaLog(s *store.Store, r store.LogReplica) (p replicaLog, err error
 
 // Stand returns the end position of a replica's Raft log. Like Force and ReadMeta, it returns store.ErrReplicaLost for a
 // replica that a salvage has marked.
-func Stand(s *store.Store, r store.LogReplica) (Standing, error) {
+func Stand(s *store.Store, r storetype.LogReplica) (Standing, error) {
 	p, err := readIntactLog(s, r)
 	if err != nil {
 		err = fmt.Errorf("shard %d, replica %d: %w", r.Shard, r.Replica, err)
@@ -114,7 +114,7 @@ const forcedTermIncrement = 1 << 16
 //
 // Force immediately removes the entries covered by the Raft snapshot, because they refer to other
 // members.
-func Force(s *store.Store, r store.LogReplica, addr string, partitions bool) (f store.ForcedReplica, err error) {
+func Force(s *store.Store, r storetype.LogReplica, addr string, partitions bool) (f store.ForcedReplica, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("shard %d, replica %d: %w", r.Shard, r.Replica, err)
@@ -179,7 +179,7 @@ func Force(s *store.Store, r store.LogReplica, addr string, partitions bool) (f 
 
 // ReadMeta restores m from a stopped metadata replica (see StartMeta) and applies its whole log,
 // including uncommitted entries. dir and fs are as in Config.
-func ReadMeta(s *store.Store, r store.LogReplica, fs *FS, dir string, m MetaMachine) error {
+func ReadMeta(s *store.Store, r storetype.LogReplica, fs *FS, dir string, m MetaMachine) error {
 	if fs == nil {
 		fs = osFS()
 	}

@@ -16,7 +16,6 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
 )
 
 func shortRaftLogs(c *Config) { c.SnapshotEntries, c.LogTailEntries = 16, 2 }
@@ -148,7 +147,7 @@ func TestInstalledSnapshotNeedsNoFile(t *testing.T) {
 			m.startData(ShardConfig{Shard: dataShard, Replica: base.ReplicaID(m.id)})
 			time.Sleep(3 * time.Second)
 			m.requireBatches(1, 30)
-			log, err := readReplicaLog(m.store, store.LogReplica{Shard: dataShard, Replica: base.ReplicaID(m.id)})
+			log, err := readReplicaLog(m.store, storetype.LogReplica{Shard: dataShard, Replica: base.ReplicaID(m.id)})
 			require.NoError(t, errors.Join(err, m.node.Err()))
 			require.False(t, log.snapshot.Dummy, "the snapshot is a received one")
 			m.close()

@@ -14,7 +14,7 @@ import (
 // joined is as ShardConfig.Join. The changes are not atomic, so the store should be a copy.
 //
 // The non-voting replicas in learners count as removed afterwards, because they may have entries that the voter has lost.
-func Reset(s *store.Store, r store.LogReplica, addr string, joined bool, learners []base.ReplicaID) error {
+func Reset(s *store.Store, r storetype.LogReplica, addr string, joined bool, learners []base.ReplicaID) error {
 	// Clients may have seen a term in which no batch was written. Force raises the term far enough if this one is lost.
 	seen, err := readReplicaLog(s, r)
 	if err == nil || errors.Is(err, storetype.ErrCorrupt) {

@@ -75,7 +75,7 @@ func TestReplicaStartsWithSnapshotAheadOfCommitIndex(t *testing.T) {
 				for _, m := range c.nodes {
 					m.close()
 					m.open()
-					replica := store.LogReplica{Shard: shard.id, Replica: base.ReplicaID(m.id)}
+					replica := storetype.LogReplica{Shard: shard.id, Replica: base.ReplicaID(m.id)}
 					log, err := readReplicaLog(m.store, replica)
 					require.NoError(t, err)
 					require.NotZero(t, log.snapshot.Index)

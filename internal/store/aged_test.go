@@ -77,7 +77,7 @@ func newAgedStore(t *testing.T) *agedStore {
 	var err error
 	a.digest, err = s.Digest()
 	require.NoError(t, errors.Join(err, LinkDir(a.fs, "closed", "killed"), s.Checkpoint("checkpoint")))
-	t.Logf("%d bytes in Pebble, %d in the value log", s.wal.DatabaseBytes(s.db.Metrics()), s.values.Files.Total())
+	t.Logf("%d bytes in Pebble, %d in the value log", Inspect(s.DB).WAL.DatabaseBytes(s.KV().Metrics()), s.Values().Files.Total())
 	require.NoError(t, s.Close())
 	return a
 }
@@ -141,8 +141,8 @@ func (a *agedStore) try(t *testing.T, dir, what, culprit string, changes files) 
 	// A compaction reads the file on one of Pebble's goroutines, where a panic would end the process.
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if from, to := []byte{keys.KindData}, []byte{keys.KindData + 1}; path.Ext(culprit) != vlog.Suffix && s.overlap(from, to) == nil {
-		_ = s.compactions.Merge(ctx, s.db, from, to)
+	if from, to := []byte{keys.KindData}, []byte{keys.KindData + 1}; path.Ext(culprit) != vlog.Suffix && Inspect(s.DB).Overlap(from, to) == nil {
+		_ = Inspect(s.DB).Compactions.Merge(ctx, s.KV(), from, to)
 	}
 	return "contained"
 }
@@ -152,7 +152,7 @@ func closeDamaged(t *testing.T, s *Store, what string) {
 	if err := s.Close(); err != nil {
 		require.ErrorIs(t, err, storetype.ErrFailed, what)
 		require.ErrorIs(t, err, storetype.ErrCorrupt, what)
-		require.NotEmpty(t, s.damages.record.Names(), what)
+		require.NotEmpty(t, Inspect(s.DB).Record.Names(), what)
 	}
 }
 

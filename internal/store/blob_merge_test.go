@@ -70,7 +70,7 @@ func (s *spread) grow(n int) {
 // references returns the store's count, after comparing it with the sstables.
 func (s *spread) references() int64 {
 	s.settle()
-	levels, err := s.db.SSTables()
+	levels, err := s.KV().SSTables()
 	require.NoError(s.t, err)
 	var n int64
 	for _, tables := range levels {
@@ -102,7 +102,7 @@ func TestBlobReferencesStayBounded(t *testing.T) {
 		n := testenv.Size(200, 2000)
 		s.grow(n)
 		require.Less(t, s.references(), int64(limit+5*n))
-		m := s.db.Metrics()
+		m := s.KV().Metrics()
 		var copied uint64
 		for _, l := range m.Levels[1:] {
 			copied += l.BlobBytesCompacted
@@ -132,7 +132,7 @@ func TestOnlyIndexOfFragmentedStoreIsCompressed(t *testing.T) {
 		fs, s := NewMemFS(), &spread{t: t}
 		compressedKinds := func() map[byte]bool {
 			s.grow(s.batches + 4)
-			levels, err := s.db.SSTables(pebble.WithProperties())
+			levels, err := s.KV().SSTables(pebble.WithProperties())
 			require.NoError(t, err)
 			kinds := make(map[byte]bool)
 			for _, table := range slices.Concat(levels...) {
@@ -154,7 +154,7 @@ func TestBlobMergerLeavesSpaceFree(t *testing.T) {
 		s := &spread{t: t}
 		s.open(NewMemFS(), math.MaxInt64)
 		s.grow(10)
-		levels, err := s.db.SSTables()
+		levels, err := s.KV().SSTables()
 		require.NoError(t, err)
 		c := pebble.CompactionInfo{Input: []pebble.LevelInfo{{Level: 0}}, Output: pebble.LevelInfo{Level: len(levels) - 1}}
 		for _, tables := range levels {
@@ -164,7 +164,7 @@ func TestBlobMergerLeavesSpaceFree(t *testing.T) {
 		}
 		merges := func(spare int64) bool {
 			m := tuning.NewBlobMerger(tuning.BlobOptions{Shrink: s.opts.Shrink, TableBytes: 1 << 20, FragmentedReferences: 1, SpareBytes: func() int64 { return spare }})
-			require.NoError(t, m.Measure(s.db))
+			require.NoError(t, m.Measure(s.KV()))
 			m.CompactionBegan(c)
 			return m.ReferenceDepth() == 1
 		}
@@ -177,9 +177,9 @@ func TestHighestKeysHaveUnboundedTableSpan(t *testing.T) {
 	s, err := Open(Options{Dir: "log", FS: NewMemFS()})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
-	s.group.size.Store(1)
+	Inspect(s.DB).GroupSize.Store(1)
 	for _, from := range [][]byte{{0xff}, keys.Partition(keys.KindData, math.MaxUint64)} {
-		_, end, err := s.tableSpan(from)
+		_, end, err := Inspect(s.DB).TableSpan(from)
 		require.NoError(t, err)
 		require.Nil(t, end, "the span from %x", from)
 	}
@@ -195,7 +195,7 @@ func TestTableGroupsFollowSizeWithoutReopening(t *testing.T) {
 			w.settle()
 			w.grow(w.batches + 1)
 			require.NoError(t, s.Flush())
-			_, end, err := s.tableSpan([]byte("\x07\x00\x00\x00\x00\x00\x00\x00\x01"))
+			_, end, err := Inspect(s.DB).TableSpan([]byte("\x07\x00\x00\x00\x00\x00\x00\x00\x01"))
 			require.NoError(t, err)
 			return len(end) > 1
 		}

@@ -39,7 +39,7 @@ func openSharedBlobs(t *testing.T, o Options, partitions int) *sharedBlobs {
 	opened, err := Open(o)
 	require.NoError(t, err)
 	s := &sharedBlobs{Store: opened, t: t}
-	s.group.add(1000) // so that the partitions below are in one group of sstables
+	s.GroupPartition(1000) // so that the partitions below are in one group of sstables
 	for id := range base.PartitionID(partitions) {
 		p, err := s.Partition(id + 1)
 		require.NoError(t, err)
@@ -68,16 +68,16 @@ func (s *sharedBlobs) trim(spared, below int) {
 	for _, p := range s.all[spared:] {
 		require.NoError(s.t, p.TrimTo(base.Offset(below)))
 	}
-	require.NoError(s.t, s.garbage.awaitRemovals(s.t.Context()))
+	require.NoError(s.t, Inspect(s.DB).AwaitRemovals(s.t.Context()))
 	s.closeRetired()
-	require.NoError(s.t, s.compactions.Compact(s.t.Context(), s.db, []byte{keys.KindData}, []byte{keys.KindData + 1}))
+	require.NoError(s.t, Inspect(s.DB).Compactions.Compact(s.t.Context(), s.KV(), []byte{keys.KindData}, []byte{keys.KindData + 1}))
 	synctest.Wait()
 }
 
-func (s *sharedBlobs) unused() int64 { return purge.UnusedBlobBytes(s.db.Metrics()) }
+func (s *sharedBlobs) unused() int64 { return purge.UnusedBlobBytes(s.KV().Metrics()) }
 
 func (s *sharedBlobs) copied() (bytes int64) {
-	for _, l := range s.db.Metrics().Levels[1:] { // L0 counts the flushes
+	for _, l := range s.KV().Metrics().Levels[1:] { // L0 counts the flushes
 		bytes += int64(l.BlobBytesCompacted)
 	}
 	return bytes
@@ -130,7 +130,7 @@ func TestReclaimCopiesOnlyValuesOfFilesWithGarbage(t *testing.T) {
 				unused = s.unused()
 				require.NoError(t, reclaim(s))
 				require.Less(t, s.copied(), unused/2, "whole sstables would be nine tenths")
-				require.Less(t, s.db.Metrics().BlobFiles.ValueSize, uint64(8*100*sharedValueBytes-unused/2))
+				require.Less(t, s.KV().Metrics().BlobFiles.ValueSize, uint64(8*100*sharedValueBytes-unused/2))
 				s.requireIntact()
 			})
 		})
@@ -143,20 +143,20 @@ func TestFullDiskFreesSharedBlobFiles(t *testing.T) {
 		disk := quotaDisk(32 << 20)
 		s := openSharedBlobs(t, Options{FS: disk.FS(), GuardSpace: true}, 32)
 		defer func() { require.NoError(t, s.Close()) }()
-		for s.volume.Probe().Full == nil {
+		for s.Volume().Probe().Full == nil {
 			s.grow(1)
 		}
 		const spared = 24
-		require.Greater(t, int64(spared*s.batches*sharedValueBytes), 2*s.volume.Probe().Spare)
+		require.Greater(t, int64(spared*s.batches*sharedValueBytes), 2*s.Volume().Probe().Spare)
 		for _, p := range s.all[spared:] {
 			require.NoError(t, p.TrimTo(p.HighWatermark()))
 		}
 		synctest.Wait()
-		before := s.db.Metrics().BlobFiles.LiveSize
+		before := s.KV().Metrics().BlobFiles.LiveSize
 		require.NoError(t, s.ReclaimPromptly(t.Context()))
 		synctest.Wait()
-		require.Nil(t, s.volume.Probe().Full)
-		require.Less(t, s.db.Metrics().BlobFiles.LiveSize, before-uint64(s.volume.Headroom()/4))
+		require.Nil(t, s.Volume().Probe().Full)
+		require.Less(t, s.KV().Metrics().BlobFiles.LiveSize, before-uint64(s.Volume().Headroom()/4))
 		s.requireIntact()
 	})
 }
@@ -190,13 +190,13 @@ func TestPebbleAbandonsMergeWithoutSpace(t *testing.T) {
 				}
 				return nil
 			})
-			require.ErrorIs(t, s.reclaimBlobs(t.Context()), diskfs.ErrNoSpaceForTable)
+			require.ErrorIs(t, Inspect(s.DB).ReclaimBlobs(t.Context()), diskfs.ErrNoSpaceForTable)
 			require.NoError(t, s.Failure())
 			require.ElementsMatch(t, before, blobs())
 			s.requireIntact()
 		}
 		f.set(func(errorfs.Op) error { return nil })
-		require.NoError(t, s.reclaimBlobs(t.Context()))
+		require.NoError(t, Inspect(s.DB).ReclaimBlobs(t.Context()))
 		require.Zero(t, s.unused())
 		s.requireIntact()
 	})
@@ -251,7 +251,7 @@ func mergeUnreadableBlobFile(t *testing.T, fault, place string, cached bool) {
 	}
 	fs.hook.Store(&hook)
 	from, to := []byte{keys.KindData}, []byte{keys.KindData + 1}
-	err := errors.Join(s.overlap(from, to), s.compactions.Merge(t.Context(), s.db, from, to))
+	err := errors.Join(Inspect(s.DB).Overlap(from, to), Inspect(s.DB).Compactions.Merge(t.Context(), s.KV(), from, to))
 	if place != "footer" || !cached { // only opening the file reads its footer
 		require.Positive(t, hits.Load())
 		require.Error(t, err)

@@ -61,7 +61,7 @@ func TestSweepMeasuresAndFreesEveryKind(t *testing.T) {
 				writeKeys(t, s, c.kind, 64, c.size)
 				sweepAfter(t, s, time.Minute)
 				require.Zero(t, s.GarbageBytes())
-				require.Zero(t, s.db.Metrics().BlobFiles.LiveSize)
+				require.Zero(t, s.KV().Metrics().BlobFiles.LiveSize)
 			})
 		})
 	}
@@ -76,13 +76,13 @@ func TestSweepReadsOnlyChangedKinds(t *testing.T) {
 		writeKeys(t, s, keys.KindShare, 10, 1)
 		require.NoError(t, s.Flush())
 		sweepAfter(t, s, time.Minute)
-		read := s.counters.censusKeys.Load()
+		read := Inspect(s.DB).CensusKeys.Load()
 		writeKeys(t, s, keys.KindShare, 10, 1)
 		sweepAfter(t, s, time.Second)
-		require.Equal(t, read, s.counters.censusKeys.Load(), "the last measurement is recent")
+		require.Equal(t, read, Inspect(s.DB).CensusKeys.Load(), "the last measurement is recent")
 		for range 2 {
 			sweepAfter(t, s, time.Hour)
-			require.Equal(t, read+10, s.counters.censusKeys.Load())
+			require.Equal(t, read+10, Inspect(s.DB).CensusKeys.Load())
 		}
 	})
 }
@@ -107,8 +107,8 @@ func TestSweepFreesWhatASnapshotKept(t *testing.T) {
 				requireIdle := func() {
 					t.Helper()
 					work := func() [3]int64 {
-						m := s.db.Metrics()
-						return [3]int64{m.Flush.Count, m.Compact.Count, s.counters.censusKeys.Load()}
+						m := s.KV().Metrics()
+						return [3]int64{m.Flush.Count, m.Compact.Count, Inspect(s.DB).CensusKeys.Load()}
 					}
 					sweepAfter(t, s, time.Minute)
 					before := work()
@@ -132,10 +132,10 @@ func TestSweepFreesWhatASnapshotKept(t *testing.T) {
 					require.NoError(t, err)
 				}
 				sweepAfter(t, s, time.Minute)
-				require.Zero(t, s.db.Metrics().BlobFiles.LiveSize)
+				require.Zero(t, s.KV().Metrics().BlobFiles.LiveSize)
 				require.Zero(t, s.GarbageBytes())
 				requireIdle()
-				live, err := s.liveBytes(t.Context(), []byte{keys.KindRows}, []byte{keys.KindRows + 1})
+				live, err := Inspect(s.DB).LiveBytes(t.Context(), []byte{keys.KindRows}, []byte{keys.KindRows + 1})
 				require.NoError(t, err)
 				require.Equal(t, c.size > 0, live > 0)
 			})
@@ -159,7 +159,7 @@ func TestSweepUnderOverlappingSnapshots(t *testing.T) {
 			require.NoError(t, view.Close())
 			view = next
 		}
-		require.Zero(t, s.db.Metrics().BlobFiles.LiveSize)
+		require.Zero(t, s.KV().Metrics().BlobFiles.LiveSize)
 		require.Zero(t, s.GarbageBytes())
 
 		// What is left of the rewrite must not keep the census from completing.
@@ -169,7 +169,7 @@ func TestSweepUnderOverlappingSnapshots(t *testing.T) {
 		require.NoError(t, s.Flush())
 		sweepAfter(t, s, time.Minute)
 		sweepAfter(t, s, time.Minute)
-		require.EqualValues(t, 1<<keys.Kinds-1, s.census.unchanged.Load())
+		require.EqualValues(t, 1<<keys.Kinds-1, Inspect(s.DB).UnchangedKinds.Load())
 	})
 }
 
@@ -192,6 +192,6 @@ func TestGarbageInPartlyUsedBlobFiles(t *testing.T) {
 		require.NoError(t, s.Flush())
 		require.InEpsilon(t, 48*value, garbageAfter(48), 0.01, "too little to rewrite the file")
 		require.Zero(t, garbageAfter(96))
-		require.InEpsilon(t, 32*value, s.db.Metrics().BlobFiles.LiveSize, 0.01)
+		require.InEpsilon(t, 32*value, s.KV().Metrics().BlobFiles.LiveSize, 0.01)
 	})
 }

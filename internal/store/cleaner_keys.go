@@ -135,14 +135,14 @@ func (c *cleaner) mapBatch(b *storedBatch) error {
 // volume within one headroom of rejecting records.
 func (c *cleaner) checkSpillSpace(bytes int64) error {
 	s := c.p.store
-	if s.volume.Headroom() == 0 {
+	if s.Volume().Headroom() == 0 {
 		return nil
 	}
 	if err := s.beginRead(); err != nil {
 		return err
 	}
 	defer s.endRead()
-	if s.volume.Probe().Free-bytes < 2*s.volume.Headroom() {
+	if s.Volume().Probe().Free-bytes < 2*s.Volume().Headroom() {
 		return errNoSpaceToSpill
 	}
 	return nil
@@ -258,7 +258,7 @@ func (t *txnCleaner) load(p *Partition, from base.Offset) (err error) {
 	p.mu.RLock()
 	gen := p.generationLocked()
 	p.mu.RUnlock()
-	it, err := p.store.db.NewIter(p.bounds(keys.KindAborted, 0, math.MaxInt64))
+	it, err := p.store.KV().NewIter(p.bounds(keys.KindAborted, 0, math.MaxInt64))
 	if err != nil {
 		return err
 	}

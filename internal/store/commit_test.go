@@ -135,9 +135,9 @@ func overlapSuccessors(t *testing.T, test func(t *testing.T, o *overlap, at int,
 // fsync of the value log, but does not overtake it. It then simulates a power loss before each write.
 func TestCommitOverlapsValueSync(t *testing.T) {
 	overlapSuccessors(t, func(t *testing.T, o *overlap, at int, large bool) {
-		written := o.s.values.WrittenBytes()
+		written := o.s.Values().WrittenBytes()
 		o.append(at, large)
-		require.Equal(t, at == 2 && large, o.s.values.WrittenBytes() > written)
+		require.Equal(t, at == 2 && large, o.s.Values().WrittenBytes() > written)
 		require.Equal(t, 1, countKeys(t, o.s, keys.KindData), "Pebble has neither commit")
 		require.Empty(t, o.applied)
 		require.Empty(t, o.errs)

@@ -48,7 +48,7 @@ func (m *txnModel) checkLastRecord(p *Partition) error {
 		if got.Offset < m.compactedTo { // a later batch that compaction has removed may stand in
 			want.Offset = max(want.Offset, got.Offset)
 		}
-	} else if format := p.store.format.version.Load(); format < formatLastRecords {
+	} else if format := p.store.Format(); format < formatLastRecords {
 		return fmt.Errorf("last record is tracked in format %d", format)
 	}
 	if got != want {

@@ -299,7 +299,7 @@ func TestCorruptRecords(t *testing.T) {
 	bad := appendTo(t, p, sealed(t, -1, -1, -1, 20, "b"))
 	appendTo(t, p, sealed(t, -1, -1, -1, 30, "c"))
 	put := func(key, value []byte) {
-		require.NoError(t, kv.PebbleDB(s.db).Set(key, value, nil))
+		require.NoError(t, kv.PebbleDB(s.KV()).Set(key, value, nil))
 	}
 	data, index := keys.Entry(keys.KindData, 1, bad), keys.Entry(keys.KindIndex, 1, bad)
 	good, ok, err := s.get(data)
@@ -349,13 +349,13 @@ func TestCorruptRecords(t *testing.T) {
 	_, err = s.Partition(1)
 	corrupt(err)
 	for _, kind := range []byte{keys.KindState, keys.KindProducers} {
-		require.NoError(t, kv.PebbleDB(s.db).Set(keys.Partition(kind, 9), []byte("nonsense"), nil))
+		require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Partition(kind, 9), []byte("nonsense"), nil))
 		_, err = s.Partition(9)
 		require.ErrorIs(t, err, storetype.ErrCorrupt)
 		require.ErrorContains(t, err, "cannot be decoded")
-		require.NoError(t, kv.PebbleDB(s.db).Delete(keys.Partition(kind, 9), nil))
+		require.NoError(t, kv.PebbleDB(s.KV()).Delete(keys.Partition(kind, 9), nil))
 	}
-	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Meta(formatKey), []byte{formatNewest + 1}, nil))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Meta(formatKey), []byte{formatNewest + 1}, nil))
 	require.NoError(t, s.Close())
 	_, err = Open(s.opts)
 	require.ErrorIs(t, err, storetype.ErrNewerFormat)

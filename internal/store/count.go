@@ -70,7 +70,7 @@ func (p *Partition) batchAtOrBefore(at base.Offset) (first base.Offset, err erro
 	}
 	defer p.store.endRead()
 	defer p.recoverPanic(&err)
-	it, err := p.store.db.NewIter(p.bounds(keys.KindIndex, 0, at+1))
+	it, err := p.store.KV().NewIter(p.bounds(keys.KindIndex, 0, at+1))
 	if err != nil {
 		return 0, err
 	}

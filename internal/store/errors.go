@@ -9,14 +9,10 @@ import (
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
-// The errors of directories, Raft logs and shards. Package storetype has those that features see.
+// The errors of Raft logs and shards. Package storetype has those that features see.
 var (
-	// ErrSalvageDue is wrapped by the error of a store that has recorded a damaged file, and has stopped or not opened.
-	ErrSalvageDue = errors.New("the next Open salvages the damaged file")
 	// ErrReplicaLost is returned for a replica that a salvage has marked; see CheckReplica. It wraps ErrCorrupt.
 	ErrReplicaLost = fmt.Errorf("%w: %s with a damaged file", storetype.ErrCorrupt, layout.LostReplica)
-	// ErrLocked is returned by Open when another Store holds the directory lock.
-	ErrLocked = errors.New("directory is in use by another process or another Log in this process; close it first")
 
 	// ErrLogApplied is returned for a write that would overwrite or truncate applied Raft log
 	// entries.

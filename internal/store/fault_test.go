@@ -427,12 +427,12 @@ func TestReadFault(t *testing.T) {
 			return p.Read(&storetype.Fetch{}, 0, 100)
 		}
 		require.NotErrorIs(t, read(math.MaxInt64, syscall.ENOMEM), storetype.ErrCorrupt)
-		require.Empty(t, s.damages.record.Names())
+		require.Empty(t, Inspect(s.DB).Record.Names())
 
 		err := read(math.MaxInt64, syscall.EIO)
 		require.ErrorIs(t, err, syscall.EIO)
 		require.ErrorIs(t, err, storetype.ErrCorrupt)
-		require.Len(t, s.damages.record.Names(), 1)
+		require.Len(t, Inspect(s.DB).Record.Names(), 1)
 		require.Len(t, s.Damages(), 1)
 		require.NoError(t, read(1, syscall.EIO))
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, "y"))

@@ -109,7 +109,7 @@ func TestLostValueFileIsReportedAndCanBePutBack(t *testing.T) {
 	s, p := openPartition(t, Options{ApartBytes: 1000})
 	require.NoError(t, appendSized(t, p, 2000))
 	s, _ = reopen(t, s, 1)
-	name := s.values.Path(1)
+	name := s.Values().Path(1)
 	data := readFile(t, s.FS(), name)
 	require.NoError(t, errors.Join(s.FS().Remove(name), s.CheckFiles(t.Context())))
 	for range 2 { // while open, and by Open
@@ -166,6 +166,6 @@ func TestCorruptWALWithoutSyncedFile(t *testing.T) {
 func TestShrinkWALKeepsForeignLogs(t *testing.T) {
 	s, _ := openPartition(t, Options{})
 	replaceFile(t, s.FS(), "log/app.log", []byte("mine"))
-	require.NoError(t, errors.Join(s.shrinkWAL(), s.Close()))
+	require.NoError(t, errors.Join(Inspect(s.DB).ShrinkWAL(), s.Close()))
 	require.Equal(t, "mine", string(readFile(t, s.FS(), "log/app.log")))
 }

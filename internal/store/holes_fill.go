@@ -24,7 +24,7 @@ type holeRow struct {
 
 // findHoleRows sets the rows of a partition's holes, which are ordered by offset.
 func (s *Store) findHoleRows(id base.PartitionID, holes []Hole) (err error) {
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: keys.AppendRow(nil, id, nil), UpperBound: append(keys.Partition(keys.KindRows, id), keys.RowReads)})
+	it, err := s.KV().NewIter(&pebble.IterOptions{LowerBound: keys.AppendRow(nil, id, nil), UpperBound: append(keys.Partition(keys.KindRows, id), keys.RowReads)})
 	if err != nil {
 		return s.readError("rows", err)
 	}

@@ -30,10 +30,10 @@ func TestWALInUseIsNeitherRecycledNorAwaited(t *testing.T) {
 		for range 4 {
 			a.add(1, appendTo(t, p, sealed(t, -1, -1, -1, 1, "v")), "v")
 			disk.Hold("log", ".log")
-			require.NoError(t, s.shrinkWAL())
+			require.NoError(t, Inspect(s.DB).ShrinkWAL())
 		}
 		require.Zero(t, time.Since(began))
-		require.Positive(t, s.wal.Shrinkable(), "a later call must free the space")
+		require.Positive(t, Inspect(s.DB).WAL.Shrinkable(), "a later call must free the space")
 		a.add(1, appendTo(t, p, sealed(t, -1, -1, -1, 1, "last")), "last")
 		disk.Crash(0)
 		a.require(t, openMem(t, disk.FS()))

@@ -24,7 +24,7 @@ func TestPebbleMarksMissingStatistics(t *testing.T) {
 			defer func() { require.NoError(t, db.Close()) }()
 			require.NoError(t, errors.Join(write(db), db.Flush()))
 			synctest.Wait()
-			runs, err := (&Store{db: kv.DBOf(db)}).tableRuns()
+			runs, err := (&DB{kv: kv.DBOf(db)}).tableRuns()
 			require.NoError(t, err)
 			return runs[keys.KindRows][0].unknown
 		}

@@ -92,7 +92,7 @@ func TestPeekReportsCorruptPartition(t *testing.T) {
 		require.NoError(t, err)
 		appendTo(t, p, sealed(t, -1, -1, -1, 5, "x"))
 	}
-	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Entry(keys.KindIndex, 2, 0), []byte("no entry"), nil))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Entry(keys.KindIndex, 2, 0), []byte("no entry"), nil))
 	var bad []int
 	require.NoError(t, s.Peek([]base.PartitionID{1, 2, 3}, func(i int, k Peek, err error) {
 		if err != nil {

@@ -95,9 +95,9 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		return err
 	}
 	rec := layout.ShardRecord{Applied: index}
-	format := max(s.format.version.Load(), formatTransactions)
+	format := max(s.Format(), formatTransactions)
 	tx.OnDurable(func() {
-		s.format.version.Store(format)
+		s.FormatStored(format)
 		// A partition that is already open, for example after a restore, does not know its shard.
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -133,7 +133,7 @@ func (tx *Tx) adoptShares(shard base.ShardID, p *Partition) error {
 
 // ForcedReplica holds the Raft records that Tx.ForceReplica writes for a forced reconfiguration.
 type ForcedReplica struct {
-	LogReplica
+	storetype.LogReplica
 	// Bootstrap, State and Snapshot, if not nil, replace the stored records.
 	Bootstrap, State, Snapshot []byte
 	SnapshotIndex              base.RaftIndex

@@ -187,7 +187,7 @@ func TestAdoptShard(t *testing.T) {
 	r.trim(adoptedTransacts, 1)
 	require.NoError(t, s.RemoveLogTo(16, 1, r.last))
 	for id, batches := range map[base.PartitionID]int{adoptedPlain: 0, adoptedTransacts: 5} {
-		it, err := s.db.NewIter(r.partition(id).bounds(keys.KindData, 0, 1<<62))
+		it, err := s.KV().NewIter(r.partition(id).bounds(keys.KindData, 0, 1<<62))
 		require.NoError(t, err)
 		n := 0
 		for ok := it.First(); ok; ok = it.Next() {

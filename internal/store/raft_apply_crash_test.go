@@ -32,7 +32,7 @@ func TestRegressedAppliedIndexIsRejected(t *testing.T) {
 	r.mustAppend(7, "b")
 	require.NoError(t, s.RemoveLogTo(16, 1, 2))
 	old := layout.ShardRecord{Applied: 1}
-	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Shard(keys.KindShard, 16), old.Encode(), nil))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Shard(keys.KindShard, 16), old.Encode(), nil))
 	require.NoError(t, s.Close())
 	s = openMem(t, fs)
 	_, err := s.AppliedIndex(16)

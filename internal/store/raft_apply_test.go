@@ -227,7 +227,7 @@ func requireNothingDeferred(t testing.TB, s *Store) {
 // countKeys counts the keys of a kind.
 func countKeys(t testing.TB, s *Store, kind byte) (n int) {
 	t.Helper()
-	it, err := s.db.NewIter(nil)
+	it, err := s.KV().NewIter(nil)
 	require.NoError(t, err)
 	for ok := it.SeekGE([]byte{kind}); ok && it.Key()[0] == kind; ok = it.Next() {
 		n++

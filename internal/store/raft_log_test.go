@@ -115,7 +115,7 @@ func TestSaveLogRoundTrip(t *testing.T) {
 		require.Equal(t, "boot", string(boot))
 		all, err := s.Replicas()
 		require.NoError(t, err)
-		require.Equal(t, []LogReplica{{16, 1}, {17, 3}}, all)
+		require.Equal(t, []storetype.LogReplica{{Shard: 16, Replica: 1}, {Shard: 17, Replica: 3}}, all)
 	}
 	check()
 	for limit, want := range map[uint64]int{0: 1, 1: 1, 40: 2, 41: 3, math.MaxUint64: 5} {
@@ -250,7 +250,7 @@ func TestLogRemoval(t *testing.T) {
 	require.False(t, ok)
 	all, err := s.Replicas()
 	require.NoError(t, err)
-	require.Equal(t, []LogReplica{{16, 2}}, all)
+	require.Equal(t, []storetype.LogReplica{{Shard: 16, Replica: 2}}, all)
 }
 
 func TestInstalledRaftSnapshotResetsTheLog(t *testing.T) {
@@ -373,19 +373,19 @@ func TestLogEntriesDetectsCorruptPayload(t *testing.T) {
 	good, _, err := s.get(keys.Position(7, 2))
 	require.NoError(t, err)
 	for _, bad := range [][]byte{append([]byte("x"), good[1:]...), good[1:], append(good[:len(good):len(good)], 0), {}} {
-		require.NoError(t, kv.PebbleDB(s.db).Set(keys.Position(7, 2), bad, nil))
+		require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Position(7, 2), bad, nil))
 		var out *CorruptLogError
 		require.ErrorAs(t, read(), &out)
 		require.Equal(t, base.RaftIndex(2), out.Index)
 		require.ErrorIs(t, out, storetype.ErrCorrupt)
 	}
-	require.NoError(t, kv.PebbleDB(s.db).Delete(keys.Position(7, 2), nil))
+	require.NoError(t, kv.PebbleDB(s.KV()).Delete(keys.Position(7, 2), nil))
 	require.ErrorIs(t, read(), storetype.ErrCorrupt)
-	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Position(7, 2), good, nil))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Position(7, 2), good, nil))
 	require.NoError(t, read())
-	require.NoError(t, kv.PebbleDB(s.db).Delete(keys.RaftEntry(16, 1, 2), nil))
+	require.NoError(t, kv.PebbleDB(s.KV()).Delete(keys.RaftEntry(16, 1, 2), nil))
 	require.ErrorIs(t, read(), storetype.ErrCorrupt)
-	require.NoError(t, kv.PebbleDB(s.db).Set(keys.RaftEntry(16, 1, 2), []byte{9}, nil))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.RaftEntry(16, 1, 2), []byte{9}, nil))
 	require.ErrorIs(t, read(), storetype.ErrCorrupt)
 }
 

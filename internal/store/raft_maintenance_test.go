@@ -273,29 +273,29 @@ func TestReadOfCorruptReplicatedBatch(t *testing.T) {
 	index, _, err := s.get(keys.Entry(keys.KindIndex, 7, 4))
 	require.NoError(t, err)
 	restore := func() {
-		require.NoError(t, kv.PebbleDB(s.db).Set(keys.Position(7, 4), data, nil))
-		require.NoError(t, kv.PebbleDB(s.db).Set(keys.Entry(keys.KindIndex, 7, 4), index, nil))
+		require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Position(7, 4), data, nil))
+		require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Entry(keys.KindIndex, 7, 4), index, nil))
 		require.NoError(t, p.valid())
 	}
 	other, _, err := s.get(keys.Position(7, 3))
 	require.NoError(t, err)
 	for name, damage := range map[string]func() error{
 		"flipped": func() error {
-			return kv.PebbleDB(s.db).Set(keys.Position(7, 4), append([]byte("x"), data[:len(data)-1]...), nil)
+			return kv.PebbleDB(s.KV()).Set(keys.Position(7, 4), append([]byte("x"), data[:len(data)-1]...), nil)
 		},
 		"payload": func() error {
 			b := bytes.Clone(data)
 			b[len(b)-1] ^= 1
-			return kv.PebbleDB(s.db).Set(keys.Position(7, 4), b, nil)
+			return kv.PebbleDB(s.KV()).Set(keys.Position(7, 4), b, nil)
 		},
-		"cut":     func() error { return kv.PebbleDB(s.db).Set(keys.Position(7, 4), data[:len(data)-1], nil) },
-		"missing": func() error { return kv.PebbleDB(s.db).Delete(keys.Position(7, 4), nil) },
-		"index":   func() error { return kv.PebbleDB(s.db).Set(keys.Entry(keys.KindIndex, 7, 4), []byte{1}, nil) },
+		"cut":     func() error { return kv.PebbleDB(s.KV()).Set(keys.Position(7, 4), data[:len(data)-1], nil) },
+		"missing": func() error { return kv.PebbleDB(s.KV()).Delete(keys.Position(7, 4), nil) },
+		"index":   func() error { return kv.PebbleDB(s.KV()).Set(keys.Entry(keys.KindIndex, 7, 4), []byte{1}, nil) },
 		"position": func() error {
-			return kv.PebbleDB(s.db).Set(keys.Entry(keys.KindIndex, 7, 4), (&layout.IndexEntry{ProducerID: -1}).AppendTo(nil), nil)
+			return kv.PebbleDB(s.KV()).Set(keys.Entry(keys.KindIndex, 7, 4), (&layout.IndexEntry{ProducerID: -1}).AppendTo(nil), nil)
 		},
 		"longer": func() error {
-			return kv.PebbleDB(s.db).Set(keys.Position(7, 4), append(bytes.Clone(other), other...), nil)
+			return kv.PebbleDB(s.KV()).Set(keys.Position(7, 4), append(bytes.Clone(other), other...), nil)
 		},
 	} {
 		require.NoError(t, damage(), name)

@@ -35,16 +35,16 @@ func TestShardBytes(t *testing.T) {
 	key := keys.Partition(keys.KindState, 2)
 	state, _, err := s.get(key)
 	require.NoError(t, err)
-	require.NoError(t, kv.PebbleDB(s.db).Set(key, []byte{0xff}, pebble.NoSync))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(key, []byte{0xff}, pebble.NoSync))
 	_, err = s.ShardBytes(7)
 	require.ErrorIs(t, err, storetype.ErrCorrupt)
-	require.NoError(t, kv.PebbleDB(s.db).Set(key, state, pebble.NoSync))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(key, state, pebble.NoSync))
 	requireBatches(s, 2)
 	require.Empty(t, s.partitions, "no partition was opened")
 
-	require.NoError(t, kv.PebbleDB(s.db).Set(key, []byte{0xff}, pebble.NoSync))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(key, []byte{0xff}, pebble.NoSync))
 	requireBatches(s, 2) // the state is read once
-	require.NoError(t, kv.PebbleDB(s.db).Set(key, state, pebble.NoSync))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(key, state, pebble.NoSync))
 	newReplica(t, s, 7).mustAppend(1, "c")
 	requireBatches(s, 3)
 

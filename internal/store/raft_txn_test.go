@@ -93,7 +93,7 @@ func TestSnapshotWithOpenTransactions(t *testing.T) {
 			require.Equal(t, want, contentKeys(t, s))
 			require.Equal(t, sum, hashOf(t, s, 16, nil))
 			require.Equal(t, stream, export(t, s, 16))
-			require.EqualValues(t, formatTransactions, s.format.version.Load())
+			require.EqualValues(t, formatTransactions, s.Format())
 			r := newReplica(t, s, 16)
 			p := r.partition(7)
 			require.NoError(t, p.valid())
@@ -142,7 +142,7 @@ func TestSnapshotWithoutTransactionsIsBackwardCompatible(t *testing.T) {
 	require.Equal(t, base.Offset(2), r.partition(7).LastStable())
 	stream := export(t, s, 16)
 	require.EqualValues(t, streamVersion, stream[len(streamMagic)])
-	require.EqualValues(t, formatRaft, s.format.version.Load())
+	require.EqualValues(t, formatRaft, s.Format())
 
 	// A stream of the old version must not contain transactions.
 	r.mustTransact(7, inTransaction(t, r.partition(7), 2, 0, 0, keyValue{"a", "1", 0}))

@@ -9,7 +9,6 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -141,7 +140,7 @@ func (p *Partition) readDisk(f *storetype.Fetch, from base.Offset, maxBytes int)
 	if p.sh != nil {
 		return p.readReplicated(f, from, maxBytes)
 	}
-	it, err := p.store.newDataIter(p.store.db, p.bounds(keys.KindData, 0, f.End))
+	it, err := p.store.newDataIter(p.store.KV(), p.bounds(keys.KindData, 0, f.End))
 	if err != nil {
 		return err
 	}
@@ -219,12 +218,6 @@ func readError(at base.Offset, err error, id base.PartitionID) error {
 		return &storetype.CorruptBatchError{Partition: id, Offset: at, Cause: err}
 	}
 	return fmt.Errorf("reading the batch at offset %d: %w", at, err)
-}
-
-// isUnreadableBatch reports whether an error from reading and verifying a batch means that the batch is damaged.
-func isUnreadableBatch(err error) bool {
-	return err != nil && (integrity.IsCorruption(err) || errors.Is(err, recordbatch.ErrCorrupt) ||
-		errors.Is(err, recordbatch.ErrUnsupportedMagic) || errors.Is(err, recordbatch.ErrUnsupportedCodec))
 }
 
 // recoverPanic, when deferred, converts a Pebble panic to an error and records any corruption.

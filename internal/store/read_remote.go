@@ -3,84 +3,18 @@ package store
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store/layout"
-)
-
-var (
-	errNoSegments = fmt.Errorf("%w: the records are in tiered storage, but no bucket is configured; set Config.Remote or --bucket", storetype.ErrRemote)
 )
 
 // readAheadSegments is the number of segments that are requested ahead of a sequential reader.
 const readAheadSegments = 3
 
-// Segments is a cache of the segments in remote storage. No method may block.
-type Segments interface {
-	// Get returns the contents of a segment, which must not be modified. If they are not in memory, it returns
-	// ErrDownloading and calls ready later, on any goroutine. Other errors match ErrRemote.
-	// position is where in the segment the reader starts, from which the cache learns whether readers make progress.
-	Get(id base.PartitionID, s layout.Segment, position uint32, ready func()) ([]byte, error)
-	// Prefetch downloads a segment if there is memory to spare.
-	Prefetch(id base.PartitionID, s layout.Segment)
-	// Done tells that the last reader of a segment does not need it again.
-	Done(id base.PartitionID, s layout.Segment)
-}
-
-// remoteRead is the state of a dataIter in remote storage.
-type remoteRead struct {
-	ref     layout.RemoteRef // of the last batch that was read
-	segment []byte           // the contents of ref.Segment, or nil
-}
-
-// remoteRef returns the current value if it is a reference to remote storage.
-func (d *dataIter) remoteRef() (ref layout.RemoteRef, ok bool) {
-	v, err := d.ValueAndErr()
-	if err != nil { // reading the batch returns it
-		return ref, false
-	}
-	return layout.DecodeRemoteRef(v)
-}
-
-// remoteBatch returns the bytes of the current batch, which belong to the cache.
-func (d *dataIter) remoteBatch(ref layout.RemoteRef) ([]byte, error) {
-	id, cache := entryPartition(d.Key()), d.s.opts.Segments
-	if cache == nil {
-		return nil, errNoSegments
-	}
-	if d.remote.segment == nil || d.remote.ref.Segment != ref.Segment {
-		s := d.s
-		segment, err := cache.Get(id, ref.Segment, ref.Position, func() { s.wake(id) })
-		if err != nil {
-			return nil, err
-		}
-		d.remote.segment = segment
-	}
-	d.remote.ref = ref
-	if ref.Position+ref.Size == ref.Segment.Size {
-		cache.Done(id, ref.Segment)
-	}
-	return d.remote.segment[ref.Position:][:ref.Size], nil
-}
-
-// wake signals the watchers of a partition, if it is open.
-func (s *Store) wake(id base.PartitionID) {
-	s.mu.Lock()
-	p := s.partitions[id]
-	s.mu.Unlock()
-	if p != nil {
-		p.mu.RLock()
-		defer p.mu.RUnlock()
-		p.wakeLocked()
-	}
-}
-
 // endRemoteRead finishes a Read from d that has ended with err. A sequential reader gets the next segments requested.
 func (p *Partition) endRemoteRead(f *storetype.Fetch, d *dataIter, err error) error {
-	switch last := d.remote.ref; {
-	case d.remote.segment == nil:
+	switch last, ok := d.LastRemote(); {
+	case !ok:
 	case f.Lookup:
 		p.store.opts.Segments.Done(p.id, last.Segment)
 	case last.Position+last.Size > last.Segment.Size/2:
@@ -94,7 +28,7 @@ func (p *Partition) endRemoteRead(f *storetype.Fetch, d *dataIter, err error) er
 
 // prefetch requests the segments from an offset on. Errors are left to the read that needs the data.
 func (p *Partition) prefetch(from base.Offset) {
-	j, err := p.join(p.store.db, p.HighWatermark())
+	j, err := p.join(p.store.KV(), p.HighWatermark())
 	if err != nil {
 		return
 	}

@@ -40,7 +40,7 @@ func awaitDisk(t *testing.T, s *Store, limit uint64) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		m := s.db.Metrics()
+		m := s.KV().Metrics()
 		if now := m.DiskSpaceUsage() - m.WAL.PhysicalSize - m.WAL.ObsoletePhysicalSize; now < limit {
 			return
 		} else if time.Now().After(deadline) {

@@ -39,7 +39,7 @@ func TestRevisitSurvivesRestart(t *testing.T) {
 	compact(t, p, CompactOptions{Now: 3000})
 	requireRevisit(0, "the row is gone")
 
-	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Revisit(p.id), outdated, pebble.Sync))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Revisit(p.id), outdated, pebble.Sync))
 	requireRevisit(1, "an earlier version has compacted")
 	require.NoError(t, s.Close())
 }

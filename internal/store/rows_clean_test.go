@@ -27,7 +27,7 @@ func TestTombstonesFromAfterRestart(t *testing.T) {
 	s, p = reopen(t, s, p.id)
 	require.Equal(t, base.Offset(2), p.TombstonesFrom())
 
-	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Tombstones(p.id), outdated, pebble.Sync))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Tombstones(p.id), outdated, pebble.Sync))
 	s, p = reopen(t, s, p.id)
 	require.Equal(t, base.Offset(4), p.TombstonesFrom())
 	require.NoError(t, s.Close())

@@ -89,11 +89,11 @@ func (h *heldRows) releaseLocked(txn heldTxn, writeBytes int) {
 
 // holdAllPendingRows holds the space of the transactions that were open when the store was last closed.
 func (s *Store) holdAllPendingRows() error {
-	if s.volume.Headroom() == 0 {
+	if s.Volume().Headroom() == 0 {
 		return nil
 	}
 	err := s.holdPendingRows([]byte{keys.KindRows}, []byte{keys.KindRows + 1})
-	if err != nil && s.diskErr() == nil {
+	if err != nil && s.Failure() == nil {
 		// The other data stays usable, and whoever reads these rows gets the error.
 		s.opts.Logger.Warn("measuring the rows of open transactions failed", "dir", s.opts.Dir, "err", err)
 		return nil
@@ -105,7 +105,7 @@ func (s *Store) holdAllPendingRows() error {
 // and reads no blob file.
 func (s *Store) holdPendingRows(from, to []byte) (err error) {
 	defer s.recoverPanic("reading the rows of open transactions", &err)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
+	it, err := s.KV().NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
 		return s.readError("rows of open transactions", err)
 	}

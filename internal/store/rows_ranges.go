@@ -43,7 +43,7 @@ func (p *Partition) hasPendingRow(producer int64, c *storetype.RangeCondition) (
 			return h != nil && h.pending.within(c), nil
 		}
 	}
-	it, err := p.store.db.NewIter(&pebble.IterOptions{})
+	it, err := p.store.KV().NewIter(&pebble.IterOptions{})
 	if err != nil {
 		return false, p.store.readError("rows of a transaction", err)
 	}

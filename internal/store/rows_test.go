@@ -400,7 +400,7 @@ func TestRowReadMarksCorruptRowsLost(t *testing.T) {
 		s := openMem(t, NewMemFS())
 		p := tables(t, s, 2)[0]
 		put(t, p, "a", "1", "b", "1")
-		require.NoError(t, kv.PebbleDB(s.db).Set(keys.AppendRow(nil, p.id, []byte("a")), []byte("damaged"), pebble.Sync))
+		require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.AppendRow(nil, p.id, []byte("a")), []byte("damaged"), pebble.Sync))
 		v := s.RowView()
 		err := read(v, p)
 		require.ErrorIs(t, err, storetype.ErrCorrupt)
@@ -420,7 +420,7 @@ func TestKeepRowsWithCorruptBatch(t *testing.T) {
 	p := openPartitions(t, s, 1)[0]
 	put(t, p, "a", "1")
 	put(t, p, "a", "2")
-	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Entry(keys.KindData, p.id, 1), bytes.Repeat([]byte("damaged"), 20), pebble.Sync))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Entry(keys.KindData, p.id, 1), bytes.Repeat([]byte("damaged"), 20), pebble.Sync))
 	for range 2 {
 		require.NoError(t, p.KeepRows(true))
 		_, _, err := p.Row([]byte("a"))
@@ -439,7 +439,7 @@ func TestRowsLost(t *testing.T) {
 	p := tables(t, s, 2)[0]
 	put(t, p, "a", "1")
 	appendTo(t, p, withEnded(keyed(t, recordbatch.FinishOptions{ProducerID: 7, Transactional: true}, 1, pairs([]string{"a", "2", "b", "2"})...), -1))
-	require.NoError(t, kv.PebbleDB(s.db).Set(keys.AppendOpenRow(nil, p.id, 7, []byte("a")), []byte("damaged"), pebble.Sync))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.AppendOpenRow(nil, p.id, 7, []byte("a")), []byte("damaged"), pebble.Sync))
 	require.NoError(t, endTransaction(t, p, 7, -1, true).Err)
 	put(t, p, "c", "1")
 	for range 2 {
@@ -482,7 +482,7 @@ func TestLargeRowsStayOutOfBlobFiles(t *testing.T) {
 	p := tables(t, s, 1)[0]
 	appendTo(t, p, put(t, p, "k", strings.Repeat("v", 1000)))
 	require.NoError(t, s.Flush())
-	levels, err := s.db.SSTables()
+	levels, err := s.KV().SSTables()
 	require.NoError(t, err)
 	references := make(map[byte]int)
 	for _, table := range slices.Concat(levels...) {

@@ -124,7 +124,7 @@ func withEnded(a *storetype.Append, ended base.Offset) *storetype.Append {
 // countRows counts the keys of a partition's rows.
 func countRows(t testing.TB, p *Partition) (n int) {
 	t.Helper()
-	it, err := p.store.db.NewIter(&pebble.IterOptions{LowerBound: keys.Partition(keys.KindRows, p.id), UpperBound: keys.PartitionEnd(keys.KindRows, p.id)})
+	it, err := p.store.KV().NewIter(&pebble.IterOptions{LowerBound: keys.Partition(keys.KindRows, p.id), UpperBound: keys.PartitionEnd(keys.KindRows, p.id)})
 	require.NoError(t, err)
 	for ok := it.First(); ok; ok = it.Next() {
 		n++

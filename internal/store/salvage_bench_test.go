@@ -80,7 +80,7 @@ func fillForSalvage(b *testing.B, dir string, bytes int64) [][]pebble.SSTableInf
 		require.NoError(b, s.Append(commit, storetype.AppendHooks{}))
 	}
 	require.NoError(b, errors.Join(s.Flush(), s.Settle()))
-	levels, err := s.db.SSTables()
+	levels, err := s.KV().SSTables()
 	require.NoError(b, errors.Join(err, s.Close()))
 	return levels
 }

@@ -45,7 +45,7 @@ func salvageOptions(fs FS) Options {
 func tablesOfKind(t *testing.T, fl files, kinds ...byte) (names []string) {
 	s, err := Open(salvageOptions(fl.mem(t)))
 	require.NoError(t, err)
-	levels, err := s.db.SSTables()
+	levels, err := s.KV().SSTables()
 	require.NoError(t, errors.Join(err, s.Close()))
 	for _, table := range slices.Concat(levels...) {
 		if slices.Contains(kinds, table.Smallest.UserKey[0]) {
@@ -99,7 +99,7 @@ func randomTree(t *testing.T, r *rand.Rand) files {
 		}
 		require.NoError(t, errors.Join(s.Set(fmt.Sprint("round ", round), nil), s.Flush()))
 		if round == 0 {
-			require.NoError(t, s.compactions.Compact(t.Context(), s.db, []byte{0}, []byte{keys.Kinds}))
+			require.NoError(t, Inspect(s.DB).Compactions.Compact(t.Context(), s.KV(), []byte{0}, []byte{keys.Kinds}))
 			hold.Store(true)
 		}
 	}
@@ -154,7 +154,8 @@ func TestSalvageRestoresRandomTrees(t *testing.T) {
 		for id := base.PartitionID(1); id <= treePartitions; id++ {
 			want[id], _ = viewOf(t, s, id)
 		}
-		settings, err := s.settings(keys.KindMeta)
+		settings := make(map[string][]byte)
+		err := s.Scan("", func(name string, value []byte) error { settings[name] = value; return nil })
 		require.NoError(t, errors.Join(err, s.Close()))
 		withBatches := tablesOfKind(t, whole, keys.KindData)
 		for _, name := range slices.Sorted(maps.Keys(whole)) {
@@ -207,7 +208,7 @@ func TestSalvageRestoresDeferredRemovals(t *testing.T) {
 	s = openSalvaging(t, salvageOptions(stored.mem(t)))
 	require.NoError(t, s.CheckReplica(16, 1))
 	require.NoError(t, s.RemoveLogTo(16, 1, applied))
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindData}, UpperBound: []byte{keys.KindData + 1}})
+	it, err := s.KV().NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindData}, UpperBound: []byte{keys.KindData + 1}})
 	require.NoError(t, err)
 	var left [][]byte
 	for ok := it.First(); ok; ok = it.Next() {
@@ -218,7 +219,7 @@ func TestSalvageRestoresDeferredRemovals(t *testing.T) {
 }
 
 // checkSalvaged opens a store, compares it with the intact one, and returns the number of its unreadable batches.
-func checkSalvaged(t *testing.T, o Options, want map[base.PartitionID]partitionView, settings []setting) (holes int) {
+func checkSalvaged(t *testing.T, o Options, want map[base.PartitionID]partitionView, settings map[string][]byte) (holes int) {
 	s := openSalvaging(t, o)
 	for id, want := range want {
 		got, n := viewOf(t, s, id)
@@ -232,10 +233,10 @@ func checkSalvaged(t *testing.T, o Options, want map[base.PartitionID]partitionV
 		}
 		require.Equal(t, want, got, "partition %d", id)
 	}
-	for _, v := range settings {
-		_, ok, err := s.Get(string(v.name))
+	for name := range settings {
+		_, ok, err := s.Get(name)
 		require.NoError(t, err)
-		require.True(t, ok, "setting %s", v.name)
+		require.True(t, ok, "setting %s", name)
 	}
 	require.True(t, holes == 0 || len(s.DiskAlerts()) > 0)
 	require.NoError(t, s.Close())
@@ -245,7 +246,7 @@ func checkSalvaged(t *testing.T, o Options, want map[base.PartitionID]partitionV
 // checkAccepted accepts the loss of a store's holes, and checks that only their records are gone.
 func checkAccepted(t *testing.T, o Options, want map[base.PartitionID]partitionView, batches int) {
 	var holes []Hole
-	require.NoError(t, Salvage(t.Context(), o, false, func(s *Store, _ []string, full bool) (keep bool, err error) {
+	require.NoError(t, Salvage(t.Context(), o, false, Open, func(s *Store, _ []string, full bool) (keep bool, err error) {
 		holes, err = s.Holes(t.Context(), full)
 		for _, h := range holes {
 			err = errors.Join(err, s.FillHole(h))

@@ -25,7 +25,7 @@ func (p *Partition) scanIndex(lo, hi base.Offset, fn func(at base.Offset, e *lay
 	if err != nil {
 		return err
 	}
-	it, err := p.store.db.NewIter(&pebble.IterOptions{
+	it, err := p.store.KV().NewIter(&pebble.IterOptions{
 		LowerBound: keys.Entry(keys.KindIndex, p.id, lo),
 		UpperBound: keys.Entry(keys.KindIndex, p.id, hi),
 	})
@@ -82,7 +82,7 @@ func (p *Partition) scanStored(lo, hi base.Offset, fn func(b storedBatch) (bool,
 	if p.sh != nil {
 		return p.scanReplicated(lo, hi, fn)
 	}
-	data, err := p.store.newDataIter(p.store.db, p.bounds(keys.KindData, 0, hi))
+	data, err := p.store.newDataIter(p.store.KV(), p.bounds(keys.KindData, 0, hi))
 	if err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func (p *Partition) NextBatch(after base.Offset) (next base.Offset, err error) {
 	if err != nil {
 		return 0, err
 	}
-	it, err := p.store.db.NewIter(&pebble.IterOptions{
+	it, err := p.store.KV().NewIter(&pebble.IterOptions{
 		LowerBound: keys.Entry(keys.KindIndex, p.id, after+1),
 		UpperBound: keys.Entry(keys.KindIndex, p.id, hw),
 	})
@@ -184,7 +184,7 @@ func (p *Partition) EpochAt(offset base.Offset) (epoch base.LeaderEpoch, err err
 	}
 	defer p.store.endRead()
 	defer p.recoverPanic(&err)
-	it, err := p.store.db.NewIter(&pebble.IterOptions{
+	it, err := p.store.KV().NewIter(&pebble.IterOptions{
 		LowerBound: keys.Entry(keys.KindIndex, p.id, 0),
 		UpperBound: keys.Entry(keys.KindIndex, p.id, offset+1),
 	})
@@ -222,7 +222,7 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 		return -1, -1, nil
 	}
 	lo, hi := p.LogStart(), p.HighWatermark()
-	it, err := p.store.db.NewIter(&pebble.IterOptions{
+	it, err := p.store.KV().NewIter(&pebble.IterOptions{
 		LowerBound: keys.Entry(keys.KindIndex, p.id, 0),
 		UpperBound: keys.Entry(keys.KindIndex, p.id, hi),
 	})

@@ -22,11 +22,7 @@ func (s *Store) loadLostShares() error {
 	if err := json.Unmarshal(v, &s.lostShares); err != nil {
 		return fmt.Errorf("%w: setting %q: %w", storetype.ErrCorrupt, layout.LostSharesSetting, err)
 	}
-	d := Damage{Err: errSharesLost}
-	for _, r := range s.lostShares {
-		d.spans = append(d.spans, partitionSpan(r[0], r[1]))
-	}
-	s.report(layout.LostSharesSetting, d)
+	s.ReportLostShares(s.lostShares, errSharesLost)
 	return nil
 }
 

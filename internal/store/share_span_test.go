@@ -15,10 +15,11 @@ import (
 )
 
 func TestBulkSharesSeparateCopies(t *testing.T) {
-	var b bulkShares
+	var db DB
+	b := &db.bulkShares
 	for id := range base.PartitionID(bulkSharesMax + 1) {
-		b.add(keys.Share(id, "g"))
-		b.add(keys.Share(id, "g"))
+		db.SeparateCopies(keys.Share(id, "g"))
+		db.SeparateCopies(keys.Share(id, "g"))
 	}
 	from, to := queue.CopyKeys()
 	key := func(id base.PartitionID, k []byte) []byte { return slices.Concat(keys.Share(id, "g"), k) }
@@ -46,7 +47,7 @@ func TestCopiesAreCompressed(t *testing.T) {
 	}
 	x := p.Share("g")
 	require.NoError(t, x.Write(nextStep(t, x, ops...), nil))
-	require.NoError(t, s.db.Flush())
-	m := s.db.Metrics()
+	require.NoError(t, s.KV().Flush())
+	m := s.KV().Metrics()
 	require.Less(t, m.Total().TablesSize+int64(m.BlobFiles.LiveSize), int64(copies*size/4))
 }

@@ -31,7 +31,7 @@ func TestClearingEmptyShareDeletesNoRange(t *testing.T) {
 				require.NoError(t, x.Write(w, nil))
 			}
 			if key == "a" {
-				require.NoError(t, kv.PebbleDB(s.db).ScanInternal(t.Context(), 0, []byte{keys.KindShare}, []byte{keys.KindShare + 1},
+				require.NoError(t, kv.PebbleDB(s.KV()).ScanInternal(t.Context(), 0, []byte{keys.KindShare}, []byte{keys.KindShare + 1},
 					func(*pebble.InternalKey, pebble.LazyValue, pebble.IteratorLevel) error { return nil },
 					func(_, _ []byte, _ pebble.SeqNum) error { return errors.New("range deletion") }, nil, nil, nil))
 			}

@@ -97,7 +97,7 @@ func TestSweepMeasuresALargeKindInShortRuns(t *testing.T) {
 			time.Sleep(run.downtime)
 			s, _ = reopen(t, s, 1)
 			require.NoError(t, s.Sweep(t.Context()))
-			require.Equal(t, run.measures, s.counters.censusKeys.Load() >= 1000, run)
+			require.Equal(t, run.measures, Inspect(s.DB).CensusKeys.Load() >= 1000, run)
 		}
 		require.NoError(t, s.Close())
 	})

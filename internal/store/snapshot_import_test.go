@@ -61,13 +61,13 @@ func contentKeys(t testing.TB, s *Store) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	used := map[string]bool{}
-	it, err := s.db.NewIter(nil)
+	it, err := s.KV().NewIter(nil)
 	require.NoError(t, err)
 	for ok := it.First(); ok; ok = it.Next() {
 		if k := it.Key(); k[0] == keys.KindIndex {
 			var e layout.IndexEntry
 			require.NoError(t, e.Decode(it.Value()))
-			used[string(keys.Position(entryPartition(k), e.Position))] = true
+			used[string(keys.Position(keys.EntryPartition(k), e.Position))] = true
 		}
 	}
 	for ok := it.First(); ok; ok = it.Next() {
@@ -76,7 +76,7 @@ func contentKeys(t testing.TB, s *Store) map[string]string {
 		case keys.KindMeta, keys.KindRaftMeta, keys.KindRaftEntry, keys.KindDeferred:
 			continue
 		case keys.KindProducers:
-			if id := entryPartition(it.Key()); k == string(keys.Revisit(id)) || k == string(keys.Tombstones(id)) || k == string(keys.StateCopy(id)) {
+			if id := keys.EntryPartition(it.Key()); k == string(keys.Revisit(id)) || k == string(keys.Tombstones(id)) || k == string(keys.StateCopy(id)) {
 				continue // describes this replica's compaction
 			}
 		case keys.KindData:
@@ -422,10 +422,10 @@ func TestImportDetectsCorruption(t *testing.T) {
 // keysOf returns the keys of one partition.
 func keysOf(t testing.TB, s *Store, id base.PartitionID) (out []string) {
 	t.Helper()
-	it, err := s.db.NewIter(nil)
+	it, err := s.KV().NewIter(nil)
 	require.NoError(t, err)
 	for ok := it.First(); ok; ok = it.Next() {
-		if k := it.Key(); len(k) >= keys.PartitionLen && k[0] != keys.KindMeta && entryPartition(k) == id {
+		if k := it.Key(); len(k) >= keys.PartitionLen && k[0] != keys.KindMeta && keys.EntryPartition(k) == id {
 			out = append(out, string(k)+string(it.Value()))
 		}
 	}

@@ -77,7 +77,7 @@ func TestInstallOverCorruptIndex(t *testing.T) {
 			if c.unopened {
 				x.to.Forget(lagging.partition(c.id))
 			}
-			require.NoError(t, kv.PebbleDB(x.to.db).Set(keys.Entry(keys.KindIndex, c.id, c.at), []byte{0xff}, pebble.Sync))
+			require.NoError(t, kv.PebbleDB(x.to.KV()).Set(keys.Entry(keys.KindIndex, c.id, c.at), []byte{0xff}, pebble.Sync))
 			require.NoError(t, x.to.InstallShard(16, applied))
 			damaged, err := x.to.DamagedShards()
 			require.NoError(t, err)
@@ -124,7 +124,7 @@ func TestSalvageMarksReplicaWithInterruptedInstall(t *testing.T) {
 	saveLog(t, x.to, LogUpdate{Shard: 16, Replica: 1, Snapshot: []byte("s"), SnapshotIndex: r.last, SnapshotInstalled: true, Sync: true})
 	sh, err := x.to.shard(16)
 	require.NoError(t, errors.Join(err, x.to.Flush()))
-	levels, err := x.to.db.SSTables()
+	levels, err := x.to.KV().SSTables()
 	require.NoError(t, err)
 	i := &importer{s: x.to, sh: sh, applied: r.last}
 	i.staged, i.dir, err = x.to.staged(16, r.last)
@@ -163,7 +163,7 @@ func TestInstallMarksCorruptReplicaDurably(t *testing.T) {
 	applied, err := newTransfer(t, r.s, lagging.s, 1<<30).stage()
 	require.NoError(t, err)
 	lagging.fill(7, 10, 12)
-	require.NoError(t, kv.PebbleDB(lagging.s.db).Set(keys.Entry(keys.KindIndex, 7, 10), []byte{0xff}, pebble.Sync))
+	require.NoError(t, kv.PebbleDB(lagging.s.KV()).Set(keys.Entry(keys.KindIndex, 7, 10), []byte{0xff}, pebble.Sync))
 	require.NoError(t, lagging.s.InstallShard(16, applied))
 	restart := func() (*Store, error) {
 		disk = disk.CrashClone(vfs.CrashCloneCfg{})

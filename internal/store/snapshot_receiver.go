@@ -55,7 +55,7 @@ func (s *Store) newReceiver(id base.ShardID) (*ShardReceiver, error) {
 	}
 	sh, err := s.shard(id)
 	if err == nil {
-		err = errors.Join(sh.regressed, s.diskErr())
+		err = errors.Join(sh.regressed, s.Failure())
 	}
 	if err == nil && !sh.staging.TryLock() {
 		err = fmt.Errorf("%w: shard %d", ErrShardStaging, id)

@@ -301,7 +301,7 @@ func (all *segments) wanted(sh *shard) (bool, error) {
 		return false, nil
 	}
 	replicas, err := all.s.replicasOf(sh.id)
-	return slices.Contains(replicas, LogReplica{sh.id, all.replica}), err
+	return slices.Contains(replicas, storetype.LogReplica{Shard: sh.id, Replica: all.replica}), err
 }
 
 // segmentsShard returns the shard to which a directory of segments belongs.

@@ -77,7 +77,9 @@ func TestUnwantedSegmentsAreDeleted(t *testing.T) {
 			x.interrupt(t, 1)
 		}, 0},
 		"the replica recovers from quorum loss": {func(_ *replica, x *shardTransfer) {
-			require.NoError(t, x.to.Update(func(tx *Tx) error { return tx.ForceReplica(ForcedReplica{LogReplica: LogReplica{16, 1}}) }))
+			require.NoError(t, x.to.Update(func(tx *Tx) error {
+				return tx.ForceReplica(ForcedReplica{LogReplica: storetype.LogReplica{Shard: 16, Replica: 1}})
+			}))
 		}, 0},
 		"a segment is lost": {func(_ *replica, x *shardTransfer) {
 			require.NoError(t, x.to.fs.RemoveAll(x.to.newSegments(16, 1).dirOf(1)))

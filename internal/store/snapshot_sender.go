@@ -219,7 +219,7 @@ func (v *View) rowBytes(p *Partition, r *rowProgress) (int64, error) {
 	if p.rowsUnchangedSince(r.to) || p.SizeBytes() == 0 {
 		return 0, nil
 	}
-	stored, err := v.s.db.EstimateDiskUsage(rowSpan{from: r.cursor}.keys(p.id))
+	stored, err := v.s.KV().EstimateDiskUsage(rowSpan{from: r.cursor}.keys(p.id))
 	if err != nil || r.to == 0 {
 		return int64(stored), v.s.readError("the size of rows", err)
 	}

@@ -218,7 +218,7 @@ func TestTransferOfGrowingShard(t *testing.T) {
 			require.NoError(t, s.RemoveLogTo(17, 1, math.MaxUint64))
 			require.NoError(t, s.Reclaim(t.Context()))
 		case 3:
-			require.Less(t, s.values.Files.Total(), int64(1<<20))
+			require.Less(t, s.Values().Files.Total(), int64(1<<20))
 		}
 		if stream.Bytes()[len(streamMagic)+1] == frameSegment {
 			n := stream.Len() / 4000 // with its rows, the shard grows half as fast as it is sent

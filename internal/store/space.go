@@ -1,10 +1,7 @@
 package store
 
 import (
-	"errors"
 	"slices"
-
-	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
@@ -48,7 +45,7 @@ func ReplicatedStepCost(bytes int) int { return 2 * bytes }
 // ProposalCost returns the cost of batches that a leader is about to propose. To save their decompression, it
 // returns only their size if this store has plenty of space and othersLow is false.
 func (s *Store) ProposalCost(batches []*storetype.Append, othersLow bool) (bytes int) {
-	measure := othersLow || s.volume.Low()
+	measure := othersLow || s.Volume().Low()
 	for _, a := range batches {
 		if measure {
 			bytes += replicatedCost(PartitionOf(a.Partition), a.Batch)
@@ -57,16 +54,6 @@ func (s *Store) ProposalCost(batches []*storetype.Append, othersLow bool) (bytes
 		}
 	}
 	return bytes
-}
-
-// AdmitRecords returns a *DiskFullError if the volume has no space for records of the given cost.
-func (s *Store) AdmitRecords(bytes int) error {
-	return s.volume.Admit(int64(bytes), volume.PriorityRecords)
-}
-
-// AdmitTombstones is AdmitRecords for batches that OnlyDelete.
-func (s *Store) AdmitTombstones(bytes int) error {
-	return s.volume.Admit(int64(bytes), volume.PriorityTombstones)
 }
 
 // OnlyDelete reports whether batches have only tombstones, for partitions in which they free space.
@@ -90,12 +77,6 @@ func onlyDeletes(p *Partition, batch []byte) bool {
 	return it.Err() == nil
 }
 
-// AdmitInternal is AdmitRecords for writes that continue while records are rejected. It fails only
-// when the remaining space is needed to delete data and to restart.
-func (s *Store) AdmitInternal(bytes int) error {
-	return s.volume.Admit(int64(bytes), volume.PriorityInternal)
-}
-
 // AdmitEntry is AdmitInternal for a follower's Raft entry. otherBytes is what the entry writes besides the batches
 // of its payload. A transaction marker is always admitted, because its space is held.
 //
@@ -105,19 +86,19 @@ func (s *Store) AdmitEntry(e *LogEntry, otherBytes int, committed bool) error {
 	if h, err := recordbatch.ParseHeader(e.Payload); err == nil && e.Parts == nil && h.IsControl() {
 		return nil
 	}
-	if !committed && !s.volume.Low() {
-		return s.volume.AdmitEntry(int64(otherBytes+len(e.Payload)), volume.PriorityInternal)
+	if !committed && !s.Volume().Low() {
+		return s.Volume().AdmitEntry(int64(otherBytes+len(e.Payload)), volume.PriorityInternal)
 	}
 	bytes, priority := otherBytes, volume.PriorityInternal
 	for id, batch := range e.batches {
 		p := s.openPartition(id)
 		bytes += replicatedCost(p, batch)
-		addsRows := committed && s.volume.Low() && p != nil && p.rows.Load() != nil && !onlyDeletes(p, batch)
+		addsRows := committed && s.Volume().Low() && p != nil && p.rows.Load() != nil && !onlyDeletes(p, batch)
 		if addsRows {
 			priority = volume.PriorityCatchUp
 		}
 	}
-	return s.volume.AdmitEntry(int64(bytes), priority)
+	return s.Volume().AdmitEntry(int64(bytes), priority)
 }
 
 // openPartition returns a partition if it is open, and otherwise nil.
@@ -150,72 +131,6 @@ func (c *rowBuilder) admit() error {
 	return nil
 }
 
-// Room is the disk space that a store has for more writes. Nodes send it to each other.
-type Room struct {
-	Dir        string `json:"dir"`
-	Free       int64  `json:"free"`
-	Records    int64  `json:"records"`
-	Tombstones int64  `json:"tombstones"`
-	// Recycled is the size up to which a write finds its space in the existing files of the write-ahead log.
-	Recycled int64 `json:"recycled"`
-}
-
-// Room returns the space at the last probe, or nil if there was plenty.
-func (s *Store) Room() *Room {
-	if !s.volume.Low() {
-		return nil
-	}
-	u := s.volume.Usage()
-	return &Room{Dir: s.opts.Dir, Free: u.Free, Recycled: s.opts.MemTableBytes,
-		Records: u.Available(volume.PriorityRecords), Tombstones: u.Available(volume.PriorityTombstones)}
-}
-
-// Lacks returns why records or tombstones of the given cost do not fit, or nil. A nil r has plenty of space.
-func (r *Room) Lacks(bytes int, tombstones bool) *storetype.DiskFullError {
-	if r == nil {
-		return nil
-	}
-	missing := volume.Space(int64(bytes)) - r.Records
-	if tombstones {
-		missing = volume.Space(int64(bytes)) - r.Tombstones
-	}
-	if missing <= 0 {
-		return nil
-	}
-	return &storetype.DiskFullError{Dir: r.Dir, FreeBytes: r.Free, NeededBytes: r.Free + missing}
-}
-
-// Take subtracts the space that stays in use after a write of the given cost.
-func (r *Room) Take(bytes int) {
-	used := volume.Space(int64(bytes)) - min(int64(bytes), r.Recycled)
-	r.Records, r.Tombstones = r.Records-used, r.Tombstones-used
-}
-
-// DiskFull returns why records are rejected, or nil, and a channel that is closed when that changes.
-func (s *Store) DiskFull() (full *storetype.DiskFullError, changed <-chan struct{}) {
-	if s.volume.Stale() && s.beginRead() == nil {
-		defer s.endRead()
-		s.volume.TryProbe()
-	}
-	u := s.volume.Usage()
-	return u.Full, u.Changed
-}
-
-// Full reports whether records were rejected at the last probe. It does not block.
-func (s *Store) Full() bool { return s.volume.Full() }
-
-// VolumeBytes returns the free space, without the reserve, and the size of the volume at the last
-// probe. Both are 0 if they are unknown.
-func (s *Store) VolumeBytes() (free, total int64) {
-	if u := s.volume.Usage(); u.Total > 0 {
-		return u.Free, u.Total
-	}
-	return 0, 0
-}
-
-// SpareBytes returns the largest write that AdmitInternal accepted at the last probe.
-func (s *Store) SpareBytes() int64 { return max(0, s.volume.Usage().Spare/2) }
-
 // admitSpace rejects an atomic group if the volume has no space for its records.
 func (s *Store) admitSpace(group []*storetype.Append) bool {
 	bytes := 0
@@ -237,23 +152,4 @@ func (s *Store) admitSpace(group []*storetype.Append) bool {
 		}
 	}
 	return err == nil
-}
-
-// sizeReserve tells the volume how large the database is.
-func (s *Store) sizeReserve(m *pebble.Metrics) {
-	s.volume.SetTableBytes(m.Total().TablesSize)
-	s.volume.SetDatabaseBytes(int64(s.wal.DatabaseBytes(m)))
-}
-
-// WithReserve calls write, which changes files on the store's volume, and calls it again with more of
-// the reserve released for as long as it fails for lack of space.
-func (s *Store) WithReserve(write func() error) error { return s.volume.WithReserve(write) }
-
-// shrinkWAL frees the space of the write-ahead log.
-func (s *Store) shrinkWAL() error {
-	err := s.wal.Shrink(s.flush)
-	if err != nil && !errors.Is(err, storetype.ErrFailed) {
-		return errors.Join(err, s.diskErr())
-	}
-	return err
 }

@@ -31,7 +31,7 @@ func tableOnFullDisk(t *testing.T) (*Store, *Partition) {
 	disk := quotaDisk(32 << 20)
 	s, p := tableWithSpace(t, disk)
 	disk.Occupy()
-	require.NotNil(t, s.volume.Probe().Full)
+	require.NotNil(t, s.Volume().Probe().Full)
 	return s, p
 }
 
@@ -53,15 +53,15 @@ func TestAdmitEntryCountsItsRows(t *testing.T) {
 				s, p := tableWithSpace(t, quotaDisk(8<<20))
 				small, large := entryOfRows(t, p, 10, "v"), entryOfRows(t, p, 100_000, "v")
 				require.Less(t, int64(len(large.Payload)), s.SpareBytes(), "only the rows must exceed the space")
-				before := s.volume.Probe().Spare
+				before := s.Volume().Probe().Spare
 				require.NoError(t, s.AdmitEntry(small, 0, committed))
-				require.Equal(t, volume.Space(int64(s.ProposalCost([]*storetype.Append{{Partition: p, Batch: small.Payload}}, false))), before-s.volume.Probe().Spare,
+				require.Equal(t, volume.Space(int64(s.ProposalCost([]*storetype.Append{{Partition: p, Batch: small.Payload}}, false))), before-s.Volume().Probe().Spare,
 					"the cost is the leader's")
 
 				require.ErrorIs(t, s.AdmitEntry(large, 0, committed), storetype.ErrDiskFull)
 				require.True(t, s.Full())
 				time.Sleep(time.Minute)
-				require.Nil(t, s.volume.Probe().Full, "the leader no longer sends the entry")
+				require.Nil(t, s.Volume().Probe().Full, "the leader no longer sends the entry")
 			})
 		})
 	}
@@ -72,9 +72,9 @@ func TestAdmitEntryCountsRowsOfBacklogOnLargeVolume(t *testing.T) {
 		s, p := tableWithSpace(t, quotaDisk(1<<40))
 		e := entryOfRows(t, p, 1000, "v")
 		taken := func(committed bool) int64 {
-			before := s.volume.Probe().Free
+			before := s.Volume().Probe().Free
 			require.NoError(t, s.AdmitEntry(e, 0, committed))
-			return before - s.volume.Probe().Free
+			return before - s.Volume().Probe().Free
 		}
 		require.EqualValues(t, len(e.Payload), taken(false), "a follower that keeps up does not read the records")
 		require.EqualValues(t, replicatedCost(p, e.Payload), taken(true))
@@ -129,10 +129,10 @@ func TestSpaceCoversCommitAndFlush(t *testing.T) {
 				loadTransaction(t, p, c.keyBytes, c.valueBytes, func() {
 					synctest.Wait()
 					// Spare is the free space and the reserve, less the held space, the flush and a margin.
-					require.Positive(t, s.volume.Probe().Spare)
+					require.Positive(t, s.Volume().Probe().Spare)
 				})
 				held := s.held.of(p.id, 7)
-				require.Greater(t, int64(held.commit), s.volume.Headroom(), "the usual reserve must not be enough")
+				require.Greater(t, int64(held.commit), s.Volume().Headroom(), "the usual reserve must not be enough")
 				if c.crash {
 					disk.Crash(0)
 					require.NoError(t, s.Close())
@@ -142,9 +142,9 @@ func TestSpaceCoversCommitAndFlush(t *testing.T) {
 				synctest.Wait()
 				disk.Occupy()
 
-				before := s.wal.Written()
+				before := Inspect(s.DB).WAL.Written()
 				require.NoError(t, endTransaction(t, p, 7, -1, true).Err)
-				require.Less(t, s.wal.Written()-before, int64(held.commit+held.commit/100), "only the framing of the log is not held")
+				require.Less(t, Inspect(s.DB).WAL.Written()-before, int64(held.commit+held.commit/100), "only the framing of the log is not held")
 				require.NoError(t, s.Flush())
 				require.Empty(t, s.held.byTxn)
 				require.Empty(t, s.held.byProducer)
@@ -167,9 +167,9 @@ func TestRemovedRowsHoldNoSpace(t *testing.T) {
 				s, p := tableWithSpace(t, quotaDisk(12<<20))
 				loadTransaction(t, p, 0, 10_000, func() {})
 				synctest.Wait()
-				before, held := s.volume.Probe().Spare, s.held.of(p.id, 7).commit
+				before, held := s.Volume().Probe().Spare, s.held.of(p.id, 7).commit
 				require.NoError(t, remove(t, p))
-				require.Greater(t, s.volume.Probe().Spare-before, int64(held))
+				require.Greater(t, s.Volume().Probe().Spare-before, int64(held))
 			})
 		})
 	}

@@ -35,7 +35,7 @@ func setBytes(t testing.TB, s *Store, n int) {
 
 func TestTapPausesForWhatItCannotReplay(t *testing.T) {
 	for name, change := range map[string]func(s *Store) error{
-		"ingestion": func(s *Store) error { return s.ingest(nil) },
+		"ingestion": func(s *Store) error { return s.Ingest(nil) },
 		"merge": func(s *Store) error {
 			return s.writeDirectly(true, func(b *kv.Batch) error { return kv.PebbleBatch(b).Merge(keys.Meta("x"), nil, nil) })
 		},
@@ -92,7 +92,7 @@ func TestReplayerRejectsMalformedBatches(t *testing.T) {
 	r, err := OpenReplayer(Options{Dir: "replayed", FS: NewMemFS()})
 	require.NoError(t, err)
 	s, _ := openTapped(t, TapOptions{})
-	b := s.db.NewBatch()
+	b := s.KV().NewBatch()
 	long := bytes.Repeat([]byte{0xfe}, 200) // its length takes two bytes
 	require.NoError(t, errors.Join(b.Set(long, long), b.LogData(long), b.Delete(long)))
 	whole := b.Repr()
@@ -106,7 +106,7 @@ func TestReplayerRejectsMalformedBatches(t *testing.T) {
 		endless = append(endless, 0x80) // the length continues
 		require.ErrorIs(t, replayBatch(r, endless), ErrBadCommit)
 	}
-	keyless := r.s.db.NewBatch()
+	keyless := r.s.KV().NewBatch()
 	require.NoError(t, keyless.RangeKeyDelete(nil, long))
 	require.ErrorIs(t, replayBatch(r, keyless.Repr()), ErrBadCommit)
 	require.NoError(t, replayBatch(r, whole))
@@ -123,7 +123,7 @@ func TestOpenSurvivesMalformedKeys(t *testing.T) {
 					o := Options{Dir: "replayed", FS: NewMemFS(), MemTableBytes: 1 << 20}
 					r, err := OpenReplayer(o)
 					require.NoError(t, err)
-					b := r.s.db.NewBatch()
+					b := r.s.KV().NewBatch()
 					require.NoError(t, errors.Join(b.Set(key, nil), replayBatch(r, b.Repr()), r.Close()))
 					if s, err := Open(o); !errors.Is(err, storetype.ErrCorrupt) {
 						require.NoError(t, err)
@@ -144,20 +144,20 @@ func TestHighValueFileNumbersOverwriteNothing(t *testing.T) {
 		require.NoError(t, s.Close())
 		r, err := OpenReplayer(o)
 		require.NoError(t, err)
-		b := r.s.db.NewBatch()
+		b := r.s.KV().NewBatch()
 		require.NoError(t, errors.Join(b.Set(keys.Value(n, 0, 0), nil), replayBatch(r, b.Repr()), r.Close()))
 
 		s, p = openPartition(t, o)
 		for range 3 {
 			appendTo(t, p, sealed(t, -1, -1, -1, 1, large("b")))
-			s.values.Roll()
+			s.Values().Roll()
 		}
 		require.NoError(t, s.Close())
 		s, p = openPartition(t, o)
 		require.Equal(t, large("a"), values(t, p, 0)[0])
 
-		s.values.AddMissing(math.MaxUint64) // as if the directory had this file
-		_, err = s.values.Write([]byte(large("c")))
+		s.Values().AddMissing(math.MaxUint64) // as if the directory had this file
+		_, err = s.Values().Write([]byte(large("c")))
 		require.ErrorContains(t, err, "no higher file number")
 		require.ErrorContains(t, s.Close(), "no higher file number")
 	}
@@ -201,12 +201,11 @@ func FuzzRemoteRef(f *testing.F) {
 
 // Reclaiming space deletes range keys, to make Pebble compact a range.
 func TestOperationsOfTheStoreCanBeReplayed(t *testing.T) {
-	s, _ := openTapped(t, TapOptions{})
-	b := s.db.NewBatch()
+	b := new(pebble.Batch)
 	from, to := []byte{1}, []byte{2}
-	require.NoError(t, errors.Join(b.Set(from, nil), b.Delete(from), b.DeleteRange(from, to),
-		b.RangeKeyDelete(from, to), b.LogData(nil)))
+	require.NoError(t, errors.Join(b.Set(from, nil, nil), b.Delete(from, nil), b.DeleteRange(from, to, nil),
+		b.RangeKeyDelete(from, to, nil), b.LogData(nil, nil)))
 	require.NoError(t, eachValueRef(b.Repr(), nil))
-	require.NoError(t, kv.PebbleBatch(b).Merge(from, to, nil))
+	require.NoError(t, b.Merge(from, to, nil))
 	require.ErrorContains(t, eachValueRef(b.Repr(), nil), "cannot be replayed")
 }

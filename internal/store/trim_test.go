@@ -29,7 +29,7 @@ func TestTrimLeavesNoRangeForFewBatches(t *testing.T) {
 		for i := range below {
 			below[i] = base.Offset(i)
 		}
-		b := s.db.NewBatch()
+		b := s.KV().NewBatch()
 		require.NoError(t, p.removeBatches(b, below, base.Offset(tt.batches)))
 		ranges, points := 0, 0
 		for r := b.Reader(); len(r) > 0; {

@@ -85,11 +85,11 @@ func TestTransactionsMoveTheLastStableOffset(t *testing.T) {
 	require.Equal(t, base.Offset(0), p.LastStable())
 	appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", "plain", 0}))
 	require.Equal(t, base.Offset(1), p.LastStable())
-	version := s.format.version.Load()
-	require.Less(t, version, int32(formatTransactions), "without transactions older versions can open it")
+	version := s.Format()
+	require.Less(t, version, byte(formatTransactions), "without transactions older versions can open it")
 
 	appendTo(t, p, inTransaction(t, p, 1, 0, 0, keyValue{"b", "aborted", 0}))
-	require.Equal(t, int32(formatTransactions), s.format.version.Load())
+	require.Equal(t, byte(formatTransactions), s.Format())
 	appendTo(t, p, inTransaction(t, p, 2, 0, 0, keyValue{"c", "committed", 0}))
 	appendTo(t, p, keyed(t, nobody, 10, keyValue{"d", "between", 0}))
 	for range 2 {
@@ -216,7 +216,7 @@ func TestRetentionPassesAnOpenTransaction(t *testing.T) {
 // abortedKeys counts the aborted transactions on disk.
 func abortedKeys(t testing.TB, s *Store) (n int) {
 	t.Helper()
-	it, err := s.db.NewIter(nil)
+	it, err := s.KV().NewIter(nil)
 	require.NoError(t, err)
 	for ok := it.SeekGE([]byte{keys.KindAborted}); ok && it.Key()[0] == keys.KindAborted; ok = it.Next() {
 		n++
@@ -275,7 +275,7 @@ func TestReadCommittedWithCorruptAbortedEntry(t *testing.T) {
 	s, p := openPartition(t, Options{})
 	appendTo(t, p, inTransaction(t, p, 1, 0, 0, keyValue{"a", "aborted", 0}))
 	at := appendTo(t, p, marker(t, p, 1, 0, aborts))
-	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Entry(keys.KindAborted, 1, at), []byte("nonsense"), nil))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Entry(keys.KindAborted, 1, at), []byte("nonsense"), nil))
 	for range 2 { // from memory, and from disk
 		f := storetype.Fetch{Committed: true}
 		require.ErrorIs(t, p.Read(&f, 0, 1<<20), storetype.ErrCorrupt)
@@ -286,10 +286,13 @@ func TestReadCommittedWithCorruptAbortedEntry(t *testing.T) {
 		require.Len(t, readAll(t, p, 0), 2)
 		s, p = reopen(t, s, 1)
 	}
-	damaged := Damage{spans: []keySpan{{keys.Entry(keys.KindAborted, 1, 0), keys.Entry(keys.KindAborted, 1, 9)}}}
-	require.True(t, damaged.Touches(1))
-	require.False(t, damaged.Touches(2))
 	require.NoError(t, s.Update(func(tx *Tx) error { return tx.DropPartition(p) }))
 	require.Zero(t, abortedKeys(t, s), "aborted transaction entries are removed with their partition")
 	require.NoError(t, s.Close())
+}
+
+func TestDamageOfAbortedTransactionsTouchesItsPartition(t *testing.T) {
+	damaged := Damage{spans: []keySpan{{keys.Entry(keys.KindAborted, 1, 0), keys.Entry(keys.KindAborted, 1, 9)}}}
+	require.True(t, damaged.Touches(1))
+	require.False(t, damaged.Touches(2))
 }

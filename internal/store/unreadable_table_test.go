@@ -89,19 +89,19 @@ func compactWithBadBlock(t *testing.T, n int64, fault func([]byte) error) bool {
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, "v"))
 	}
 	from, to := keys.Partition(keys.KindData, 1), keys.PartitionEnd(keys.KindData, 1)
-	require.NoError(t, s.compactions.Compact(t.Context(), s.db, from, to))
-	require.NoError(t, errors.Join(p.TrimTo(5), s.overlap(from, to)))
+	require.NoError(t, Inspect(s.DB).Compactions.Compact(t.Context(), s.KV(), from, to))
+	require.NoError(t, errors.Join(p.TrimTo(5), Inspect(s.DB).Overlap(from, to)))
 	synctest.Wait()
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
 	armed.Store(true)
-	err = s.compactions.Compact(ctx, s.db, from, to)
+	err = Inspect(s.DB).Compactions.Compact(ctx, s.KV(), from, to)
 	synctest.Wait()
 	armed.Store(false)
 	if reads.Load() >= n {
 		require.ErrorIs(t, s.Failure(), storetype.ErrCorrupt, "read %d", n)
-		require.Equal(t, []string{path.Base(bad.Load().(block).file)}, s.damages.record.Names(), "read %d", n)
+		require.Equal(t, []string{path.Base(bad.Load().(block).file)}, Inspect(s.DB).Record.Names(), "read %d", n)
 	}
 	// Reads continue if Pebble's collector of statistics has stopped the store before the compaction began.
 	if failed := p.Read(new(storetype.Fetch), 5, 1); failed == nil {
@@ -114,14 +114,14 @@ func compactWithBadBlock(t *testing.T, n int64, fault func([]byte) error) bool {
 	s = openSalvaging(t, opts)
 	defer func() { require.NoError(t, s.Close()) }()
 	require.Empty(t, s.Damages(), "the file is readable again")
-	require.Empty(t, s.damages.record.Names())
+	require.Empty(t, Inspect(s.DB).Record.Names())
 	require.Equal(t, 15, storedBatchKeys(t, s, 1), "after a fault in read %d", n)
 	return reads.Load() >= n
 }
 
 // storedBatchKeys counts the batches of a partition in the database.
 func storedBatchKeys(t *testing.T, s *Store, id base.PartitionID) (n int) {
-	it, err := kv.PebbleDB(s.db).NewIter(&pebble.IterOptions{LowerBound: keys.Partition(keys.KindData, id), UpperBound: keys.PartitionEnd(keys.KindData, id)})
+	it, err := kv.PebbleDB(s.KV()).NewIter(&pebble.IterOptions{LowerBound: keys.Partition(keys.KindData, id), UpperBound: keys.PartitionEnd(keys.KindData, id)})
 	require.NoError(t, err)
 	for ok := it.First(); ok; ok = it.Next() {
 		n++

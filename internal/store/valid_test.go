@@ -92,10 +92,10 @@ func (p *Partition) valid() error {
 // validGarbage checks, for a store without concurrent writes, that no value log file has more
 // garbage than was counted.
 func (s *Store) validGarbage() error {
-	if err := s.garbage.awaitRemovals(context.Background()); err != nil {
+	if err := Inspect(s.DB).AwaitRemovals(context.Background()); err != nil {
 		return err
 	}
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindData}, UpperBound: []byte{keys.KindData + 1}})
+	it, err := s.KV().NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindData}, UpperBound: []byte{keys.KindData + 1}})
 	if err != nil {
 		return err
 	}
@@ -106,9 +106,10 @@ func (s *Store) validGarbage() error {
 		}
 	}
 	err = it.Close()
-	for _, n := range s.values.Files.UpTo(math.MaxUint64) {
-		if f, garbage := s.garbage.ofFile(n), s.values.Files.Size(n)-live[n]; !f.Unknown && f.Bytes < garbage {
-			err = errors.Join(err, fmt.Errorf("value log file %d has %d bytes of garbage, but %d are counted", n, garbage, f.Bytes))
+	for _, n := range s.Values().Files.UpTo(math.MaxUint64) {
+		counted, unknown := Inspect(s.DB).FileGarbage(n)
+		if garbage := s.Values().Files.Size(n) - live[n]; !unknown && counted < garbage {
+			err = errors.Join(err, fmt.Errorf("value log file %d has %d bytes of garbage, but %d are counted", n, garbage, counted))
 		}
 	}
 	return err

@@ -58,7 +58,7 @@ func TestCheckpointDuringValueFileRemoval(t *testing.T) {
 	require.NoError(t, err)
 	fillValues(t, a, b)
 	want := values(t, b, 0)
-	reader := s.values.Files.Hold()
+	reader := s.Values().Files.Hold()
 	require.NoError(t, a.TrimTo(a.HighWatermark()))
 	require.NoError(t, s.Reclaim(t.Context()))
 	require.NotEmpty(t, valueFilesOf(t, fsys))
@@ -67,7 +67,7 @@ func TestCheckpointDuringValueFileRemoval(t *testing.T) {
 	var once atomic.Bool
 	f.set(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpLink && isValues(op) && once.CompareAndSwap(false, true) {
-			s.values.Files.Release(reader)
+			s.Values().Files.Release(reader)
 		}
 		return nil
 	})
@@ -162,7 +162,7 @@ func TestReclaimWithUnreadableSSTables(t *testing.T) {
 			}
 			return nil
 		})
-		_, err = s.reclaimValues(t.Context())
+		_, err = Inspect(s.DB).ReclaimValues(t.Context())
 		met = reads.Load() > int64(n)
 		f.set(func(errorfs.Op) error { return nil })
 		require.Equal(t, want, values(t, b, 0), "the read of number %d failed, and Reclaim said %v", n, err)
@@ -268,7 +268,7 @@ func TestReclaimContinuesAfterCorruption(t *testing.T) {
 		appendTo(t, a, sealed(t, -1, -1, -1, 1, strings.Repeat("x", smallValueFileBytes/2)))
 	}
 	require.NoError(t, a.TrimTo(a.HighWatermark()))
-	require.NoError(t, kv.PebbleDB(s.db).Set(keys.Partition(keys.KindState, 2), []byte("damage"), pebble.Sync))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Partition(keys.KindState, 2), []byte("damage"), pebble.Sync))
 	files := valueFilesOf(t, fsys)
 	require.Greater(t, len(files), 2)
 	require.NoError(t, s.Close())
@@ -297,7 +297,7 @@ func TestReclaimSkipsBatchThatWasTieredMeanwhile(t *testing.T) {
 	remote := (&layout.RemoteRef{Segment: Segment{End: 1, Size: 100}, Size: 100}).Encode()
 	require.NoError(t, s.Update(func(tx *Tx) error { return tx.b.Set(keys.Entry(keys.KindData, p.id, 0), remote) }))
 
-	all, err := s.moveValues(t.Context(), live)
+	all, err := owner{s}.MoveValues(t.Context(), live)
 	require.NoError(t, err, "the move must not need the bucket")
 	require.True(t, all)
 	require.Equal(t, remote, stored(0))

@@ -24,7 +24,7 @@ const batchesPerFile = 4
 // writeValueFiles appends n small value log files to a partition of a store with ApartBytes.
 func writeValueFiles(t *testing.T, p *Partition, n int) {
 	t.Helper()
-	value := strings.Repeat("x", int(p.store.values.FileBytes()/smallestValueFile/2))
+	value := strings.Repeat("x", int(p.store.Values().FileBytes()/smallestValueFile/2))
 	for range n {
 		all := make([]*storetype.Append, batchesPerFile)
 		for i := range all {
@@ -32,7 +32,7 @@ func writeValueFiles(t *testing.T, p *Partition, n int) {
 			all[i].Partition = p
 		}
 		require.NoError(t, p.store.Append(all, storetype.AppendHooks{}))
-		_, err := p.store.values.Seal()
+		_, err := p.store.Values().Seal()
 		require.NoError(t, err)
 	}
 }
@@ -42,7 +42,7 @@ func examinedBy(t *testing.T, s *Store) int {
 	t.Helper()
 	require.NoError(t, s.ReclaimDue(t.Context()))
 	require.NoError(t, s.Reclaim(t.Context()))
-	return int(s.counters.valueFilesExamined.Swap(0))
+	return int(Inspect(s.DB).ValueFilesExamined.Swap(0))
 }
 
 func TestReclaimCostsWhatItRemoves(t *testing.T) {
@@ -64,7 +64,7 @@ func TestReclaimCostsWhatItRemoves(t *testing.T) {
 			return nil
 		})
 		require.Equal(t, 10, examinedBy(t, s), "%d files", files)
-		require.EqualValues(t, 1, s.counters.valueLookups.Load())
+		require.EqualValues(t, 1, Inspect(s.DB).ValueLookups.Load())
 		require.Less(t, syncs.Load(), int64(5), "the files share an fsync; a flush may add its own")
 		require.Len(t, valueFilesOf(t, o.FS), files-10)
 		require.NoError(t, s.Close())
@@ -86,7 +86,7 @@ func TestReclaimCostsWhatItRemoves(t *testing.T) {
 
 func TestReclaimDoesNotMoveBatchesAppendedAfterDrop(t *testing.T) {
 	s, dropped := openPartition(t, Options{FS: NewMemFS(), ApartBytes: 1})
-	value := strings.Repeat("x", int(s.values.FileBytes()/smallestValueFile))
+	value := strings.Repeat("x", int(s.Values().FileBytes()/smallestValueFile))
 	write := func(p *Partition, batches int) {
 		for range batches {
 			a := sealed(t, -1, -1, -1, 1, value)
@@ -100,7 +100,7 @@ func TestReclaimDoesNotMoveBatchesAppendedAfterDrop(t *testing.T) {
 	require.NoError(t, err)
 	write(next, 4)
 	require.NoError(t, s.Reclaim(t.Context()))
-	require.Equal(t, next.SizeBytes(), s.values.Files.Total())
+	require.Equal(t, next.SizeBytes(), s.Values().Files.Total())
 	require.NoError(t, s.Close())
 }
 
@@ -122,7 +122,7 @@ func TestReclaimFindsUncountedGarbage(t *testing.T) {
 			return disk.CrashClone(vfs.CrashCloneCfg{})
 		},
 		"earlier version": func(disk *faultdisk.Mem) FS {
-			db, err := pebble.Open("log", &pebble.Options{FS: disk, Logger: pebbleLogger{s}})
+			db, err := pebble.Open("log", &pebble.Options{FS: disk, Logger: pebbleOptions(s.DB).Logger})
 			require.NoError(t, err)
 			require.NoError(t, db.DeleteRange(keys.Partition(keys.KindData, 2), keys.PartitionEnd(keys.KindData, 2), pebble.Sync))
 			require.NoError(t, db.Close())
@@ -132,7 +132,7 @@ func TestReclaimFindsUncountedGarbage(t *testing.T) {
 		o := Options{FS: remove(disk.CrashClone(vfs.CrashCloneCfg{})), ApartBytes: 1}
 		s, _ := openPartition(t, o)
 		require.NoError(t, s.ReclaimDue(t.Context()))
-		require.EqualValues(t, unknownFilesPerPass, s.counters.valueFilesExamined.Swap(0), name)
+		require.EqualValues(t, unknownFilesPerPass, Inspect(s.DB).ValueFilesExamined.Swap(0), name)
 		if name == "crash" { // the search continues after a restart
 			require.NoError(t, s.Close())
 			s, _ = openPartition(t, o)
@@ -159,7 +159,7 @@ func TestReclaimExaminesPinnedFilesOnce(t *testing.T) {
 	garbage := s.GarbageBytes()
 	require.Equal(t, 4, examinedBy(t, s))
 	for range 2 {
-		s.garbage.requestScan()
+		s.RequestValueScan()
 		require.Zero(t, examinedBy(t, s))
 		require.Equal(t, garbage, s.GarbageBytes())
 		held, _, err := s.HeldByLog(16)

@@ -233,7 +233,7 @@ func TestReclaimLeavesNoSmallFiles(t *testing.T) {
 		want = append(want, fmt.Sprint(i, strings.Repeat("x", minValueLogCommit)))
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, want[i]))
 		require.Len(t, valueFilesOf(t, fsys), 1)
-		s.garbage.requestScan()
+		s.RequestValueScan()
 		require.NoError(t, s.Reclaim(t.Context()))
 	}
 	require.Equal(t, want, values(t, p, 0))

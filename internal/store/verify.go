@@ -21,7 +21,7 @@ func (s *Store) Verify(ctx context.Context, segment func(base.PartitionID, layou
 	}
 	defer s.endRead()
 	defer s.recoverPanic("verifying", &err)
-	it, err := s.newDataIter(s.db, nil)
+	it, err := s.newDataIter(s.KV(), nil)
 	if err != nil {
 		return 0, err
 	}
@@ -32,7 +32,7 @@ func (s *Store) Verify(ctx context.Context, segment func(base.PartitionID, layou
 			err = errors.Join(s.readError("the keys", err), ctx.Err())
 			continue
 		}
-		id := entryPartition(it.Key())
+		id := keys.EntryPartition(it.Key())
 		if ref, remote := it.remoteRef(); remote {
 			if ref.Segment != last {
 				last, err = ref.Segment, segment(id, ref.Segment)
@@ -60,7 +60,7 @@ func (s *Store) Digest(except ...string) (sum [sha256.Size]byte, err error) {
 		return sum, err
 	}
 	defer s.endRead()
-	it, err := s.newDataIter(s.db, nil)
+	it, err := s.newDataIter(s.KV(), nil)
 	if err != nil {
 		return sum, err
 	}

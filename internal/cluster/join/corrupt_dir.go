@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -41,7 +40,7 @@ type replaceReply struct {
 // salvage has marked the replica as lost. Other errors are no reason to replace it, and starting the replica reports them.
 func (j *Joiner) checkMetaFiles(id base.ReplicaID) error {
 	c := j.core
-	replica := store.LogReplica{Shard: raftmeta.MetadataShard, Replica: id}
+	replica := storetype.LogReplica{Shard: raftmeta.MetadataShard, Replica: id}
 	err := replication.ReadMeta(c.Store, replica, c.Config.RaftFS, filepath.Join(c.Dir, identity.RaftDirectory), discardMachine{})
 	if errors.Is(err, storetype.ErrCorrupt) {
 		return err

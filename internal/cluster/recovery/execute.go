@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/cluster/identity"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -97,7 +98,7 @@ func (r *recovery) execute() error {
 	}
 	var forced []store.ForcedReplica
 	for _, id := range r.found.Goes {
-		x := store.LogReplica{Shard: id, Replica: r.kept[id].Replica}
+		x := storetype.LogReplica{Shard: id, Replica: r.kept[id].Replica}
 		f, err := replication.Force(r.store, x, r.id.RaftAddr, id != raftmeta.MetadataShard)
 		if err != nil {
 			return err

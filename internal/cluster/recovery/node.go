@@ -32,7 +32,7 @@ func OpenNode(s *store.Store, fs *replication.FS, dir string) (*Node, error) {
 	}
 	machine := raftmeta.NewMachine()
 	if err = s.CheckReplica(raftmeta.MetadataShard, id.Replica); err == nil {
-		err = replication.ReadMeta(s, store.LogReplica{Shard: raftmeta.MetadataShard, Replica: id.Replica}, fs, filepath.Join(dir, identity.RaftDirectory), machine)
+		err = replication.ReadMeta(s, storetype.LogReplica{Shard: raftmeta.MetadataShard, Replica: id.Replica}, fs, filepath.Join(dir, identity.RaftDirectory), machine)
 	}
 	switch err = errors.Join(err, machine.Err()); {
 	case errors.Is(err, storetype.ErrCorrupt):
@@ -60,5 +60,5 @@ func (n *Node) ResetReplica(shard *raftmeta.Shard, replica base.ReplicaID) error
 			learners = append(learners, r.ID)
 		}
 	}
-	return replication.Reset(n.store, store.LogReplica{Shard: shard.ID, Replica: replica}, n.id.RaftAddr, shard.Joins(replica), learners)
+	return replication.Reset(n.store, storetype.LogReplica{Shard: shard.ID, Replica: replica}, n.id.RaftAddr, shard.Joins(replica), learners)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -53,8 +54,8 @@ func (r *recovery) loadState() error {
 	return nil
 }
 
-func (r *recovery) metaReplica() store.LogReplica {
-	return store.LogReplica{Shard: raftmeta.MetadataShard, Replica: r.id.Replica}
+func (r *recovery) metaReplica() storetype.LogReplica {
+	return storetype.LogReplica{Shard: raftmeta.MetadataShard, Replica: r.id.Replica}
 }
 
 func (r *recovery) raftDir(dir string) string { return filepath.Join(dir, identity.RaftDirectory) }
@@ -256,7 +257,7 @@ func (r *recovery) survey() error {
 			}
 			continue
 		}
-		stand, err := replication.Stand(r.store, store.LogReplica{Shard: s.ID, Replica: here.ID})
+		stand, err := replication.Stand(r.store, storetype.LogReplica{Shard: s.ID, Replica: here.ID})
 		if err != nil {
 			return err
 		}

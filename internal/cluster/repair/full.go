@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -95,7 +95,7 @@ func (rp *Repairer) replaceIfShrunk(ctx context.Context, shard base.ShardID, mea
 	rp.mu.Lock()
 	rp.stuck[shard] = r.ID
 	rp.mu.Unlock()
-	if err := rp.loseReplica(ctx, store.LogReplica{Shard: shard, Replica: r.ID}); err != nil {
+	if err := rp.loseReplica(ctx, storetype.LogReplica{Shard: shard, Replica: r.ID}); err != nil {
 		rp.mu.Lock()
 		defer rp.mu.Unlock()
 		delete(rp.stuck, shard)

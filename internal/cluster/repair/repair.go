@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -145,7 +146,7 @@ func (rp *Repairer) runOnce(ctx context.Context) error {
 
 // damagedReplica is a local replica that has holes, or is lost and does not run.
 type damagedReplica struct {
-	store.LogReplica
+	storetype.LogReplica
 	cause error
 }
 
@@ -187,7 +188,7 @@ func checkQuorumWithout(s *raftmeta.Shard, d damagedReplica) error {
 }
 
 // loseReplica marks a local replica as damaged in the metadata.
-func (rp *Repairer) loseReplica(ctx context.Context, d store.LogReplica) error {
+func (rp *Repairer) loseReplica(ctx context.Context, d storetype.LogReplica) error {
 	for told := false; !told; {
 		_, _, err := rp.core.ChangeMetadata(ctx, func(img *raftmeta.Image) (cmd raftmeta.Command, err error) {
 			cmd, err = raftmeta.PlanLoseReplica(img, d.Shard, d.Replica)

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/recovery"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -112,7 +113,7 @@ func (q *quorumForcer) runOnce(ctx context.Context, keep *raftmeta.KeepReplicas)
 			left[k.Shard] = true
 			continue
 		}
-		f, err := replication.Force(q.core.Store, store.LogReplica{Shard: k.Shard, Replica: k.Replica}, q.core.Name(), true)
+		f, err := replication.Force(q.core.Store, storetype.LogReplica{Shard: k.Shard, Replica: k.Replica}, q.core.Name(), true)
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/fitness"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -223,7 +223,7 @@ func (lr *LogRetainer) retainedLogs() (logs []retainedLog) {
 			continue // the error is that of a closed or failed store
 		}
 		bytes, err := s.heldBytes()
-		steps, failed := lr.core.Store.LoggedRoundBytes(store.LogReplica{Shard: s.ID, Replica: s.Replica}, first, last)
+		steps, failed := lr.core.Store.LoggedRoundBytes(storetype.LogReplica{Shard: s.ID, Replica: s.Replica}, first, last)
 		if err = cmp.Or(err, failed); err != nil {
 			lr.core.Logger.Debug("measuring a Raft log failed", "shard", s.ID, "err", err) // the limit applies to the rest
 		}
@@ -320,7 +320,7 @@ func (s *managedShard) agedIndex() (base.RaftIndex, error) {
 		return 0, err
 	}
 	held, err := s.heldBytes()
-	steps, failed := s.core.Store.LoggedRoundBytes(store.LogReplica{Shard: s.ID, Replica: s.Replica}, first, old.index)
+	steps, failed := s.core.Store.LoggedRoundBytes(storetype.LogReplica{Shard: s.ID, Replica: s.Replica}, first, old.index)
 	if err = cmp.Or(err, failed); err != nil || held == 0 && steps < agedLogBytesMin {
 		return 0, err
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/replicas"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -152,7 +152,7 @@ func TestOldImageDoesNotRestartRemovedReplicas(t *testing.T) {
 		require.NoError(t, c.Start(0))
 		node := c.Nodes[0]
 		require.Positive(t, core.CountShards(old, 1))
-		stored := func() []store.LogReplica {
+		stored := func() []storetype.LogReplica {
 			rs, err := node.Core.Store.Replicas()
 			require.NoError(t, err)
 			return rs

@@ -82,7 +82,7 @@ func Salvage(ctx context.Context, o Options) (_ Report, err error) {
 	}
 	o.Store.Lock = lock.Transfer()
 	a := &acceptance{opts: o}
-	err = store.Salvage(ctx, o.Store, o.Full, func(s *store.Store, damaged []string, full bool) (keep bool, err error) {
+	err = store.Salvage(ctx, o.Store, o.Full, store.Open, func(s *store.Store, damaged []string, full bool) (keep bool, err error) {
 		a.store = s
 		err = a.run(ctx, damaged, full)
 		return o.Execute && (a.changed || len(a.report.Files) > 0), err

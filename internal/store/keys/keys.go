@@ -165,3 +165,8 @@ func SharePart(p base.PartitionID, group string, number uint32) []byte {
 func ShareGroupsBounds(p base.PartitionID) (from, to []byte) {
 	return binary.BigEndian.AppendUint16(Partition(KindShare, p), 1), PartitionEnd(KindShare, p)
 }
+
+// EntryPartition returns the partition of an entry key.
+func EntryPartition(k []byte) base.PartitionID {
+	return base.PartitionID(binary.BigEndian.Uint64(k[1:]))
+}

@@ -38,8 +38,6 @@ const (
 // small that Pebble may never compact them while the Log is small or idle, so Reclaim compacts them
 // explicitly.
 type garbage struct {
-	// emptied is called when a partition has lost all its batches, with the bytes of the last removal.
-	emptied func(bytes int64)
 	// searched is owned by ReclaimPromptly. It records that the value log was scanned since the disk
 	// became full.
 	searched bool
@@ -69,8 +67,6 @@ type garbage struct {
 	// are the cause.
 	left int64
 	pins map[base.ShardID]logPin
-	// untiered holds the batches that Tier has left because they are in a Raft log.
-	untiered map[base.ShardID]map[base.PartitionID]logPin
 }
 
 // logPin is garbage that stays until a Raft log is compacted beyond an index.
@@ -87,15 +83,17 @@ type garbageSpan struct {
 	live int64
 }
 
-func (g *garbage) add(id base.PartitionID, bytes int64, upTo base.Offset, live int64) {
-	g.keep(id, bytes, upTo, live)
+// AddGarbage records that a partition has lost bytes of batches below an offset. live is its remaining size.
+func (db *DB) AddGarbage(id base.PartitionID, bytes int64, upTo base.Offset, live int64) {
+	db.KeepGarbage(id, bytes, upTo, live)
 	if live == 0 {
-		g.emptied(bytes)
+		db.partitionEmptied(bytes)
 	}
 }
 
-// keep is add for garbage that a Reclaim has left.
-func (g *garbage) keep(id base.PartitionID, bytes int64, upTo base.Offset, live int64) {
+// KeepGarbage is AddGarbage without the signal for an emptied partition.
+func (db *DB) KeepGarbage(id base.PartitionID, bytes int64, upTo base.Offset, live int64) {
+	g := &db.garbage
 	if bytes <= 0 {
 		return
 	}
@@ -108,6 +106,16 @@ func (g *garbage) keep(id base.PartitionID, bytes int64, upTo base.Offset, live 
 	g.spans[id] = garbageSpan{bytes: s.bytes + bytes, upTo: max(s.upTo, upTo), live: live}
 	g.bytes += bytes
 }
+
+// PinnedByLog returns the garbage that the last pass over the value log has left because of a shard's Raft log.
+func (db *DB) PinnedByLog(id base.ShardID) logPin {
+	db.garbage.mu.Lock()
+	defer db.garbage.mu.Unlock()
+	return db.garbage.pins[id]
+}
+
+// RequestValueScan makes the next reclamation pass over the value log, whatever its counted garbage.
+func (db *DB) RequestValueScan() { db.garbage.requestScan() }
 
 // tryMerging takes merging if it is free, and reports whether it did.
 func (g *garbage) tryMerging() bool {
@@ -146,8 +154,8 @@ func (g *garbage) take(bytesMin int64) (spans map[base.PartitionID]garbageSpan) 
 
 // GarbageBytes returns the approximate bytes of deleted and overwritten data that Reclaim and Sweep have
 // yet to free. Batches count as soon as they are removed, and other keys once Sweep has measured them.
-func (s *Store) GarbageBytes() int64 {
-	return max(s.garbage.total(), s.census.batchBytes.Load()) + s.census.otherBytes.Load()
+func (db *DB) GarbageBytes() int64 {
+	return max(db.garbage.total(), db.census.batchBytes.Load()) + db.census.otherBytes.Load()
 }
 
 // total returns the bytes of removed batches that Reclaim has yet to free.
@@ -167,51 +175,51 @@ func (g *garbage) total() int64 {
 //
 // The error is ErrClosed, ErrFailed, ctx's error, or that of a failed read. The next call retries
 // whatever was not reclaimed.
-func (s *Store) Reclaim(ctx context.Context) error {
-	if err := s.beginRead(); err != nil {
+func (db *DB) Reclaim(ctx context.Context) error {
+	if err := db.beginRead(); err != nil {
 		return err
 	}
-	defer s.endRead()
-	return errors.Join(s.reclaimRemoved(ctx), s.reclaimBlobs(ctx))
+	defer db.endRead()
+	return errors.Join(db.reclaimRemoved(ctx), db.reclaimBlobs(ctx))
 }
 
 // reclaimRemoved is Reclaim without the blob files that are partly in use.
-func (s *Store) reclaimRemoved(ctx context.Context) error {
-	if err := s.diskErr(); err != nil {
+func (db *DB) reclaimRemoved(ctx context.Context) error {
+	if err := db.Failure(); err != nil {
 		return err
 	}
-	m := s.db.Metrics()
+	m := db.kv.Metrics()
 	keyBytes := m.Total().TablesSize
-	if keyBytes <= smallStoreMemTables*s.opts.MemTableBytes || s.volume.Full() {
+	if keyBytes <= smallStoreMemTables*db.opts.MemTableBytes || db.volume.Full() {
 		keyBytes = 0
 	}
-	return s.reclaimAbove(ctx, min(keyBytes, s.dueBytes(m)), 1)
+	return db.reclaimAbove(ctx, min(keyBytes, db.dueBytes(m)), 1)
 }
 
 // reclaimAbove compacts the removed key ranges if they hold at least keyBytesMin, and frees value
 // log files if it did or if that frees at least valueBytesMin.
-func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int64) (err error) {
-	defer s.recoverPanic("reclaiming space", &err)
-	s.unpinValues()
-	s.closeRetired()
-	g := &s.garbage
+func (db *DB) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int64) (err error) {
+	defer db.recoverPanic("reclaiming space", &err)
+	db.unpinValues()
+	db.closeRetired()
+	g := &db.garbage
 	spans := g.take(keyBytesMin)
 	err = g.awaitRemovals(ctx) // their Pebble snapshots would keep the data from being compacted away
 	for _, r := range reclaimRanges(spans) {
 		if err == nil {
-			err = s.reclaim(ctx, r)
+			err = db.reclaim(ctx, r)
 		}
 		if err != nil {
 			for _, id := range r.ids {
-				g.keep(id, spans[id].bytes, spans[id].upTo, spans[id].live)
+				db.KeepGarbage(id, spans[id].bytes, spans[id].upTo, spans[id].live)
 			}
 		}
 	}
 	if err != nil && !errors.Is(err, diskfs.ErrNoSpaceForTable) { // the value log can still free space
-		return errors.Join(err, s.diskErr())
+		return errors.Join(err, db.Failure())
 	}
-	if len(spans) > 0 || !g.hasScanned() && s.values.Files.Total() > 0 || s.reclaimableValueBytes() >= valueBytesMin {
-		freed, verr := s.reclaimValues(ctx)
+	if len(spans) > 0 || !g.hasScanned() && db.values.Files.Total() > 0 || db.reclaimableValueBytes() >= valueBytesMin {
+		freed, verr := db.reclaimValues(ctx)
 		err = errors.Join(err, verr)
 		if len(spans) == 0 {
 			g.mu.Lock()
@@ -219,17 +227,17 @@ func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int
 			g.mu.Unlock()
 		}
 	}
-	return errors.Join(err, s.diskErr())
+	return errors.Join(err, db.Failure())
 }
 
-func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
+func (db *DB) reclaim(ctx context.Context, r reclaimRange) error {
 	first, last := r.ids[0], r.ids[len(r.ids)-1]
-	for _, kind := range s.kindsToReclaim(r.ids) {
+	for _, kind := range db.owner.KindsToReclaim(r.ids) {
 		var err error
 		if isBatchKind(kind) { // hardly anything is left to copy
-			err = s.compactions.Compact(ctx, s.db, keys.Entry(kind, first, 0), keys.Entry(kind, last, r.upTo))
+			err = db.compactions.Compact(ctx, db.kv, keys.Entry(kind, first, 0), keys.Entry(kind, last, r.upTo))
 		} else {
-			err = s.compactions.CompactInSlices(ctx, s.db, keys.Partition(kind, first), keys.PartitionEnd(kind, last))
+			err = db.compactions.CompactInSlices(ctx, db.kv, keys.Partition(kind, first), keys.PartitionEnd(kind, last))
 		}
 		if err != nil {
 			if errors.Is(err, pebble.ErrClosed) {
@@ -241,56 +249,40 @@ func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
 	return nil
 }
 
-// kindsToReclaim returns the key kinds that lose data along with the batches of the partitions.
-func (s *Store) kindsToReclaim(ids []base.PartitionID) []byte {
-	kinds := []byte{keys.KindData, keys.KindIndex, keys.KindRows, keys.KindShare}
-	n := 2
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, id := range ids {
-		if p := s.partitions[id]; p == nil { // dropped
-			return kinds
-		} else if p.rows.Load() != nil {
-			n = 3
-		}
-	}
-	return kinds[:n]
-}
-
 // dueBytes returns the garbage that justifies rewriting all keys: a sixteenth of the disk usage.
-func (s *Store) dueBytes(m *pebble.Metrics) int64 {
-	return max(reclaimDueBytes, (int64(s.wal.DatabaseBytes(m))+s.values.Files.Total())/16)
+func (db *DB) dueBytes(m *pebble.Metrics) int64 {
+	return max(reclaimDueBytes, (int64(db.wal.DatabaseBytes(m))+db.values.Files.Total())/16)
 }
 
 // ReclaimDue is like Reclaim, but waits until there is dueBytes of garbage, or until the value log
 // can free dueValueFiles files. It leaves the blob files that are partly in use to Sweep, because
 // copying their values takes long in a large store.
-func (s *Store) ReclaimDue(ctx context.Context) error {
-	if err := s.beginRead(); err != nil {
+func (db *DB) ReclaimDue(ctx context.Context) error {
+	if err := db.beginRead(); err != nil {
 		return err
 	}
-	defer s.endRead()
-	s.sweepSegments()
-	m := s.db.Metrics()
-	if err := s.closeOldViews(s.opts.Clock.Now(), false); err != nil {
+	defer db.endRead()
+	db.owner.SweepSegments()
+	m := db.kv.Metrics()
+	if err := db.owner.CloseOldViews(db.opts.Clock.Now()); err != nil {
 		return err
 	}
-	s.sizeReserve(m)
-	due := s.dueBytes(m)
-	return s.reclaimAbove(ctx, due, min(due, dueValueFiles*s.values.FileBytes()))
+	db.sizeReserve(m)
+	due := db.dueBytes(m)
+	return db.reclaimAbove(ctx, due, min(due, dueValueFiles*db.values.FileBytes()))
 }
 
 // reclaimBlobs removes blob files that are partly in use, if enough of all values are unused. It does nothing
 // during another merge.
-func (s *Store) reclaimBlobs(ctx context.Context) (err error) {
-	defer s.recoverPanic("reclaiming space", &err)
-	if s.opts.ReadOnly || s.diskErr() != nil || !s.garbage.tryMerging() {
+func (db *DB) reclaimBlobs(ctx context.Context) (err error) {
+	defer db.recoverPanic("reclaiming space", &err)
+	if db.opts.ReadOnly || db.Failure() != nil || !db.garbage.tryMerging() {
 		return nil
 	}
-	defer s.garbage.endMerging()
-	ratio := func() float64 { return min(s.garbageRatio(), s.blobs.GarbageRatio()) }
-	if err := purgeDB(s, func(string, int, int) {}).ReclaimBlobs(ctx, ratio, s.PromptBytes()); err != nil {
-		return fmt.Errorf("reclaiming space of blob files: %w", cmp.Or(s.diskErr(), err))
+	defer db.garbage.endMerging()
+	ratio := func() float64 { return min(db.garbageRatio(), db.blobs.GarbageRatio()) }
+	if err := purgeDB(db, func(string, int, int) {}).ReclaimBlobs(ctx, ratio, db.PromptBytes()); err != nil {
+		return fmt.Errorf("reclaiming space of blob files: %w", cmp.Or(db.Failure(), err))
 	}
 	return nil
 }
@@ -326,34 +318,23 @@ const usualGarbageRatio, fullGarbageRatio = 0.5, 0.1
 
 // SpaceNews returns a channel that is signaled when ReclaimPromptly may have work: a partition was
 // dropped or emptied, or the disk became full. It supports one receiver.
-func (s *Store) SpaceNews() <-chan struct{} { return s.volume.News() }
+func (db *DB) SpaceNews() <-chan struct{} { return db.volume.News() }
 
 // partitionEmptied signals SpaceNews. After a large removal the last value log file may be mostly garbage,
 // so it is rolled: ReclaimPromptly would otherwise move all that is appended until then into Pebble.
-func (s *Store) partitionEmptied(bytes int64) {
-	if bytes > s.values.FileBytes()/smallestValueFile {
-		s.values.Roll()
+func (db *DB) partitionEmptied(bytes int64) {
+	if bytes > db.values.FileBytes()/smallestValueFile {
+		db.values.Roll()
 	}
-	s.volume.Notify()
+	db.volume.Notify()
 }
 
 // PromptBytes returns the minimum garbage that justifies a ReclaimPromptly.
-func (s *Store) PromptBytes() int64 { return s.volume.Scaled(reclaimDueBytes, 32) }
-
-// LogsHoldSpace reports whether a Raft log keeps at least PromptBytes from being reclaimed.
-func (s *Store) LogsHoldSpace() bool {
-	s.raft.mu.Lock()
-	ids := slices.Collect(maps.Keys(s.raft.shards))
-	s.raft.mu.Unlock()
-	return slices.ContainsFunc(ids, func(id base.ShardID) bool {
-		bytes, _, err := s.HeldByLog(id)
-		return err == nil && bytes >= s.PromptBytes() // a log that cannot be read cannot be released either
-	})
-}
+func (db *DB) PromptBytes() int64 { return db.volume.Scaled(reclaimDueBytes, 32) }
 
 // garbageRatio is the share of a file's values that must be unused before the file is rewritten.
-func (s *Store) garbageRatio() float64 {
-	if s.volume.Full() {
+func (db *DB) garbageRatio() float64 {
+	if db.volume.Full() {
 		return fullGarbageRatio
 	}
 	return usualGarbageRatio
@@ -362,34 +343,34 @@ func (s *Store) garbageRatio() float64 {
 // ReclaimPromptly is Reclaim for a caller that is waiting for the space. It also shrinks the
 // write-ahead log and, on a full disk, searches for garbage that Reclaim skipped or does not track.
 // It is cheap when there is nothing to do. Calls must not overlap.
-func (s *Store) ReclaimPromptly(ctx context.Context) (err error) {
-	full, _ := s.DiskFull()
-	if err := s.beginRead(); err != nil {
+func (db *DB) ReclaimPromptly(ctx context.Context) (err error) {
+	full, _ := db.DiskFull()
+	if err := db.beginRead(); err != nil {
 		return err
 	}
-	defer s.endRead()
-	defer s.recoverPanic("reclaiming space", &err)
-	if err := s.diskErr(); err != nil {
+	defer db.endRead()
+	defer db.recoverPanic("reclaiming space", &err)
+	if err := db.Failure(); err != nil {
 		return err
 	}
-	g := &s.garbage
+	g := &db.garbage
 	search := full != nil && !g.searched
 	g.searched = full != nil
 	if search {
 		g.requestScan()
 	}
-	due := search || g.total() >= s.PromptBytes()
+	due := search || g.total() >= db.PromptBytes()
 	if due {
-		err = errors.Join(s.closeOldViews(s.opts.Clock.Now(), false), s.reclaimRemoved(ctx))
+		err = errors.Join(db.owner.CloseOldViews(db.opts.Clock.Now()), db.reclaimRemoved(ctx))
 	}
 	if full != nil {
-		err = errors.Join(err, s.Sweep(ctx))
+		err = errors.Join(err, db.Sweep(ctx))
 	}
-	logged := s.wal.Shrinkable()
-	if logged >= s.PromptBytes() && (due && !search || full != nil && s.volume.Usage().Depleted) {
-		err = errors.Join(err, s.shrinkWAL())
+	logged := db.wal.Shrinkable()
+	if logged >= db.PromptBytes() && (due && !search || full != nil && db.volume.Usage().Depleted) {
+		err = errors.Join(err, db.shrinkWAL())
 	}
-	err = errors.Join(err, s.reclaimBlobs(ctx))
-	s.sizeReserve(s.db.Metrics())
+	err = errors.Join(err, db.reclaimBlobs(ctx))
+	db.sizeReserve(db.kv.Metrics())
 	return err
 }

@@ -55,7 +55,7 @@ type TapOptions struct {
 // Writes never wait for the reader. If it falls too far behind, or keys change without a batch, the Tap drops
 // its commits and pauses until Resume. It is safe for concurrent use by one reader and any observers.
 type Tap struct {
-	s    *Store
+	db   *DB
 	o    TapOptions
 	news chan struct{} // see News; never closed
 	// order is held while a batch is applied and captured, but not during its fsync. Lock order: order, mu.
@@ -91,18 +91,18 @@ var (
 
 // NewTap returns a paused Tap, which lasts until the store closes. No write may be in progress. The
 // existing data counts as commit 1.
-func (s *Store) NewTap(o TapOptions) *Tap {
-	t := &Tap{s: s, o: o, news: make(chan struct{}, 1), end: 1, paused: errTapNew, taken: make(chan struct{}), behindSince: s.opts.Clock.Now()}
-	s.tap.Store(t)
+func (db *DB) NewTap(o TapOptions) *Tap {
+	t := &Tap{db: db, o: o, news: make(chan struct{}, 1), end: 1, paused: errTapNew, taken: make(chan struct{}), behindSince: db.opts.Clock.Now()}
+	db.tap.Store(t)
 	return t
 }
 
 // applyCaptured applies b without waiting for its fsync, and passes it to the Tap, if there is one. Every batch
 // that changes keys must be applied here. With sync, the caller must call b.SyncWait.
-func (s *Store) applyCaptured(b *kv.Batch, sync bool) error {
-	t := s.tap.Load()
+func (db *DB) applyCaptured(b *kv.Batch, sync bool) error {
+	t := db.tap.Load()
 	if t == nil || b.Count() == 0 {
-		return s.db.ApplyUncaptured(b, sync)
+		return db.kv.ApplyUncaptured(b, sync)
 	}
 	c := tappedCommit{repr: bytes.Clone(b.Repr())} // Pebble takes the contents of a large batch
 	invalid := eachValueRef(c.repr, func(ref vlog.Ref) error {
@@ -110,30 +110,30 @@ func (s *Store) applyCaptured(b *kv.Batch, sync bool) error {
 		return nil
 	})
 	if c.valueBytes > 0 {
-		c.files = s.values.Files.Hold()
+		c.files = db.values.Files.Hold()
 	}
 	t.order.Lock()
 	defer t.order.Unlock()
-	err := s.db.ApplyUncaptured(b, sync)
+	err := db.kv.ApplyUncaptured(b, sync)
 	t.add(c, errors.Join(invalid, err))
 	return err
 }
 
 // bypassTap calls change, which modifies keys without a batch. No later commit is captured until Resume.
-func bypassTap(s *Store, change func(*pebble.DB) error) error {
-	t := s.tap.Load()
+func bypassTap(db *DB, change func(*pebble.DB) error) error {
+	t := db.tap.Load()
 	if t == nil {
-		return change(kv.PebbleDB(s.db))
+		return change(kv.PebbleDB(db.kv))
 	}
 	// The second commit covers a checkpoint that began during the change.
 	t.add(tappedCommit{}, errTapBypassed)
 	defer t.add(tappedCommit{}, errTapBypassed)
-	return change(kv.PebbleDB(s.db))
+	return change(kv.PebbleDB(db.kv))
 }
 
 // add counts a commit and keeps it, unless there is a reason to pause.
 func (t *Tap) add(c tappedCommit, pause error) {
-	c.time = t.s.opts.Clock.Now()
+	c.time = t.db.opts.Clock.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.end++
@@ -165,7 +165,7 @@ func (t *Tap) pauseLocked(why error) {
 		base.Signal(t.news)
 	}
 	for _, c := range t.removeLocked(len(t.commits)) {
-		t.s.values.Files.Release(c.files)
+		t.db.values.Files.Release(c.files)
 	}
 }
 
@@ -189,28 +189,28 @@ func (t *Tap) removeLocked(n int) []tappedCommit {
 }
 
 // unpinValues pauses the Tap if its commits keep too many deleted value log files on the disk.
-func (s *Store) unpinValues() {
-	t := s.tap.Load()
+func (db *DB) unpinValues() {
+	t := db.tap.Load()
 	if t == nil {
 		return
 	}
 	limit := t.o.ValueBytes
-	if u := s.volume.Usage(); u.Full != nil {
+	if u := db.volume.Usage(); u.Full != nil {
 		limit = 0
 	} else if u.Total > 0 {
 		limit = min(limit, u.Free/tapPinnedShare)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.valueBytes > 0 && s.values.Files.Dropped() > limit {
+	if t.valueBytes > 0 && db.values.Files.Dropped() > limit {
 		t.pauseLocked(errTapPins)
 	}
 }
 
 // awaitTap delays background work while half of the Tap's buffer is in use, so that the work causes no gap. It
 // does not wait for a reader that has stalled.
-func (s *Store) awaitTap(ctx context.Context) error {
-	for t := s.tap.Load(); t != nil; {
+func (db *DB) awaitTap(ctx context.Context) error {
+	for t := db.tap.Load(); t != nil; {
 		t.mu.Lock()
 		wait, taken := t.bufferBytes > t.o.BufferBytes/2 && !t.stalled, t.taken
 		t.mu.Unlock()
@@ -286,29 +286,29 @@ func (t *Tap) Confirm(n CommitNumber, asOf time.Time) {
 func (t *Tap) firstLocked() CommitNumber { return t.end + 1 - CommitNumber(len(t.commits)) }
 
 // Sync stores state as TapSetting. When it returns, that and all earlier commits are durable.
-func (t *Tap) Sync(state []byte) error { return t.s.SetUncaptured(TapSetting, state) }
+func (t *Tap) Sync(state []byte) error { return t.db.SetUncaptured(TapSetting, state) }
 
 // SetUncaptured durably writes a setting that concerns only this directory, and so causes no upload.
-func (s *Store) SetUncaptured(name string, value []byte) error {
-	return s.setUncaptured(name, value, true)
+func (db *DB) SetUncaptured(name string, value []byte) error {
+	return db.setUncaptured(name, value, true)
 }
 
 // SetUnsynced is SetUncaptured without an fsync. The setting is durable before any later commit is.
-func (s *Store) SetUnsynced(name string, value []byte) error {
-	return s.setUncaptured(name, value, false)
+func (db *DB) SetUnsynced(name string, value []byte) error {
+	return db.setUncaptured(name, value, false)
 }
 
-func (s *Store) setUncaptured(name string, value []byte, sync bool) error {
-	if err := s.beginRead(); err != nil {
+func (db *DB) setUncaptured(name string, value []byte, sync bool) error {
+	if err := db.beginRead(); err != nil {
 		return err
 	}
-	defer s.endRead()
-	if err := s.diskErr(); err != nil {
+	defer db.endRead()
+	if err := db.Failure(); err != nil {
 		return err
 	}
-	return s.writing("writing to the database", func() error {
-		b := s.db.NewBatch()
-		if err := errors.Join(setMeta(b, name, value), s.db.ApplyUncaptured(b, sync)); err != nil {
+	return db.writing("writing to the database", func() error {
+		b := db.kv.NewBatch()
+		if err := errors.Join(setMeta(b, name, value), db.kv.ApplyUncaptured(b, sync)); err != nil {
 			return err
 		}
 		return errors.Join(b.SyncWait(), b.Close())
@@ -337,13 +337,13 @@ func (t *Tap) Take(out []byte, upTo CommitNumber, size int) (_ []byte, taken Tak
 	t.mu.Unlock()
 	taken.Last = taken.After + CommitNumber(n)
 	out = slices.Grow(out, total-len(out))
-	values := &dataIter{s: t.s}
+	values := &dataIter{db: t.db}
 	for _, c := range commits {
 		if err == nil {
 			out, err = c.appendTo(out, values)
 		}
 		taken.Time = c.time
-		t.s.values.Files.Release(c.files)
+		t.db.values.Files.Release(c.files)
 	}
 	if err = errors.Join(err, values.closeFile()); err != nil {
 		t.mu.Lock()

@@ -65,6 +65,13 @@ func OwnsFile(name string) bool {
 // IsRestore reports whether a name is that of a subdirectory in which a restore from a bucket works.
 func IsRestore(name string) bool { return name == RestoreUnfinishedDir || name == RestoreFinishedDir }
 
+const (
+	// stagedRoot is the subdirectory for the owner's temporary files, such as those of Raft snapshots.
+	stagedRoot = "staged"
+	// unfinishedSuffix ends the name of a directory that is renamed once it is complete.
+	unfinishedSuffix = ".unfinished"
+)
+
 // A restore works inside its directory, which may be a mount point. It fills RestoreUnfinishedDir, renames that to
 // RestoreFinishedDir, and then moves the files up.
 const (
@@ -73,18 +80,18 @@ const (
 )
 
 // FS returns the file system that the store was opened with, wrapped in an inuse.Layer where that is needed.
-func (s *Store) FS() FS { return s.inUse.IfNeeded() }
+func (db *DB) FS() FS { return db.inUse.IfNeeded() }
 
 // ReadFS is FS for reading the store's files and their links in UploadDir. A read that meets damage records it.
-func (s *Store) ReadFS() FS {
-	return &integrity.ReadsFS{FS: s.FS(), Damaged: func(e *integrity.FileError) { s.fileDamaged(e.Path, e) }}
+func (db *DB) ReadFS() FS {
+	return &integrity.ReadsFS{FS: db.FS(), Damaged: func(e *integrity.FileError) { db.fileDamaged(e.Path, e) }}
 }
 
 // FileAlerts reports obsolete files that cannot be removed, and a lack of file descriptors.
-func (s *Store) FileAlerts() []string {
-	alerts := s.inUse.Alerts()
-	if s.files.Stalled() >= hungAfter {
-		alerts = append(alerts, s.descriptorsError().Error())
+func (db *DB) FileAlerts() []string {
+	alerts := db.inUse.Alerts()
+	if db.files.Stalled() >= hungAfter {
+		alerts = append(alerts, db.descriptorsError().Error())
 	}
 	return alerts
 }
@@ -111,24 +118,24 @@ func RealPath(fsys FS, path string) (string, error) {
 // continue. The copy contains everything that was durable at the time of the call and opens as an
 // independent Store. Files are hard-linked if the file system supports it. Each amend function may
 // add files to the copy before it is renamed to dir.
-func (s *Store) Checkpoint(dir string, amend ...func(unfinished string) error) (err error) {
-	if err := s.beginRead(); err != nil {
+func (db *DB) Checkpoint(dir string, amend ...func(unfinished string) error) (err error) {
+	if err := db.beginRead(); err != nil {
 		return err
 	}
-	defer s.endRead()
+	defer db.endRead()
 	// Pebble panics when it cannot sync the new directory.
-	defer s.recoverPanic("creating a checkpoint", &err)
-	if err := s.diskErr(); err != nil {
+	defer db.recoverPanic("creating a checkpoint", &err)
+	if err := db.Failure(); err != nil {
 		return err
 	}
-	if err := s.checkpoint(dir, amend); err != nil {
+	if err := db.checkpoint(dir, amend); err != nil {
 		return fmt.Errorf("checkpoint to %s: %w", dir, err)
 	}
 	return nil
 }
 
-func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) error {
-	fsys := s.opts.FS
+func (db *DB) checkpoint(dir string, amend []func(unfinished string) error) error {
+	fsys := db.opts.FS
 	if _, err := fsys.Stat(dir); err == nil {
 		return fs.ErrExist
 	}
@@ -141,11 +148,11 @@ func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) er
 	if err := fsys.RemoveAll(unfinished); err != nil {
 		return err
 	}
-	files := s.values.Files.Hold()
-	defer s.values.Files.Release(files)
-	err := s.flush()
+	files := db.values.Files.Hold()
+	defer db.values.Files.Release(files)
+	err := db.flush()
 	if err == nil {
-		err = s.db.Checkpoint(unfinished)
+		err = db.kv.Checkpoint(unfinished)
 	}
 	if err == nil {
 		err = removeLogs(fsys, unfinished)
@@ -154,7 +161,7 @@ func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) er
 		err = cryptfs.WriteKeys(fsys, unfinished)
 	}
 	if err == nil {
-		err = s.values.LinkTo(fsys, unfinished)
+		err = db.values.LinkTo(fsys, unfinished)
 	}
 	for _, fn := range amend {
 		if err == nil {
@@ -162,7 +169,7 @@ func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) er
 		}
 	}
 	// After a failure nothing reaches the disk, so the copy may lack durable data.
-	if err = errors.Join(err, s.diskErr()); err == nil {
+	if err = errors.Join(err, db.Failure()); err == nil {
 		err = fsys.Rename(unfinished, dir)
 	}
 	if err != nil {
@@ -190,21 +197,21 @@ func removeLogs(fsys FS, dir string) error {
 }
 
 // Flush writes the memtables to sstables and returns when they are durable.
-func (s *Store) Flush() error {
-	if err := s.beginRead(); err != nil {
+func (db *DB) Flush() error {
+	if err := db.beginRead(); err != nil {
 		return err
 	}
-	defer s.endRead()
-	return s.flush()
+	defer db.endRead()
+	return db.flush()
 }
 
-func (s *Store) flush() (err error) {
-	defer s.failOnPanic("flushing", &err)
-	if err := s.diskErr(); err != nil {
+func (db *DB) flush() (err error) {
+	defer db.failOnPanic("flushing", &err)
+	if err := db.Failure(); err != nil {
 		return err
 	}
-	s.closeRetired()
-	defer s.compactions.StartPass() // the caller may rely on the compactions that follow a flush
+	db.closeRetired()
+	defer db.compactions.StartPass() // the caller may rely on the compactions that follow a flush
 	// After a failure the flush goes to memory.
-	return errors.Join(s.db.Flush(), s.diskErr())
+	return errors.Join(db.kv.Flush(), db.Failure())
 }

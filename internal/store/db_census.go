@@ -36,9 +36,9 @@ const (
 
 // Pace returns the time between two passes that read the given bytes in search of garbage: an hour for
 // each GiB, and no less than least. It is shorter if the disk is or recently was full.
-func (s *Store) Pace(bytes int64, least time.Duration) time.Duration {
+func (db *DB) Pace(bytes int64, least time.Duration) time.Duration {
 	d := max(least, time.Duration(bytes>>20)*(time.Hour>>10))
-	if s.volume.FullWithin(urgencyPeriod) {
+	if db.volume.FullWithin(urgencyPeriod) {
 		return d / urgency
 	}
 	return d
@@ -121,59 +121,59 @@ func (c *census) publish() {
 // Sweep measures the garbage of the key kinds that have changed, as often as Pace allows, and frees it once
 // there is as much as ReclaimDue waits for. It also merges partly used blob files and small files, and in a quiet
 // store empties the write-ahead log. It reads keys, which takes long in a large store, and does nothing during another call.
-func (s *Store) Sweep(ctx context.Context) (err error) {
-	if err := s.beginRead(); err != nil {
+func (db *DB) Sweep(ctx context.Context) (err error) {
+	if err := db.beginRead(); err != nil {
 		return err
 	}
-	defer s.endRead()
-	defer s.recoverPanic("reclaiming space", &err)
-	c := &s.census
+	defer db.endRead()
+	defer db.recoverPanic("reclaiming space", &err)
+	c := &db.census
 	if !c.mu.TryLock() {
 		return nil
 	}
 	defer c.mu.Unlock()
 	defer c.publish()
-	if err := s.diskErr(); err != nil {
+	if err := db.Failure(); err != nil {
 		return err
 	}
-	logged := s.wal.Written()
-	if logged-c.logged < s.opts.MemTableBytes/quietShare && (c.wroteWAL.Load() || s.wal.Shrinkable() >= s.opts.MemTableBytes/4) &&
-		!s.volume.Full() { // ReclaimPromptly decides then
-		if err := s.shrinkWAL(); err != nil {
+	logged := db.wal.Written()
+	if logged-c.logged < db.opts.MemTableBytes/quietShare && (c.wroteWAL.Load() || db.wal.Shrinkable() >= db.opts.MemTableBytes/4) &&
+		!db.volume.Full() { // ReclaimPromptly decides then
+		if err := db.shrinkWAL(); err != nil {
 			return err
 		}
 		c.wroteWAL.Store(false)
 	}
 	c.logged = logged
-	if err := s.takeCensus(ctx); err != nil {
+	if err := db.takeCensus(ctx); err != nil {
 		return err
 	}
 	c.publish()
-	garbage, due := c.batchBytes.Load()+c.otherBytes.Load(), s.PromptBytes()
-	if garbage >= due && !s.volume.Full() {
-		due = s.dueBytes(s.db.Metrics())
+	garbage, due := c.batchBytes.Load()+c.otherBytes.Load(), db.PromptBytes()
+	if garbage >= due && !db.volume.Full() {
+		due = db.dueBytes(db.kv.Metrics())
 	}
 	if garbage >= due {
-		err = s.compactStale(ctx)
+		err = db.compactStale(ctx)
 	}
 	if err == nil {
-		err = s.storeCensusTimes()
+		err = db.storeCensusTimes()
 	}
-	return errors.Join(err, s.reclaimBlobs(ctx), s.mergeSmallFiles(ctx), s.diskErr())
+	return errors.Join(err, db.reclaimBlobs(ctx), db.mergeSmallFiles(ctx), db.Failure())
 }
 
 // takeCensus measures the key kinds that are due.
-func (s *Store) takeCensus(ctx context.Context) error {
-	c := &s.census
+func (db *DB) takeCensus(ctx context.Context) error {
+	c := &db.census
 	if c.unchanged.Load() == 1<<keys.Kinds-1 {
 		return nil
 	}
 	if c.times == nil {
-		if err := s.beginCensus(ctx); err != nil {
+		if err := db.beginCensus(ctx); err != nil {
 			return err
 		}
 	}
-	all, err := s.tableRuns()
+	all, err := db.tableRuns()
 	if err != nil {
 		return err
 	}
@@ -186,13 +186,13 @@ func (s *Store) takeCensus(ctx context.Context) error {
 		for _, r := range runs {
 			size += r.fileBytes
 		}
-		now := s.opts.Clock.Now()
-		large := s.Pace(size, 0) > censusIntervalMin
+		now := db.opts.Clock.Now()
+		large := db.Pace(size, 0) > censusIntervalMin
 		if k.at.IsZero() && large { // a large store is not read at every start
 			c.times[kind] = cmp.Or(c.times[kind], now)
 			k.at = c.times[kind]
 		}
-		wait := !k.at.IsZero() && now.Sub(k.at).Abs() < s.Pace(size, censusIntervalMin)
+		wait := !k.at.IsZero() && now.Sub(k.at).Abs() < db.Pace(size, censusIntervalMin)
 		if wait || c.unchanged.Or(bit)&bit != 0 {
 			continue
 		}
@@ -205,7 +205,7 @@ func (s *Store) takeCensus(ctx context.Context) error {
 				c.changed(bit)
 				continue
 			}
-			live, err := s.liveBytes(ctx, r.from, r.to)
+			live, err := db.liveBytes(ctx, r.from, r.to)
 			if errors.Is(err, storetype.ErrCorrupt) {
 				continue // cannot be compacted either, and is listed by Damages
 			}
@@ -215,7 +215,7 @@ func (s *Store) takeCensus(ctx context.Context) error {
 			}
 			r.garbage = r.stored - live
 			// A full disk admits few tombstones, so their garbage may never reach the usual share of a large table.
-			if r.garbage > r.stored/staleShare || s.volume.Full() && r.garbage >= s.PromptBytes() {
+			if r.garbage > r.stored/staleShare || db.volume.Full() && r.garbage >= db.PromptBytes() {
 				k.stale = append(k.stale, r)
 			}
 		}
@@ -224,10 +224,10 @@ func (s *Store) takeCensus(ctx context.Context) error {
 }
 
 // tableRuns returns the runs of each key kind, in key order.
-func (s *Store) tableRuns() (all [keys.Kinds][]tableRun, err error) {
-	levels, err := s.db.SSTables()
+func (db *DB) tableRuns() (all [keys.Kinds][]tableRun, err error) {
+	levels, err := db.kv.SSTables()
 	if err != nil {
-		return all, s.readError("the list of sstables", err)
+		return all, db.readError("the list of sstables", err)
 	}
 	var tables []*pebble.SSTableInfo
 	sharers := make(map[uint64]int) // by blob file
@@ -268,27 +268,27 @@ func (s *Store) tableRuns() (all [keys.Kinds][]tableRun, err error) {
 
 // liveBytes returns the size of the keys from one key to another, inclusive, and of their values. It reads
 // no blob file.
-func (s *Store) liveBytes(ctx context.Context, from, to []byte) (live int64, err error) {
+func (db *DB) liveBytes(ctx context.Context, from, to []byte) (live int64, err error) {
 	const trailerBytes = 8 // Pebble counts it as part of a key
 	for end := append(slices.Clip(to), 0); from != nil; {
-		if err := errors.Join(ctx.Err(), s.usable()); err != nil {
+		if err := errors.Join(ctx.Err(), db.usable()); err != nil {
 			return 0, err
 		}
-		it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: end})
+		it, err := db.kv.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: end})
 		if err != nil {
-			return 0, s.readError("keys", err)
+			return 0, db.readError("keys", err)
 		}
 		n, ok := 0, it.First()
 		for ; ok && n < censusKeys; n, ok = n+1, it.Next() {
 			v := it.LazyValue()
 			live += int64(len(it.Key()) + trailerBytes + v.Len())
 		}
-		s.counters.censusKeys.Add(int64(n))
+		db.work.CensusKeys.Add(int64(n))
 		from = nil
 		if ok {
 			from = bytes.Clone(it.Key())
 		}
-		if err := s.readError("keys", it.Close()); err != nil {
+		if err := db.readError("keys", it.Close()); err != nil {
 			return 0, err
 		}
 	}
@@ -297,15 +297,15 @@ func (s *Store) liveBytes(ctx context.Context, from, to []byte) (live int64, err
 
 // compactStale compacts the runs that hold garbage. A run that fails, as for lack of space, does not keep
 // the others from being freed.
-func (s *Store) compactStale(ctx context.Context) (err error) {
-	if err := s.garbage.awaitRemovals(ctx); err != nil { // their Pebble snapshots would keep the garbage
+func (db *DB) compactStale(ctx context.Context) (err error) {
+	if err := db.garbage.awaitRemovals(ctx); err != nil { // their Pebble snapshots would keep the garbage
 		return err
 	}
-	for kind := range s.census.kinds {
-		k := &s.census.kinds[kind]
+	for kind := range db.census.kinds {
+		k := &db.census.kinds[kind]
 		var left []tableRun
 		for _, r := range k.stale {
-			freed, failed := s.compactRun(ctx, &r)
+			freed, failed := db.compactRun(ctx, &r)
 			if failed != nil && err == nil {
 				err = fmt.Errorf("reclaiming space of keys %x to %x: %w", r.from, r.to, failed)
 			}
@@ -323,12 +323,12 @@ func (s *Store) compactStale(ctx context.Context) (err error) {
 // A compaction keeps the entries that a Pebble snapshot can read, in the same sstable as those that replace
 // them. Pebble only moves an sstable that overlaps no other, or leaves it in the bottom level. Once the
 // snapshot is closed, compactRun therefore calls overlap.
-func (s *Store) compactRun(ctx context.Context, r *tableRun) (freed bool, err error) {
+func (db *DB) compactRun(ctx context.Context, r *tableRun) (freed bool, err error) {
 	if err := ctx.Err(); err != nil || r.compacted {
 		return false, err
 	}
-	s.closeRetired()
-	end, before := append(slices.Clip(r.to), 0), s.db.Metrics().Snapshots
+	db.closeRetired()
+	end, before := append(slices.Clip(r.to), 0), db.kv.Metrics().Snapshots
 	if r.tables == 1 && r.newest > 0 { // Pebble zeroes the sequence number of an entry that hides no other
 		if before.Count > 0 && before.EarliestSeqNum <= r.newest {
 			return false, nil
@@ -337,25 +337,25 @@ func (s *Store) compactRun(ctx context.Context, r *tableRun) (freed bool, err er
 		if bytes.Equal(r.from, to) {
 			to = end
 		}
-		if err := s.overlap(r.from, to); err != nil {
+		if err := db.overlap(r.from, to); err != nil {
 			return false, err
 		}
 		r.tables++
 	}
-	if err := s.compactions.CompactInSlices(ctx, s.db, r.from, end); err != nil {
+	if err := db.compactions.CompactInSlices(ctx, db.kv, r.from, end); err != nil {
 		return false, err
 	}
-	if s.db.Metrics().Snapshots.PinnedKeys == before.PinnedKeys {
+	if db.kv.Metrics().Snapshots.PinnedKeys == before.PinnedKeys {
 		return true, nil
 	}
 	r.compacted = true
-	s.census.changed(1 << r.from[0])
+	db.census.changed(1 << r.from[0])
 	return false, nil
 }
 
 // overlap makes the next compaction of the keys in [from, to) rewrite their sstables. It writes a deletion of range
 // keys, of which the store has none, and so does not affect other keys.
-func (s *Store) overlap(from, to []byte) error {
-	s.census.wroteWAL.Store(true)
-	return s.writeDirectly(false, func(b *kv.Batch) error { return b.RangeKeyDelete(from, to) })
+func (db *DB) overlap(from, to []byte) error {
+	db.census.wroteWAL.Store(true)
+	return db.writeDirectly(false, func(b *kv.Batch) error { return b.RangeKeyDelete(from, to) })
 }

@@ -20,17 +20,9 @@ type retiredSnapshot struct {
 	scheduled bool   // closeRetiredLater is due or running
 }
 
-// newSnapshot returns a snapshot and its serial, which is ordered with those of the RowViews.
-func (s *Store) newSnapshot() (_ *kv.Snapshot, serial uint64) {
-	s.rowViews.mu.Lock()
-	defer s.rowViews.mu.Unlock()
-	s.rowViews.last++
-	return s.db.NewSnapshot(), s.rowViews.last
-}
-
 // retire closes the snapshot of a RowView or of newSnapshot, now or soon.
-func (s *Store) retire(snapshot *kv.Snapshot, serial uint64) error {
-	r := &s.retired
+func (db *DB) retire(snapshot *kv.Snapshot, serial uint64) error {
+	r := &db.retired
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.snapshot == nil || serial < r.serial {
@@ -38,7 +30,7 @@ func (s *Store) retire(snapshot *kv.Snapshot, serial uint64) error {
 	}
 	if !r.scheduled {
 		r.scheduled = true
-		time.AfterFunc(retiredFor, s.closeRetiredLater)
+		time.AfterFunc(retiredFor, db.closeRetiredLater)
 	}
 	if snapshot == nil {
 		return nil
@@ -46,31 +38,31 @@ func (s *Store) retire(snapshot *kv.Snapshot, serial uint64) error {
 	return snapshot.Close()
 }
 
-func (s *Store) closeRetiredLater() {
-	if s.beginRead() != nil {
+func (db *DB) closeRetiredLater() {
+	if db.beginRead() != nil {
 		return // Close closes the snapshot
 	}
-	defer s.endRead()
-	s.closeRetired()
-	r := &s.retired
+	defer db.endRead()
+	db.closeRetired()
+	r := &db.retired
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.scheduled = r.snapshot != nil
 	if r.scheduled {
-		time.AfterFunc(retiredFor, s.closeRetiredLater)
+		time.AfterFunc(retiredFor, db.closeRetiredLater)
 	}
 }
 
 // closeRetired closes the retired snapshot, so that it retains no data. It may wait for the disk.
-func (s *Store) closeRetired() {
-	r := &s.retired
+func (db *DB) closeRetired() {
+	r := &db.retired
 	r.mu.Lock()
 	snapshot := r.snapshot
 	r.snapshot = nil
 	r.mu.Unlock()
 	if snapshot != nil {
 		var err error // failOnPanic reports it, and Close returns no other
-		defer s.failOnPanic("closing a view", &err)
+		defer db.failOnPanic("closing a view", &err)
 		err = snapshot.Close()
 	}
 }

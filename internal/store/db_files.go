@@ -22,37 +22,37 @@ import (
 
 // verifyFiles completes an interrupted salvage, and then checks the directory before anything else in it changes. It
 // returns the listing that it has checked.
-func (s *Store) verifyFiles(lock *pebble.Lock) (verified integrity.Verified, names []string, err error) {
-	names, err = s.plainFS.List(s.opts.Dir)
+func (db *DB) verifyFiles(lock *pebble.Lock) (verified integrity.Verified, names []string, err error) {
+	names, err = db.plainFS.List(db.opts.Dir)
 	if err == nil && slices.ContainsFunc(names, cryptfs.IsKeyFile) {
-		err = cryptfs.RejectEncrypted(s.plainFS, s.opts.Dir) // every file would look damaged
+		err = cryptfs.RejectEncrypted(db.plainFS, db.opts.Dir) // every file would look damaged
 	}
 	if err == nil && slices.ContainsFunc(names, salvage.IsCopy) {
-		if err = salvage.Resume(s.plainFS, s.opts.Dir); err == nil {
-			names, err = s.plainFS.List(s.opts.Dir)
+		if err = salvage.Resume(db.plainFS, db.opts.Dir); err == nil {
+			names, err = db.plainFS.List(db.opts.Dir)
 		}
 	}
 	if err == nil && slices.Contains(names, integrity.RecordName) {
-		err = s.damages.record.Load()
+		err = db.damages.record.Load()
 	}
 	if err != nil {
 		return verified, nil, err
 	}
-	o, release := readOnlyOptions(s, lock)
+	o, release := readOnlyOptions(db, lock)
 	defer release()
-	verified, err = integrity.Verify(integrity.Options{FS: s.plainFS, Dir: s.opts.Dir, Names: names, Pebble: o,
-		Read: func(db *pebble.DB) error { return (&Store{opts: s.opts, db: kv.DBOf(db)}).readMetadata() }})
+	verified, err = integrity.Verify(integrity.Options{FS: db.plainFS, Dir: db.opts.Dir, Names: names, Pebble: o,
+		Read: func(p *pebble.DB) error { return (&DB{opts: db.opts, kv: kv.DBOf(p)}).readMetadata() }})
 	if err != nil {
-		err = cmp.Or(cryptfs.RejectLostKeys(s.plainFS, s.opts.Dir), err)
+		err = cmp.Or(cryptfs.RejectLostKeys(db.plainFS, db.opts.Dir), err)
 	}
 	return verified, names, err
 }
 
 // readMetadata reads the keys on which the later steps of Open depend.
-func (s *Store) readMetadata() error {
-	all, err := s.settings(keys.KindMeta)
+func (db *DB) readMetadata() error {
+	all, err := db.settings(keys.KindMeta)
 	if err == nil {
-		_, err = s.settings(keys.KindMetaCopy)
+		_, err = db.settings(keys.KindMetaCopy)
 	}
 	if err != nil {
 		return err
@@ -64,9 +64,9 @@ func (s *Store) readMetadata() error {
 	if err := readableFormat(all[format].value); err != nil {
 		return err
 	}
-	ids, err := s.shardIDs()
+	ids, err := db.shardIDs()
 	for i := 0; i < len(ids) && err == nil; i++ {
-		_, err = s.replicasOf(ids[i])
+		_, err = db.replicasOf(ids[i])
 	}
 	return err
 }
@@ -74,35 +74,35 @@ func (s *Store) readMetadata() error {
 // CheckFiles fails the store if its directory or files were deleted or replaced. A store that writes notices that
 // by itself. CheckFiles returns an error only if it could not check, because ctx has ended, file descriptors are
 // lacking or the disk hangs; see Failure.
-func (s *Store) CheckFiles(ctx context.Context) error {
+func (db *DB) CheckFiles(ctx context.Context) error {
 	checking, cancel := context.WithTimeout(ctx, hungAfter)
 	defer cancel()
 	switch {
-	case s.watcher.Check(checking) == nil:
+	case db.watcher.Check(checking) == nil:
 		return nil
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case s.files.Stalled() > 0:
-		return s.descriptorsError()
+	case db.files.Stalled() > 0:
+		return db.descriptorsError()
 	}
-	return fmt.Errorf("the file system of %s has not responded for %v; check the disk", s.opts.Dir, hungAfter)
+	return fmt.Errorf("the file system of %s has not responded for %v; check the disk", db.opts.Dir, hungAfter)
 }
 
 // CheckValueFiles returns ErrCorrupt if a value log file is missing. It does not read the files.
 // The store must not be in concurrent use.
-func (s *Store) CheckValueFiles() error {
-	missing, err := s.missingValueFiles()
+func (db *DB) CheckValueFiles() error {
+	missing, err := db.missingValueFiles()
 	if len(missing) > 0 {
-		return s.missingValueFileError(missing[0])
+		return db.missingValueFileError(missing[0])
 	}
 	return err
 }
 
 // findMissingValueFiles tracks the missing value log files as empty ones, which checkValueFiles reports.
-func (s *Store) findMissingValueFiles() error {
-	missing, err := s.missingValueFiles()
+func (db *DB) findMissingValueFiles() error {
+	missing, err := db.missingValueFiles()
 	for _, n := range missing {
-		s.values.AddMissing(n)
+		db.values.AddMissing(n)
 	}
 	if errors.Is(err, storetype.ErrCorrupt) {
 		return nil // recorded by fileDamaged
@@ -111,35 +111,35 @@ func (s *Store) findMissingValueFiles() error {
 }
 
 // missingValueFiles returns the files in the value log's index that Open found missing or empty.
-func (s *Store) missingValueFiles() (missing []uint64, err error) {
-	if err := s.beginRead(); err != nil {
+func (db *DB) missingValueFiles() (missing []uint64, err error) {
+	if err := db.beginRead(); err != nil {
 		return nil, err
 	}
-	defer s.endRead()
-	defer s.recoverPanic("reading the value log index", &err)
+	defer db.endRead()
+	defer db.recoverPanic("reading the value log index", &err)
 	// Higher files are not checked, so that a malformed key cannot use up the file numbers or make n overflow.
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindValue}, UpperBound: keys.Value(math.MaxInt64, 0, 0)})
+	it, err := db.kv.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindValue}, UpperBound: keys.Value(math.MaxInt64, 0, 0)})
 	if err != nil {
-		return nil, s.readError("the value log index", err)
+		return nil, db.readError("the value log index", err)
 	}
-	defer func() { err = errors.Join(err, s.readError("the value log index", it.Close())) }()
+	defer func() { err = errors.Join(err, db.readError("the value log index", it.Close())) }()
 	for n := uint64(0); ; n++ {
-		if s.values.Files.Size(n) > 0 {
+		if db.values.Files.Size(n) > 0 {
 			continue
 		}
 		if !it.SeekGE(keys.Value(n, 0, 0)) {
 			return missing, nil
 		}
 		n = binary.BigEndian.Uint64(it.Key()[1:])
-		if s.values.Files.Size(n) == 0 {
+		if db.values.Files.Size(n) == 0 {
 			missing = append(missing, n)
 		}
 	}
 }
 
-func (s *Store) missingValueFileError(n uint64) error {
+func (db *DB) missingValueFileError(n uint64) error {
 	if n == vlog.LostFile {
 		return errBatchesLost
 	}
-	return fmt.Errorf("%w: %s is missing or empty", storetype.ErrCorrupt, s.values.Path(n))
+	return fmt.Errorf("%w: %s is missing or empty", storetype.ErrCorrupt, db.values.Path(n))
 }

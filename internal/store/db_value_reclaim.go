@@ -1,11 +1,9 @@
 package store
 
 import (
-	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -17,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
-	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
@@ -34,28 +31,28 @@ const (
 )
 
 // syncValues fsyncs the value log.
-func (s *Store) syncValues() error {
-	if err := s.values.Sync(); err != nil {
-		return s.fail(err)
+func (db *DB) syncValues() error {
+	if err := db.values.Sync(); err != nil {
+		return db.fail(err)
 	}
 	return nil
 }
 
 // sweepValues removes the files that Pebble does not reference: those of commits lost in a crash,
 // and those that a previous process did not get to delete.
-func (s *Store) sweepValues() (err error) {
-	files := s.values.Files.UpTo(math.MaxUint64)
+func (db *DB) sweepValues() (err error) {
+	files := db.values.Files.UpTo(math.MaxUint64)
 	if len(files) == 0 {
 		return nil
 	}
-	defer s.recoverPanic("reading the value log index", &err)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindValue}, UpperBound: []byte{keys.KindValue + 1}})
+	defer db.recoverPanic("reading the value log index", &err)
+	it, err := db.kv.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindValue}, UpperBound: []byte{keys.KindValue + 1}})
 	if err != nil {
-		return s.readError("the value log index", err)
+		return db.readError("the value log index", err)
 	}
 	defer func() {
 		if cerr := it.Close(); !integrity.IsCorruption(cerr) {
-			err = errors.Join(err, s.readError("the value log index", cerr))
+			err = errors.Join(err, db.readError("the value log index", cerr))
 		}
 	}()
 	for _, n := range files {
@@ -66,17 +63,17 @@ func (s *Store) sweepValues() (err error) {
 			if integrity.IsCorruption(err) {
 				continue // keep the file, which may have live data
 			}
-			return s.readError("the value log index", err)
+			return db.readError("the value log index", err)
 		}
-		s.dropValueFile(n)
+		db.dropValueFile(n)
 	}
 	return nil
 }
 
 // dropValueFile deletes a file that Pebble no longer references.
-func (s *Store) dropValueFile(n uint64) {
-	s.values.Files.Drop(n)
-	s.garbage.takeFile(n)
+func (db *DB) dropValueFile(n uint64) {
+	db.values.Files.Drop(n)
+	db.garbage.takeFile(n)
 }
 
 // liveValue is a batch in the value log that Pebble references.
@@ -88,7 +85,7 @@ type liveValue struct {
 
 // valuePass is one pass of reclaimValues.
 type valuePass struct {
-	s *Store
+	db *DB
 	// floors caches the position of each partition's first data key. A sealed file gains no
 	// references, so its batches below that position are garbage.
 	floors map[base.PartitionID]base.RaftIndex
@@ -101,8 +98,8 @@ type valuePass struct {
 // reclaimValues removes value log files that have no live data. It first moves the live batches of
 // files that are mostly garbage into Pebble. It examines only files with enough counted garbage,
 // and some of those with unknown garbage. It returns the bytes of garbage freed.
-func (s *Store) reclaimValues(ctx context.Context) (freed int64, err error) {
-	g := &s.garbage
+func (db *DB) reclaimValues(ctx context.Context) (freed int64, err error) {
+	g := &db.garbage
 	select {
 	case g.passing <- struct{}{}:
 		defer func() { <-g.passing }()
@@ -112,7 +109,7 @@ func (s *Store) reclaimValues(ctx context.Context) (freed int64, err error) {
 	g.mu.Lock()
 	g.scanned = true
 	g.mu.Unlock()
-	x := &valuePass{s: s, floors: make(map[base.PartitionID]base.RaftIndex), pins: make(map[base.ShardID]logPin)}
+	x := &valuePass{db: db, floors: make(map[base.PartitionID]base.RaftIndex), pins: make(map[base.ShardID]logPin)}
 	if err = x.run(ctx); err != nil {
 		g.requestScan()
 		return x.freed, err
@@ -124,32 +121,32 @@ func (s *Store) reclaimValues(ctx context.Context) (freed int64, err error) {
 }
 
 func (x *valuePass) run(ctx context.Context) error {
-	s, g := x.s, &x.s.garbage
+	db, g := x.db, &x.db.garbage
 	if err := g.awaitRemovals(ctx); err != nil {
 		return err
 	}
 	// A file that is still being written can gain a reference after it was examined. Sealing starts a new file, and
 	// waits for the commits that have written to the old ones.
-	last, err := s.values.Seal()
+	last, err := db.values.Seal()
 	if err != nil {
-		return s.fail(err)
+		return db.fail(err)
 	}
 	// After a crash, the garbage of the files is unknown, and finding it takes a scan of each file's keys. One pass
 	// examines only some of them, and the next continues at searchFrom. A full disk cannot wait for that.
 	from, budget := g.searchFrom, unknownFilesPerPass
 	g.searchFrom = 0
-	if s.volume.Full() {
+	if db.volume.Full() {
 		from, budget = 0, math.MaxInt
 	}
-	for _, n := range s.values.Files.UpTo(last) {
-		if err := errors.Join(ctx.Err(), s.diskErr()); err != nil {
+	for _, n := range db.values.Files.UpTo(last) {
+		if err := errors.Join(ctx.Err(), db.Failure()); err != nil {
 			return err
 		}
 		f := g.ofFile(n)
-		switch due := s.mostlyGarbage(n, f); {
+		switch due := db.mostlyGarbage(n, f); {
 		case !due && !f.Unknown:
 			// The file is known to be mostly live.
-		case slices.ContainsFunc(f.pins, s.pinned):
+		case slices.ContainsFunc(f.pins, db.owner.Pinned):
 			// An earlier pass has found a live batch that could not be moved, and that is still so.
 			x.leave(f)
 		case !due && (n < from || budget == 0):
@@ -172,18 +169,18 @@ func (x *valuePass) run(ctx context.Context) error {
 }
 
 // mostlyGarbage reports whether so little of a file is live that it should be removed.
-func (s *Store) mostlyGarbage(n uint64, f fileGarbage) bool {
-	size := s.values.Files.Size(n)
-	return size-f.Bytes <= max(int64(float64(size)*(1-s.garbageRatio())), s.values.FileBytes()/smallestValueFile)
+func (db *DB) mostlyGarbage(n uint64, f fileGarbage) bool {
+	size := db.values.Files.Size(n)
+	return size-f.Bytes <= max(int64(float64(size)*(1-db.garbageRatio())), db.values.FileBytes()/smallestValueFile)
 }
 
 // reclaimableValueBytes returns the counted garbage that reclaimValues can be expected to free.
-func (s *Store) reclaimableValueBytes() (bytes int64) {
-	s.garbage.mu.Lock()
-	files := maps.Clone(s.garbage.files)
-	s.garbage.mu.Unlock()
+func (db *DB) reclaimableValueBytes() (bytes int64) {
+	db.garbage.mu.Lock()
+	files := maps.Clone(db.garbage.files)
+	db.garbage.mu.Unlock()
 	for n, f := range files {
-		if f.Bytes > 0 && s.mostlyGarbage(n, f) && !slices.ContainsFunc(f.pins, s.pinned) {
+		if f.Bytes > 0 && db.mostlyGarbage(n, f) && !slices.ContainsFunc(f.pins, db.owner.Pinned) {
 			bytes += f.Bytes
 		}
 	}
@@ -193,11 +190,11 @@ func (s *Store) reclaimableValueBytes() (bytes int64) {
 // reclaim examines a file, and removes it if it is mostly garbage and the rest can be moved. kept
 // reports that too much of it is live.
 func (x *valuePass) reclaim(ctx context.Context, n uint64) (kept bool, err error) {
-	s := x.s
+	db := x.db
 	// The examination replaces the file's count of garbage. A trim can delete more batches while it runs, so the count
 	// is reset first, and the result is added to whatever has been counted by then.
-	f := s.garbage.takeFile(n)
-	defer func() { s.addToFile(n, f) }()
+	f := db.garbage.takeFile(n)
+	defer func() { db.addToFile(n, f) }()
 	live, used, err := x.liveValues(n)
 	if errors.Is(err, storetype.ErrCorrupt) {
 		return false, nil // the file's live data is unknown
@@ -205,23 +202,23 @@ func (x *valuePass) reclaim(ctx context.Context, n uint64) (kept bool, err error
 	if err != nil {
 		return false, err
 	}
-	f = (fileGarbage{Bytes: max(0, s.values.Files.Size(n)-used)})
-	if !s.mostlyGarbage(n, f) {
+	f = (fileGarbage{Bytes: max(0, db.values.Files.Size(n)-used)})
+	if !db.mostlyGarbage(n, f) {
 		return true, nil
 	}
 	all := false
 	// If one batch cannot be moved, for example because it is still in a Raft log, the file has to stay. Moving the
 	// other batches would then only store them twice.
-	f.pins = s.pinsOf(live)
+	f.pins = db.owner.PinsOf(live)
 	if f.pins == nil {
-		all, err = s.moveValues(ctx, live)
+		all, err = db.owner.MoveValues(ctx, live)
 		f.Unknown = !all // some batches may have been moved
 	}
 	if errors.Is(err, storetype.ErrFailed) || errors.Is(err, storetype.ErrClosed) || err != nil && ctx.Err() != nil {
 		return false, err
 	}
 	if err != nil && !errors.Is(err, storetype.ErrDiskFull) && n != vlog.LostFile { // specific to this file or partition; continue with the others
-		s.opts.Logger.Error("moving live data out of value log file failed; keeping the file", "file", s.values.Path(n), "err", err)
+		db.opts.Logger.Error("moving live data out of value log file failed; keeping the file", "file", db.values.Path(n), "err", err)
 	}
 	if !all {
 		x.leave(f)
@@ -239,7 +236,7 @@ func (x *valuePass) reclaim(ctx context.Context, n uint64) (kept bool, err error
 // drop deletes the files in x.dead.
 func (x *valuePass) drop() error {
 	// This fsync also makes the preceding removals and moves durable.
-	err := x.s.writeDirectly(true, func(b *kv.Batch) (err error) {
+	err := x.db.writeDirectly(true, func(b *kv.Batch) (err error) {
 		for i, first := 0, 0; i < len(x.dead); i++ {
 			if i+1 == len(x.dead) || x.dead[i+1] != x.dead[i]+1 {
 				from, _ := keys.ValueBounds(x.dead[first])
@@ -253,10 +250,10 @@ func (x *valuePass) drop() error {
 		return err
 	}
 	for _, n := range x.dead {
-		x.s.dropValueFile(n)
+		x.db.dropValueFile(n)
 	}
 	x.dead = x.dead[:0]
-	x.s.unpinValues()
+	x.db.unpinValues()
 	return nil
 }
 
@@ -264,7 +261,7 @@ func (x *valuePass) drop() error {
 func (x *valuePass) leave(f fileGarbage) {
 	x.left += f.Bytes
 	for _, v := range f.pins {
-		if index := base.RaftIndex(v.at); v.shard != 0 && f.Bytes > 0 && index >= x.s.firstLogged(v.shard) {
+		if index := base.RaftIndex(v.at); v.shard != 0 && f.Bytes > 0 && index >= x.db.owner.FirstLogged(v.shard) {
 			x.pins[v.shard] = logPin{x.pins[v.shard].bytes + f.Bytes, max(x.pins[v.shard].index, index)}
 		}
 	}
@@ -277,75 +274,34 @@ type valuePin struct {
 	shard base.ShardID // 0 if the partition does not exist or is not replicated
 }
 
-// pinsOf returns, for each shard, the last of the batches that cannot be moved yet.
-func (s *Store) pinsOf(live []liveValue) (pins []valuePin) {
-	for i, v := range live {
-		if i+1 < len(live) && live[i+1].p == v.p {
-			continue
-		}
-		p, _, err := s.lookup(v.p)
-		if err != nil || p.movable(v.at) { // moveValues reports the error
-			continue
-		}
-		pin := valuePin{p: v.p, at: v.at}
-		if p != nil {
-			pin.shard = p.Shard()
-		}
-		if j := slices.IndexFunc(pins, func(o valuePin) bool { return o.shard == pin.shard }); j < 0 {
-			pins = append(pins, pin)
-		} else if pin.at > pins[j].at {
-			pins[j] = pin
-		}
-	}
-	return pins
-}
-
-// pinned reports whether a batch still cannot be moved.
-func (s *Store) pinned(v valuePin) bool {
-	p, _, err := s.lookup(v.p)
-	return err == nil && !p.movable(v.at)
-}
-
-// movable reports whether the batch at a position belongs to the partition alone, and not to a Raft
-// log, which may remove it at any time. p is nil if the partition is not yet created or was dropped.
-func (p *Partition) movable(at base.Offset) bool {
-	switch {
-	case p == nil:
-		return false
-	case p.sh == nil: // the partition of a Raft log payload may have been opened before its creation
-		return at < p.HighWatermark()
-	}
-	return !p.sh.importing() && base.RaftIndex(at) < p.store.firstLogged(p.sh.id)
-}
-
 // liveValues returns the live batches of a file and their total size.
 func (x *valuePass) liveValues(file uint64) (live []liveValue, used int64, err error) {
-	s := x.s
-	defer s.recoverPanic("reading the value log index", &err)
-	s.counters.valueFilesExamined.Add(1)
+	db := x.db
+	defer db.recoverPanic("reading the value log index", &err)
+	db.work.ValueFilesExamined.Add(1)
 	from, to := keys.ValueBounds(file)
-	held, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
+	held, err := db.kv.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
-		return nil, 0, s.readError("the value log index", err)
+		return nil, 0, db.readError("the value log index", err)
 	}
-	defer func() { err = errors.Join(err, s.readError("the value log index", held.Close())) }()
+	defer func() { err = errors.Join(err, db.readError("the value log index", held.Close())) }()
 	data, err := held.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{
 		LowerBound: []byte{keys.KindData}, UpperBound: []byte{keys.KindData + 1},
 	}})
 	if err != nil {
-		return nil, 0, s.readError("the value log index", err)
+		return nil, 0, db.readError("the value log index", err)
 	}
-	defer func() { err = errors.Join(err, s.readError("the value log index", data.Close())) }()
+	defer func() { err = errors.Join(err, db.readError("the value log index", data.Close())) }()
 	var key [keys.ValueLen]byte
 	// seek moves data to a partition's first key at or after a position, and returns the key's
 	// position, or MaxUint64 if there is none.
 	seek := func(p base.PartitionID, at base.Offset) (base.RaftIndex, error) {
-		s.counters.valueLookups.Add(1)
+		db.work.ValueLookups.Add(1)
 		keys.PutEntry(key[:], keys.KindData, p, at)
-		if data.SeekGE(key[:keys.EntryLen]) && entryPartition(data.Key()) == p {
+		if data.SeekGE(key[:keys.EntryLen]) && keys.EntryPartition(data.Key()) == p {
 			return base.RaftIndex(keys.EntryOffset(data.Key())), nil
 		}
-		return math.MaxUint64, s.readError("the value log index", data.Error()) // the next seek would clear the error
+		return math.MaxUint64, db.readError("the value log index", data.Error()) // the next seek would clear the error
 	}
 	// held lists every batch that was ever written to the file. Trims do not update that list, so a batch is live only
 	// if its data key still exists, and still references this file.
@@ -376,7 +332,7 @@ func (x *valuePass) liveValues(file uint64) (live []liveValue, used int64, err e
 		}
 		b, err := data.ValueAndErr()
 		if err != nil {
-			return nil, 0, s.readError("the value log index", err)
+			return nil, 0, db.readError("the value log index", err)
 		}
 		// The key exists, but may have another value: compaction may have rewritten the batch, or a new leader may have
 		// overwritten its Raft entry.
@@ -387,102 +343,4 @@ func (x *valuePass) liveValues(file uint64) (live []liveValue, used int64, err e
 		ok = held.Next()
 	}
 	return live, used, nil
-}
-
-// moveValues moves batches from the value log to their data keys. all is false if some cannot be
-// moved yet.
-func (s *Store) moveValues(ctx context.Context, live []liveValue) (all bool, err error) {
-	for len(live) > 0 {
-		if err := s.awaitTap(ctx); err != nil {
-			return false, err
-		}
-		n, size := 0, 0
-		for n < len(live) && live[n].p == live[0].p && (n == 0 || int64(size) < s.volume.Scaled(chunkWriteBytes, 16)) {
-			size += int(live[n].ref.Size)
-			n++
-		}
-		p, _, err := s.lookup(live[0].p)
-		if err != nil || p == nil {
-			return false, err
-		}
-		if all, err := p.moveValues(live[:n]); err != nil || !all {
-			return false, err
-		}
-		live = live[n:]
-	}
-	return true, nil
-}
-
-// moveValues moves batches of one partition, in one commit.
-func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
-	// Exclude trims and compactions, which could remove the batches being moved.
-	p.maintenance.Lock()
-	defer p.maintenance.Unlock()
-	if !p.movable(live[len(live)-1].at) {
-		return false, nil
-	}
-	size := 0
-	for _, v := range live {
-		size += int(v.ref.Size)
-	}
-	if err := p.store.AdmitInternal(size); err != nil {
-		return false, err
-	}
-	batches, err := p.readValues(live)
-	if err != nil {
-		return false, err
-	}
-	err = p.change(func(b *kv.Batch, _ *layout.PartitionState) error {
-		for i, v := range live {
-			key := keys.Entry(keys.KindData, p.id, v.at)
-			now, ok, err := p.store.get(key)
-			if err != nil {
-				return err
-			}
-			// Since the batch was read, it may have been tiered, or removed by a Raft command. Writing it would undo
-			// that.
-			if ref, isRef := vlog.DecodeRef(now); !ok || !isRef || ref != v.ref {
-				continue
-			}
-			if err := b.Set(key, batches[i]); err != nil {
-				return err
-			}
-		}
-		return nil
-	}, nil)
-	if errors.Is(err, storetype.ErrPartitionDropped) {
-		return true, nil
-	}
-	return err == nil, err
-}
-
-// readValues reads batches from the value log. The result is nil for a batch that has been removed or tiered.
-func (p *Partition) readValues(live []liveValue) (batches [][]byte, err error) {
-	defer p.recoverPanic(&err)
-	it, err := p.store.newDataIter(p.store.db, &pebble.IterOptions{
-		LowerBound: keys.Partition(keys.KindData, p.id), UpperBound: keys.PartitionEnd(keys.KindData, p.id),
-	})
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	batches = make([][]byte, len(live))
-	for i, v := range live {
-		key := keys.Entry(keys.KindData, p.id, v.at)
-		if !it.SeekGE(key) || !bytes.Equal(it.Key(), key) {
-			if err := it.Error(); err != nil {
-				return nil, p.readError(v.at, err)
-			}
-			continue
-		}
-		if _, tiered := it.remoteRef(); tiered {
-			continue
-		}
-		b, err := it.batch()
-		if _, err = it.verify(b, err); err != nil {
-			return nil, fmt.Errorf("moving the batch at position %d of partition %d: %w", v.at, p.id, err)
-		}
-		batches[i] = bytes.Clone(b)
-	}
-	return batches, nil
 }

@@ -1,11 +1,6 @@
 package store
 
-import (
-	"errors"
-
-	"github.com/leatlog/leat/internal/base/memory"
-	"github.com/leatlog/leat/internal/store/kv"
-)
+import "github.com/leatlog/leat/internal/store/kv"
 
 // Background checks read a few blocks even in an idle store. Up to idleLookupsMax lookups therefore count as no use,
 // and a block cache below idleCacheBytes is left alone.
@@ -17,53 +12,35 @@ const evictionSteps = 8
 // A store that writes up to idleWriteBytes counts as idle, and less than idleMemTableBytes is not worth a flush.
 const idleWriteBytes, idleMemTableBytes = 16 << 10, 1 << 20
 
-// Memory returns Options.Memory, or the default if s is nil.
-func (s *Store) Memory() memory.Budget {
-	if s == nil {
-		return memory.Default
+// ReleaseBuffers frees the memory that writes reuse.
+func (db *DB) ReleaseBuffers() {
+	db.values.ReleaseBuffer()
+	if err := db.emptyPools(); err != nil {
+		db.opts.Logger.Warn("releasing idle memory failed", "dir", db.opts.Dir, "err", err)
 	}
-	return s.opts.Memory
 }
 
-// ReleaseIdle empties the caches that have not been used since its last call, and returns their size. It must not be
-// called concurrently with itself.
-func (s *Store) ReleaseIdle() (bytes int64) {
-	if s.beginRead() != nil {
-		return 0
-	}
-	defer s.endRead()
-	bytes = s.tail.releaseIdle()
-	if bytes > 0 {
-		s.values.ReleaseBuffer()
-		if err := errors.Join(s.committer.batches.close(), s.direct.close()); err != nil {
-			s.opts.Logger.Warn("releasing idle memory failed", "dir", s.opts.Dir, "err", err)
-		}
-	}
-	bytes += s.flushIdle()
-	if s.opts.keepCache {
-		return bytes
-	}
-	return bytes + s.rows.cache.ReleaseIdle() + s.blocks.releaseIdle()
-}
+// ReserveCache takes memory from the block cache, until release is called.
+func (db *DB) ReserveCache(bytes int) (release func()) { return db.blocks.Reserve(bytes) }
 
 // idleWrites holds the size of the write-ahead log's writes at the last flushIdle, and at the last that found the store idle.
 type idleWrites struct{ last, checked int64 }
 
 // flushIdle frees the memtables of an idle store that wait for a flush, and returns their size. Memtables start small and
 // double, and Pebble flushes only once they add up to half of the full size. Pebble keeps the newest two.
-func (s *Store) flushIdle() (bytes int64) {
-	w, before := &s.idleWrites, s.idleWrites.last
-	w.last = s.wal.Written()
-	if w.last-before > idleWriteBytes || w.last-w.checked < idleMemTableBytes || s.volume.Full() {
+func (db *DB) flushIdle() (bytes int64) {
+	w, before := &db.idleWrites, db.idleWrites.last
+	w.last = db.wal.Written()
+	if w.last-before > idleWriteBytes || w.last-w.checked < idleMemTableBytes || db.volume.Full() {
 		return 0
 	}
 	w.checked = w.last
-	m := s.db.Metrics().MemTable
+	m := db.kv.Metrics().MemTable
 	if m.Count < 2 {
 		return 0
 	}
-	if err := s.flush(); err != nil {
-		s.opts.Logger.Warn("releasing idle memory failed", "dir", s.opts.Dir, "err", err)
+	if err := db.flush(); err != nil {
+		db.opts.Logger.Warn("releasing idle memory failed", "dir", db.opts.Dir, "err", err)
 		return 0
 	}
 	return int64(m.Size)
@@ -72,10 +49,13 @@ func (s *Store) flushIdle() (bytes int64) {
 // blockCache is Pebble's cache, which is valid while the database is open.
 type blockCache struct {
 	*kv.Cache
-	lookups int64 // at the last releaseIdle
+	lookups int64 // at the last ReleaseIdleBlocks
 }
 
-func (c *blockCache) releaseIdle() (bytes int64) {
+// ReleaseIdleBlocks empties the block cache if it has not been used since the last call, and returns its size. Like
+// flushIdle, it must be called after beginRead, and not concurrently with itself.
+func (db *DB) ReleaseIdleBlocks() (bytes int64) {
+	c := &db.blocks
 	m, before := c.Metrics(), c.lookups
 	c.lookups = m.Hits + m.Misses
 	if c.lookups-before > idleLookupsMax || m.Size < idleCacheBytes {

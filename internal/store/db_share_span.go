@@ -8,12 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 )
 
-const (
-	// bulkOps is the size of a step that works through a backlog of delayed or blocked records.
-	bulkOps = 4096
-	// bulkSharesMax limits bulkShares, since each adds two sstables to a flush.
-	bulkSharesMax = 16
-)
+// bulkSharesMax limits bulkShares, since each adds two sstables to a flush.
+const bulkSharesMax = 16
 
 // bulkShares are the share partitions that last wrote large steps. Their copies get sstables of their own.
 // Every step also writes keys before and after the copies, so each flush would otherwise overlap all earlier
@@ -23,7 +19,9 @@ type bulkShares struct {
 	bounds [][]byte // of the copies, in pairs; the newest last
 }
 
-func (b *bulkShares) add(prefix []byte) {
+// SeparateCopies adds the share partition with the given key prefix to bulkShares.
+func (db *DB) SeparateCopies(prefix []byte) {
+	b := &db.bulkShares
 	from, to := queue.CopyKeys()
 	from, to = slices.Concat(prefix, from), slices.Concat(prefix, to)
 	b.mu.Lock()

@@ -22,7 +22,7 @@ import (
 // dataIter is an iterator over data keys that resolves references to the value log and to remote storage.
 type dataIter struct {
 	*kv.Iterator
-	s     *Store
+	db    *DB
 	files *vlog.Epoch // the iterator's hold on the files; nil if the owner holds them
 
 	file   vfs.File // the most recently read file, kept open
@@ -32,14 +32,20 @@ type dataIter struct {
 }
 
 // newDataIter opens a dataIter over the database, or a Pebble snapshot of it.
-func (s *Store) newDataIter(r kv.Reader, o *pebble.IterOptions) (*dataIter, error) {
-	files := s.values.Files.Hold()
+func (db *DB) newDataIter(r kv.Reader, o *pebble.IterOptions) (*dataIter, error) {
+	files := db.values.Files.Hold()
 	it, err := r.NewIter(o)
 	if err != nil {
-		s.values.Files.Release(files)
+		db.values.Files.Release(files)
 		return nil, err
 	}
-	return &dataIter{Iterator: it, s: s, files: files}, nil
+	return db.DataIterOf(it, files), nil
+}
+
+// DataIterOf returns a dataIter that takes over an iterator and a hold on the value log's files. The hold must be older
+// than the iterator's state. It is nil if the caller keeps it.
+func (db *DB) DataIterOf(it *kv.Iterator, files *vlog.Epoch) *dataIter {
+	return &dataIter{Iterator: it, db: db, files: files}
 }
 
 // size returns the length of the current batch.
@@ -90,7 +96,7 @@ func (d *dataIter) batchTo(alloc func(n int) []byte) (b []byte, mine bool, err e
 // verify checks the result of reading the current batch, and records the value log file of one that is damaged.
 func (d *dataIter) verify(batch []byte, err error) (h recordbatch.Header, _ error) {
 	if err != nil {
-		d.s.blame(err)
+		d.db.blame(err)
 		return h, err
 	}
 	h, err = recordbatch.Verify(batch)
@@ -103,7 +109,7 @@ func (d *dataIter) verify(batch []byte, err error) (h recordbatch.Header, _ erro
 // blame records the file of the current batch as damaged, if that is in the value log.
 func (d *dataIter) blame(cause error) {
 	if ref, ok := vlog.DecodeRef(d.Value()); ok {
-		d.s.fileDamaged(d.s.values.Path(ref.File), cause)
+		d.db.fileDamaged(d.db.values.Path(ref.File), cause)
 	}
 }
 
@@ -133,7 +139,7 @@ func (d *dataIter) open(ref *vlog.Ref) error {
 	if err := d.closeFile(); err != nil {
 		return err
 	}
-	f, err := d.s.values.OpenFile(ref.File)
+	f, err := d.db.values.OpenFile(ref.File)
 	if errors.Is(err, fs.ErrNotExist) {
 		return d.corrupt(ref, err)
 	}
@@ -157,7 +163,7 @@ func (d *dataIter) closeFile() error {
 func (d *dataIter) Close() error {
 	err := errors.Join(d.closeFile(), d.Iterator.Close())
 	if d.files != nil {
-		d.s.values.Files.Release(d.files)
+		d.db.values.Files.Release(d.files)
 		d.files = nil
 	}
 	return err
@@ -166,8 +172,8 @@ func (d *dataIter) Close() error {
 var errBatchesLost = fmt.Errorf("%w: records were lost with a damaged file; %s", storetype.ErrCorrupt, salvageRemedy)
 
 func (d *dataIter) corrupt(r *vlog.Ref, cause error) error {
-	d.s.fileDamaged(d.s.values.Path(r.File), cause)
-	return fmt.Errorf("%w: %d bytes at %d of %s: %w", storetype.ErrCorrupt, r.Size, r.Offset, d.s.values.Path(r.File), cause)
+	d.db.fileDamaged(d.db.values.Path(r.File), cause)
+	return fmt.Errorf("%w: %d bytes at %d of %s: %w", storetype.ErrCorrupt, r.Size, r.Offset, d.db.values.Path(r.File), cause)
 }
 
 const (
@@ -178,51 +184,24 @@ const (
 	// minValueLogBytes is the minimum size of a batch in the value log. Smaller batches are better
 	// kept in Pebble, which sorts them by partition.
 	minValueLogBytes = 8 << 10
-	// minValueLogCommit is the minimum total size of such batches in a commit. Below it, writing
-	// them twice is cheaper than an fsync of another file.
-	minValueLogCommit = 128 << 10
-	// minStreamCommit replaces minValueLogCommit for streamCommits commits after one that reached it.
-	// The commits of a steady stream vary around that size, and the smaller ones would fill memtables,
-	// whose flushes delay all commits.
-	minStreamCommit, streamCommits = 32 << 10, 32
-	// A commit that has waited for two fsyncs is up to twice as large, so a stream could stay on the value
-	// log only because it is there. During a stream, only a commit of twice minValueLogCommit extends it, and it
-	// ends with probeCommits commits that take one fsync.
-	probeCommits = 3
 )
-
-// commitThreshold returns the size from which the next group commit, with largeBytes of large
-// batches, uses the value log. Only the commit leader calls it.
-func (s *Store) commitThreshold(largeBytes int) int64 {
-	left, least := &s.committer.streamLeft, int64(minValueLogCommit)
-	if *left > 0 {
-		*left, least = *left-1, 2*least
-	}
-	if int64(largeBytes) >= s.opts.Shrink.ValueSize(least) {
-		*left = streamCommits + probeCommits
-	}
-	if *left >= probeCommits {
-		return minStreamCommit
-	}
-	return least
-}
 
 // useValueLog reports whether a commit's large batches, largeBytes in total, reach least and go to the
 // value log. If so, the caller must hold vlog.Log.Commits until the commit is applied to Pebble.
-func (s *Store) useValueLog(largeBytes int, least int64) (bool, error) {
-	if !s.reachesValueLog(largeBytes, least) {
+func (db *DB) useValueLog(largeBytes int, least int64) (bool, error) {
+	if !db.reachesValueLog(largeBytes, least) {
 		return false, nil
 	}
-	return true, s.raiseFormat(formatValues)
+	return true, db.raiseFormat(formatValues)
 }
 
-func (s *Store) reachesValueLog(largeBytes int, least int64) bool {
-	return largeBytes > 0 && (s.opts.ApartBytes != 0 || int64(largeBytes) >= s.opts.Shrink.ValueSize(least))
+func (db *DB) reachesValueLog(largeBytes int, least int64) bool {
+	return largeBytes > 0 && (db.opts.ApartBytes != 0 || int64(largeBytes) >= db.opts.Shrink.ValueSize(least))
 }
 
 // largeBytes returns the size of a batch that is eligible for the value log, or 0.
-func (s *Store) largeBytes(b []byte) int {
-	if least := cmp.Or(s.opts.ApartBytes, int(s.opts.Shrink.ValueSize(minValueLogBytes))); len(b) < least {
+func (db *DB) largeBytes(b []byte) int {
+	if least := cmp.Or(db.opts.ApartBytes, int(db.opts.Shrink.ValueSize(minValueLogBytes))); len(b) < least {
 		return 0
 	}
 	return len(b)
@@ -230,16 +209,16 @@ func (s *Store) largeBytes(b []byte) int {
 
 // setData stores a batch under its data key. If apart is set, a large batch goes to the value log,
 // which must be synced before b is applied.
-func (s *Store) setData(b *kv.Batch, p base.PartitionID, at base.Offset, batch []byte, apart bool) error {
-	if !apart || s.largeBytes(batch) == 0 {
+func (db *DB) setData(b *kv.Batch, p base.PartitionID, at base.Offset, batch []byte, apart bool) error {
+	if !apart || db.largeBytes(batch) == 0 {
 		op := b.SetDeferred(keys.EntryLen, len(batch))
 		keys.PutEntry(op.Key, keys.KindData, p, at)
 		copy(op.Value, batch)
 		return op.Finish()
 	}
-	ref, err := s.values.Write(batch)
+	ref, err := db.values.Write(batch)
 	if err != nil {
-		return s.fail(err)
+		return db.fail(err)
 	}
 	op := b.SetDeferred(keys.EntryLen, vlog.RefLen)
 	keys.PutEntry(op.Key, keys.KindData, p, at)

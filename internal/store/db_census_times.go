@@ -20,9 +20,9 @@ const (
 )
 
 // beginCensus prepares the first sweep after Open, which may be the only one of this process.
-func (s *Store) beginCensus(ctx context.Context) error {
+func (db *DB) beginCensus(ctx context.Context) error {
 	for waited := time.Duration(0); waited < statsWait; waited += statsPoll {
-		all, err := s.tableRuns()
+		all, err := db.tableRuns()
 		if err != nil {
 			return err
 		}
@@ -33,11 +33,11 @@ func (s *Store) beginCensus(ctx context.Context) error {
 			return err
 		}
 	}
-	v, ok, err := s.Get(censusSetting)
+	v, ok, err := db.Get(censusSetting)
 	if err != nil && !errors.Is(err, storetype.ErrCorrupt) { // corruption is listed by Damages, and must not stop the sweeps
 		return err
 	}
-	c := &s.census
+	c := &db.census
 	if !ok || json.Unmarshal(v, &c.storedTimes) != nil || c.storedTimes == nil {
 		c.storedTimes = make(map[int]time.Time)
 	}
@@ -46,14 +46,14 @@ func (s *Store) beginCensus(ctx context.Context) error {
 }
 
 // storeCensusTimes is called once the measured garbage is freed, or too small. Until then, the next process measures it again.
-func (s *Store) storeCensusTimes() error {
-	c := &s.census
+func (db *DB) storeCensusTimes() error {
+	c := &db.census
 	if maps.Equal(c.times, c.storedTimes) {
 		return nil
 	}
 	v, err := json.Marshal(c.times)
 	if err == nil {
-		err = s.SetUnsynced(censusSetting, v)
+		err = db.SetUnsynced(censusSetting, v)
 	}
 	if err == nil {
 		c.storedTimes = maps.Clone(c.times)

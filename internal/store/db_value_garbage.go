@@ -34,14 +34,14 @@ type fileGarbage struct {
 }
 
 // addToFile merges f into a file's garbage. New garbage voids the pins, which may be part of it.
-func (s *Store) addToFile(n uint64, f fileGarbage) {
-	g := &s.garbage
+func (db *DB) addToFile(n uint64, f fileGarbage) {
+	g := &db.garbage
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if old, ok := g.files[n]; ok {
 		f = fileGarbage{Bytes: old.Bytes + f.Bytes, Unknown: old.Unknown || f.Unknown}
 	}
-	size := s.values.Files.Size(n)
+	size := db.values.Files.Size(n)
 	f.Bytes = min(f.Bytes, size)
 	if size > 0 && (f.Bytes > 0 || f.Unknown || f.pins != nil) {
 		g.files[n] = f
@@ -65,11 +65,11 @@ func (g *garbage) takeFile(n uint64) fileGarbage {
 }
 
 // distrustGarbage records that any value log file may have garbage that was not counted.
-func (s *Store) distrustGarbage() {
-	for _, n := range s.values.Files.UpTo(math.MaxUint64) {
-		s.addToFile(n, fileGarbage{Unknown: true})
+func (db *DB) distrustGarbage() {
+	for _, n := range db.values.Files.UpTo(math.MaxUint64) {
+		db.addToFile(n, fileGarbage{Unknown: true})
 	}
-	s.garbage.requestScan()
+	db.garbage.requestScan()
 }
 
 // removal holds the data keys that a Pebble batch deletes, until their value log bytes are counted.
@@ -82,32 +82,32 @@ type removal struct {
 
 // applyRemoving calls apply, which writes b, and has the value log bytes that b's deletions release
 // counted in the background. It does not see a reference that b overwrites without deleting it.
-func (s *Store) applyRemoving(b *kv.Batch, apply func() error) error {
+func (db *DB) applyRemoving(b *kv.Batch, apply func() error) error {
 	spans, kinds, ranges, err := inspectBatch(b)
 	if err != nil {
 		return err
 	}
-	if err := s.limitRangeDeletions(ranges); err != nil {
+	if err := db.limitRangeDeletions(ranges); err != nil {
 		return err
 	}
-	defer s.census.changed(kinds)
-	if len(spans) == 0 || s.values.Files.Total() == 0 {
+	defer db.census.changed(kinds)
+	if len(spans) == 0 || db.values.Files.Total() == 0 {
 		return apply()
 	}
-	r := &removal{spans: spans, bytes: writtenAndDeleted(b, spans), before: s.db.NewSnapshot(), done: make(chan struct{})}
+	r := &removal{spans: spans, bytes: writtenAndDeleted(b, spans), before: db.kv.NewSnapshot(), done: make(chan struct{})}
 	err = apply()
-	g := &s.garbage
+	g := &db.garbage
 	g.mu.Lock()
 	admitted := g.queuedSpans+len(spans) <= maxQueuedSpans
 	if admitted {
 		g.removals, g.queuedSpans = append(g.removals, r), g.queuedSpans+len(spans)
 		if len(g.removals) == 1 {
-			g.counting.Go(s.countRemovals)
+			g.counting.Go(db.countRemovals)
 		}
 	}
 	g.mu.Unlock()
 	if !admitted {
-		s.distrustGarbage()
+		db.distrustGarbage()
 		err = errors.Join(err, r.before.Close())
 	}
 	return err
@@ -144,7 +144,7 @@ func inspectBatch(b *kv.Batch) (spans []pebble.KeyRange, kinds uint64, ranges in
 func writtenAndDeleted(b *kv.Batch, deleted []pebble.KeyRange) map[uint64]int64 {
 	partitions := make(map[base.PartitionID]bool)
 	for _, span := range deleted {
-		partitions[entryPartition(span.Start)] = true
+		partitions[keys.EntryPartition(span.Start)] = true
 	}
 	out := make(map[uint64]int64)
 	r := b.Reader()
@@ -153,7 +153,7 @@ func writtenAndDeleted(b *kv.Batch, deleted []pebble.KeyRange) map[uint64]int64 
 		if !ok {
 			return out
 		}
-		if kind != pebble.InternalKeyKindSet || key[0] != keys.KindData || !partitions[entryPartition(key)] {
+		if kind != pebble.InternalKeyKindSet || key[0] != keys.KindData || !partitions[keys.EntryPartition(key)] {
 			continue
 		}
 		if ref, ok := vlog.DecodeRef(value); ok {
@@ -163,18 +163,18 @@ func writtenAndDeleted(b *kv.Batch, deleted []pebble.KeyRange) map[uint64]int64 
 }
 
 // countRemovals works off the queue of removals. It runs while the queue is not empty.
-func (s *Store) countRemovals() {
-	g := &s.garbage
+func (db *DB) countRemovals() {
+	g := &db.garbage
 	for more := true; more; {
 		g.mu.Lock()
 		r := g.removals[0]
 		g.mu.Unlock()
-		if err := errors.Join(s.countRemoval(r), r.before.Close()); err != nil {
-			s.opts.Logger.Debug("counting deleted batches failed; all value log files will be examined", "dir", s.opts.Dir, "err", err)
-			s.distrustGarbage()
+		if err := errors.Join(db.countRemoval(r), r.before.Close()); err != nil {
+			db.opts.Logger.Debug("counting deleted batches failed; all value log files will be examined", "dir", db.opts.Dir, "err", err)
+			db.distrustGarbage()
 		}
 		for n, bytes := range r.bytes {
-			s.addToFile(n, fileGarbage{Bytes: bytes})
+			db.addToFile(n, fileGarbage{Bytes: bytes})
 		}
 		g.mu.Lock()
 		g.removals[0] = nil
@@ -186,8 +186,8 @@ func (s *Store) countRemovals() {
 }
 
 // countRemoval adds the references in r.spans to r.bytes. It reads no batch.
-func (s *Store) countRemoval(r *removal) (err error) {
-	defer s.recoverPanic("reading deleted keys", &err)
+func (db *DB) countRemoval(r *removal) (err error) {
+	defer db.recoverPanic("reading deleted keys", &err)
 	it, err := r.before.NewIter(&pebble.IterOptions{LowerBound: r.spans[0].Start, UpperBound: r.spans[0].End})
 	if err != nil {
 		return err
@@ -198,7 +198,7 @@ func (s *Store) countRemoval(r *removal) (err error) {
 		it.SetBounds(span.Start, span.End)
 		for ok := it.First(); ok; ok = it.Next() {
 			seen++
-			if seen%countKeysAtClose == 0 && s.usable() != nil {
+			if seen%countKeysAtClose == 0 && db.usable() != nil {
 				return storetype.ErrClosed
 			}
 			if lazy := it.LazyValue(); lazy.Len() != vlog.RefLen {
@@ -249,40 +249,40 @@ type savedGarbage struct {
 
 // sequence returns Pebble's sequence number, which each written key increments. No Pebble snapshot
 // may be open.
-func (s *Store) sequence() (uint64, error) {
-	now := s.db.NewSnapshot()
-	return uint64(s.db.Metrics().Snapshots.EarliestSeqNum), now.Close()
+func (db *DB) sequence() (uint64, error) {
+	now := db.kv.NewSnapshot()
+	return uint64(db.kv.Metrics().Snapshots.EarliestSeqNum), now.Close()
 }
 
 // loadGarbage restores the counts that Close saved, if they are still valid.
-func (s *Store) loadGarbage() error {
-	v, ok, err := s.get(keys.Meta(garbageSetting))
+func (db *DB) loadGarbage() error {
+	v, ok, err := db.get(keys.Meta(garbageSetting))
 	if err != nil {
 		return err
 	}
-	now, err := s.sequence()
+	now, err := db.sequence()
 	var saved savedGarbage
 	if !ok || json.Unmarshal(v, &saved) != nil || saved.Sequence != now {
-		s.distrustGarbage()
+		db.distrustGarbage()
 		return err
 	}
 	for n, f := range saved.Files {
-		s.addToFile(n, f)
+		db.addToFile(n, f)
 	}
 	return err
 }
 
 // saveGarbage saves the counts for the next Open. It must be the last write, and nothing else may
 // be using the store.
-func (s *Store) saveGarbage() error {
-	files, known := s.garbage.files, false
-	for _, n := range s.values.Files.UpTo(math.MaxUint64) {
+func (db *DB) saveGarbage() error {
+	files, known := db.garbage.files, false
+	for _, n := range db.values.Files.UpTo(math.MaxUint64) {
 		known = known || !files[n].Unknown
 	}
-	if !known || s.volume.Full() {
+	if !known || db.volume.Full() {
 		return nil
 	}
-	now, err := s.sequence()
+	now, err := db.sequence()
 	if err != nil {
 		return err
 	}
@@ -291,12 +291,12 @@ func (s *Store) saveGarbage() error {
 		return err
 	}
 	// Corrupt settings are overwritten like outdated ones.
-	if old, _, err := s.get(keys.Meta(garbageSetting)); err == nil && bytes.Equal(old, v) {
+	if old, _, err := db.get(keys.Meta(garbageSetting)); err == nil && bytes.Equal(old, v) {
 		return nil
 	}
 	v, err = json.Marshal(savedGarbage{now + 2, files})
 	if err != nil { // the setting and its copy
 		return err
 	}
-	return s.writeDirectly(false, func(b *kv.Batch) error { return setMeta(b, garbageSetting, v) })
+	return db.writeDirectly(false, func(b *kv.Batch) error { return setMeta(b, garbageSetting, v) })
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,67 +19,67 @@ import (
 )
 
 // pebbleOptions returns Pebble's options.
-func pebbleOptions(s *Store) *pebble.Options {
+func pebbleOptions(db *DB) *pebble.Options {
 	o := &pebble.Options{
-		FS:           diskfs.TableBufferFS{FS: &diskfs.TableReadsFS{FS: s.blobFS, Failed: s.tableReadFailed}},
-		Logger:       pebbleLogger{s},
-		MemTableSize: uint64(s.opts.MemTableBytes),
+		FS:           diskfs.TableBufferFS{FS: &diskfs.TableReadsFS{FS: db.blobFS, Failed: db.tableReadFailed}},
+		Logger:       pebbleLogger{db},
+		MemTableSize: uint64(db.opts.MemTableBytes),
 	}
-	tuning.Configure(o, s.blobs)
+	tuning.Configure(o, db.blobs)
 	o.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		return pebble.ValueSeparationPolicy{
 			Enabled:               true,
 			MinimumSize:           256,
-			MaxBlobReferenceDepth: s.blobs.ReferenceDepth(),
+			MaxBlobReferenceDepth: db.blobs.ReferenceDepth(),
 			TargetGarbageRatio:    1, // Pebble never rewrites a blob file: a failed read in that ends the process
 		}
 	}
-	o.Experimental.SpanPolicyFunc = s.tableSpan
-	o.DisableAutomaticCompactions = s.opts.ReadOnly || s.opts.salvaging
-	o.DisableTableStats = s.opts.ReadOnly // they serve compactions, and a damaged file among them would stop the store
-	o.EventListener = s.events()
+	o.Experimental.SpanPolicyFunc = db.tableSpan
+	o.DisableAutomaticCompactions = db.opts.ReadOnly || db.opts.salvaging
+	o.DisableTableStats = db.opts.ReadOnly // they serve compactions, and a damaged file among them would stop the store
+	o.EventListener = db.events()
 	return o
 }
 
 // events returns the listener for Pebble's background events.
-func (s *Store) events() *pebble.EventListener {
+func (db *DB) events() *pebble.EventListener {
 	return &pebble.EventListener{
-		BackgroundError: s.backgroundError,
-		DataCorruption:  s.dataCorruption, // the affected read also returns the error
+		BackgroundError: db.backgroundError,
+		DataCorruption:  db.dataCorruption, // the affected read also returns the error
 		ManifestCreated: func(m pebble.ManifestCreateInfo) {
 			if m.Err == nil {
-				s.watcher.ManifestCreated()
+				db.watcher.ManifestCreated()
 			}
 		},
 		WALCreated: func(w pebble.WALCreateInfo) {
 			if w.Err == nil {
-				s.watcher.WALCreated(uint64(w.FileNum))
+				db.watcher.WALCreated(uint64(w.FileNum))
 			}
-			s.wal.Created(uint64(w.FileNum))
-			s.rangeDeletions.Store(0)
+			db.wal.Created(uint64(w.FileNum))
+			db.rangeDeletions.Store(0)
 		},
 		FlushBegin: func(pebble.FlushInfo) {
-			s.damages.rewriting.Add(1)
-			s.wal.FlushBegan()
-			s.group.stale.Store(true)
+			db.damages.rewriting.Add(1)
+			db.wal.FlushBegan()
+			db.group.stale.Store(true)
 		},
 		FlushEnd: func(f pebble.FlushInfo) {
-			s.damages.rewriting.Add(-1)
-			s.wal.FlushEnded()
-			s.blobs.Flushed(f)
-			s.compactions.FlushEnded()
-			s.census.wrote(f.Output)
+			db.damages.rewriting.Add(-1)
+			db.wal.FlushEnded()
+			db.blobs.Flushed(f)
+			db.compactions.FlushEnded()
+			db.census.wrote(f.Output)
 		},
-		TableIngested: func(pebble.TableIngestInfo) { s.compactions.Flushed() },
+		TableIngested: func(pebble.TableIngestInfo) { db.compactions.Flushed() },
 		CompactionBegin: func(c pebble.CompactionInfo) {
-			s.damages.rewriting.Add(1)
-			s.blobs.CompactionBegan(c)
+			db.damages.rewriting.Add(1)
+			db.blobs.CompactionBegan(c)
 		},
 		CompactionEnd: func(c pebble.CompactionInfo) {
-			s.damages.rewriting.Add(-1)
-			s.blobs.CompactionEnded(c)
+			db.damages.rewriting.Add(-1)
+			db.blobs.CompactionEnded(c)
 			for _, level := range c.Input {
-				s.census.wrote(level.Tables)
+				db.census.wrote(level.Tables)
 			}
 		},
 	}
@@ -86,59 +87,59 @@ func (s *Store) events() *pebble.EventListener {
 
 // pebbleLogger forwards Pebble's messages to the store's logger. Fatalf fails the store instead of
 // exiting the process.
-type pebbleLogger struct{ s *Store }
+type pebbleLogger struct{ db *DB }
 
 var _ pebble.Logger = pebbleLogger{}
 
 func (l pebbleLogger) Infof(format string, args ...any) {
-	if l.s.opts.Logger.Enabled(context.Background(), slog.LevelDebug) {
-		l.s.opts.Logger.Debug(fmt.Sprintf(format, args...))
+	if l.db.opts.Logger.Enabled(context.Background(), slog.LevelDebug) {
+		l.db.opts.Logger.Debug(fmt.Sprintf(format, args...))
 	}
 }
 
 func (l pebbleLogger) Errorf(format string, args ...any) {
-	l.s.opts.Logger.Warn(fmt.Sprintf(format, args...))
+	l.db.opts.Logger.Warn(fmt.Sprintf(format, args...))
 }
 
 func (l pebbleLogger) Fatalf(format string, args ...any) {
-	_ = l.s.fail(fmt.Errorf(format, args...))
+	_ = l.db.fail(fmt.Errorf(format, args...))
 }
 
 // Settle waits until no flush or compaction is running or ready to start, and the statistics of all
 // sstables are loaded. Measurements use it to model a disk that keeps up with the writes.
-func (s *Store) Settle() error {
-	if err := s.beginRead(); err != nil {
+func (db *DB) Settle() error {
+	if err := db.beginRead(); err != nil {
 		return err
 	}
-	defer s.endRead()
-	for ; s.diskErr() == nil; time.Sleep(100 * time.Microsecond) {
-		if s.compactions.Running() { // Metrics is expensive, and delays the compaction
+	defer db.endRead()
+	for ; db.Failure() == nil; time.Sleep(100 * time.Microsecond) {
+		if db.compactions.Running() { // Metrics is expensive, and delays the compaction
 			time.Sleep(time.Millisecond)
 			continue
 		}
-		if m := s.db.Metrics(); m.Flush.NumInProgress > 0 || m.Compact.NumInProgress > 0 || !m.Table.InitialStatsCollectionComplete {
+		if m := db.kv.Metrics(); m.Flush.NumInProgress > 0 || m.Compact.NumInProgress > 0 || !m.Table.InitialStatsCollectionComplete {
 			continue
 		}
-		if s.compactions.Idle() {
+		if db.compactions.Idle() {
 			break
 		}
 	}
-	return s.diskErr()
+	return db.Failure()
 }
 
 // measureBlobs counts the references to blob files after Open.
-func (s *Store) measureBlobs() error {
-	return s.readError("the list of sstables", s.blobs.Measure(s.db))
+func (db *DB) measureBlobs() error {
+	return db.readError("the list of sstables", db.blobs.Measure(db.kv))
 }
 
 // compactionsHeld reports that no compaction may start: with ReadOnly, and before the store is open. A failing
 // pebble.Open does not wait for compactions that it started, and they crash the process. Compactions before
 // groupTables would also mix partitions in one sstable.
-func (s *Store) compactionsHeld() bool {
-	if hold := s.opts.HoldCompactions; hold != nil && hold() {
+func (db *DB) compactionsHeld() bool {
+	if hold := db.opts.HoldCompactions; hold != nil && hold() {
 		return true
 	}
-	return s.opts.ReadOnly || !s.compacting.Load()
+	return db.opts.ReadOnly || !db.compacting.Load()
 }
 
 const (
@@ -155,12 +156,15 @@ type tableGroup struct {
 	large atomic.Bool   // the database exceeds groupedBytes, so all partitions share sstables
 	stale atomic.Bool   // a flush has begun since large was set
 
-	// Guarded by Store.mu:
+	mu        sync.Mutex
 	low, high base.PartitionID // the IDs in use are in [low, high]
 }
 
-// add records that a partition is in use.
-func (g *tableGroup) add(id base.PartitionID) {
+// GroupPartition records that a partition is in use, which decides how many partitions share sstables.
+func (db *DB) GroupPartition(id base.PartitionID) {
+	g := &db.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	if g.high == 0 {
 		g.low = id
 	}
@@ -169,17 +173,15 @@ func (g *tableGroup) add(id base.PartitionID) {
 }
 
 // groupTables sets how many partitions share sstables.
-func (s *Store) groupTables() error {
-	s.measureTables()
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindIndex}, UpperBound: []byte{keys.KindIndex + 1}})
+func (db *DB) groupTables() error {
+	db.measureTables()
+	it, err := db.kv.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindIndex}, UpperBound: []byte{keys.KindIndex + 1}})
 	if err != nil {
 		return err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	for _, to := range []func() bool{it.First, it.Last} {
 		if to() && len(it.Key()) >= keys.PartitionLen {
-			s.group.add(base.PartitionID(binary.BigEndian.Uint64(it.Key()[1:])))
+			db.GroupPartition(base.PartitionID(binary.BigEndian.Uint64(it.Key()[1:])))
 		}
 	}
 	_ = it.Close() // corruption is reported when the data is read
@@ -187,22 +189,22 @@ func (s *Store) groupTables() error {
 }
 
 // measureTables records the size of the sstables, and whether the database is too large for groups.
-func (s *Store) measureTables() {
-	m, k := s.db.Metrics(), s.opts.Shrink
-	s.volume.SetTableBytes(m.Total().TablesSize)
-	s.group.large.Store(m.Total().TablesSize+int64(m.BlobFiles.LiveSize) > k.StoreLimit(k.TableSize(groupedBytes)))
+func (db *DB) measureTables() {
+	m, k := db.kv.Metrics(), db.opts.Shrink
+	db.volume.SetTableBytes(m.Total().TablesSize)
+	db.group.large.Store(m.Total().TablesSize+int64(m.BlobFiles.LiveSize) > k.StoreLimit(k.TableSize(groupedBytes)))
 }
 
 // tableSpan tells Pebble where an sstable must end. Each sstable holds one key kind and, in a small
 // store, only a few partitions, usually one. A corrupt sstable therefore affects only some
 // partitions and never topic metadata, and a salvage can derive its keys from those of another kind.
-func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err error) {
+func (db *DB) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err error) {
 	// Pebble holds no lock here, unlike in its events.
-	if s.opened.Load() && s.group.stale.Swap(false) {
-		s.measureTables()
+	if db.opened.Load() && db.group.stale.Swap(false) {
+		db.measureTables()
 	}
 	// The index is most of the keys that the compactions of a large store rewrite.
-	policy.PreferFastCompression = from[0] == keys.KindIndex && s.blobs.Fragmented()
+	policy.PreferFastCompression = from[0] == keys.KindIndex && db.blobs.Fragmented()
 	// A queue copies records out of batches that may be compressed. Only sstables can be compressed by key
 	// range, so the copies stay out of blob files.
 	if from[0] == keys.KindShare {
@@ -219,7 +221,7 @@ func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err
 			to = []byte{kind, from[1] + 1}
 		}
 	case keys.KindState, keys.KindProducers, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows, keys.KindShare:
-		if size := s.group.size.Load(); size > 0 && !s.group.large.Load() && len(from) >= keys.PartitionLen {
+		if size := db.group.size.Load(); size > 0 && !db.group.large.Load() && len(from) >= keys.PartitionLen {
 			group := binary.BigEndian.Uint64(from[1:]) / size
 			to = keys.Partition(kind, base.PartitionID((group+1)*size))
 		}
@@ -228,5 +230,5 @@ func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err
 	if bytes.Compare(to, from) <= 0 {
 		return policy, nil, nil
 	}
-	return policy, s.blobs.SpanEnd(from, s.bulkShares.spanEnd(from, to)), nil
+	return policy, db.blobs.SpanEnd(from, db.bulkShares.spanEnd(from, to)), nil
 }

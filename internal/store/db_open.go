@@ -27,6 +27,9 @@ import (
 	"github.com/leatlog/leat/internal/store/volume"
 )
 
+// ErrLocked is returned by Open when another DB holds the directory lock.
+var ErrLocked = errors.New("directory is in use by another process or another Log in this process; close it first")
+
 // spareFiles is the number of file descriptors that a store on the OS file system reserves. It
 // covers a flush and two compactions, not counting their input sstables.
 const spareFiles = 16
@@ -34,56 +37,81 @@ const spareFiles = 16
 // lockName is the file that Pebble locks.
 const lockName = "LOCK"
 
-// Open opens or creates the store in a directory. It returns ErrLocked if the directory is in use,
+// OpenDB opens or creates the database in a directory. It returns ErrLocked if the directory is in use,
 // ErrNewerFormat if a newer version wrote it, and ErrCorrupt, without changing the directory, if a file
 // fails verification; see package integrity. If the error matches ErrSalvageDue, call it again.
-func Open(opts Options) (_ *Store, err error) {
-	defer func() {
-		if volume.IsNoSpace(err) {
-			err = fmt.Errorf("%w: free at least the total size of the *.log files on the volume of %s: %w", storetype.ErrDiskFull, opts.Dir, err)
-		}
-	}()
-	s, err := newStore(opts)
+//
+// The caller recovers its partitions next, and then calls Start, or AbortOpen after an error.
+func OpenDB(opts Options) (*DB, error) {
+	db, err := newDB(opts)
 	if err != nil {
-		return nil, err
+		return nil, explainNoSpace(opts.Dir, err)
 	}
-	db, err := openDB(s)
+	p, err := openPebble(db)
 	if err != nil {
-		s.inUse.Stop()
-		return nil, err
+		db.inUse.Stop()
+		return nil, explainNoSpace(opts.Dir, err)
 	}
-	s.db = kv.DBOf(db)
-	s.committer.batches = &batchPool{db: s.db, spareMax: maxCommitsInFlight, bytesMax: opts.Memory.Scale(4 * maxCommitBytes)}
-	s.direct = &batchPool{db: s.db, spareMax: maxSpareDirect, bytesMax: opts.Memory.Scale(maxSpareDirectBytes)}
+	db.kv = kv.DBOf(p)
+	db.direct = db.NewBatchPool(maxSpareDirect, opts.Memory.Scale(maxSpareDirectBytes))
 	// Steps that delete data must follow the format check. In the directory of a newer version, they could take data
 	// that they do not understand for garbage.
-	steps := []func() error{s.diskErr, s.syncSettingsCopy, s.checkFormat, s.watcher.Start, s.diskErr, s.loadLostShares, s.findMissingValueFiles,
-		s.loadGarbage, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables, s.holdAllPendingRows, s.measureBlobs,
-		func() error { return s.checkValueFiles(context.Background()) }, s.salvageDue}
+	steps := []func() error{db.Failure, db.syncSettingsCopy, db.checkFormat, db.watcher.Start, db.Failure, db.findMissingValueFiles, db.loadGarbage}
 	if opts.salvaging {
-		steps = []func() error{s.diskErr, s.watcher.Start, s.groupTables, s.measureBlobs}
+		steps = []func() error{db.Failure, db.watcher.Start, db.groupTables, db.measureBlobs, db.startWork}
 	}
-	for _, step := range steps {
-		if err := step(); err != nil {
-			return nil, errors.Join(fmt.Errorf("opening %s: %w", s.opts.Dir, err), s.Close(), s.salvageDue())
-		}
+	if err := runSteps(steps...); err != nil {
+		return nil, db.AbortOpen(err, db.closeUnowned)
 	}
-	s.dbMetrics.last = s.db.Metrics()
-	s.sizeReserve(s.dbMetrics.last)
-	s.DiskFull() // probes, and so creates the reserve
-	s.opened.Store(!opts.salvaging)
-	s.compacting.Store(true) // compactions split sstables as set by groupTables
-	s.compactions.UpdateGetAllowedWithoutPermission()
-	if vfs.Root(s.opts.FS) == vfs.Default {
-		s.files.Start(spareFiles)
-	} else {
-		s.files.Start(0)
-	}
-	return s, nil
+	return db, nil
 }
 
-// newStore creates the directory, and returns a Store whose database is not open. The caller must stop its inUse.
-func newStore(opts Options) (_ *Store, err error) {
+// Start ends the opening: it removes what a crash has left in the value log, and lets compactions begin.
+func (db *DB) Start(owner Owner) error {
+	db.owner = owner
+	return runSteps(db.sweepValues, db.groupTables, db.measureBlobs, func() error { return db.checkValueFiles(context.Background()) },
+		db.salvageDue, db.startWork)
+}
+
+// AbortOpen calls closeAll, which must close the DB, and returns the error of an opening that has failed with cause.
+func (db *DB) AbortOpen(cause error, closeAll func() error) error {
+	return explainNoSpace(db.opts.Dir, errors.Join(fmt.Errorf("opening %s: %w", db.opts.Dir, cause), closeAll(), db.salvageDue()))
+}
+
+func runSteps(steps ...func() error) error {
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func explainNoSpace(dir string, err error) error {
+	if volume.IsNoSpace(err) {
+		return fmt.Errorf("%w: free at least the total size of the *.log files on the volume of %s: %w", storetype.ErrDiskFull, dir, err)
+	}
+	return err
+}
+
+// startWork is the last step of opening. It never fails.
+func (db *DB) startWork() error {
+	db.dbMetrics.last = db.kv.Metrics()
+	db.sizeReserve(db.dbMetrics.last)
+	db.DiskFull() // probes, and so creates the reserve
+	db.opened.Store(!db.opts.salvaging)
+	db.compacting.Store(true) // compactions split sstables as set by groupTables
+	db.compactions.UpdateGetAllowedWithoutPermission()
+	if vfs.Root(db.opts.FS) == vfs.Default {
+		db.files.Start(spareFiles)
+	} else {
+		db.files.Start(0)
+	}
+	return nil
+}
+
+// newDB creates the directory, and returns a DB in which Pebble is not open. The caller must stop its inUse.
+func newDB(opts Options) (_ *DB, err error) {
 	opts = opts.withDefaults()
 	inUse := inuse.New(opts.FS, inuse.Options{Logger: opts.Logger, Disposable: func(path string) bool {
 		return integrity.IsNumbered(opts.FS, opts.Dir, path)
@@ -106,20 +134,18 @@ func newStore(opts Options) (_ *Store, err error) {
 	})
 	opts.MemTableBytes = space.MemTableBytes(opts.MemTableBytes)
 	retrying := diskfs.RetryFS{FS: inUse.IfNeeded(), Files: files}
-	var s *Store
-	opts.FS = &integrity.ReadsFS{FS: retrying, Damaged: func(e *integrity.FileError) { s.fileDamaged(e.Path, e) }}
-	s = &Store{
-		plainFS:    &integrity.ReadsFS{FS: retrying},
-		closing:    make(chan struct{}),
-		failed:     make(chan struct{}),
-		opts:       opts,
-		volume:     space,
-		files:      files,
-		inUse:      inUse,
-		garbage:    garbage{passing: make(chan struct{}, 1), merging: make(chan struct{}, 1), files: make(map[uint64]fileGarbage), untiered: make(map[base.ShardID]map[base.PartitionID]logPin)},
-		partitions: make(map[base.PartitionID]*Partition),
-		tail:       tailCache{limitBytes: opts.TailCacheBytes},
-		damages:    damages{reported: make(map[string]bool), shards: make(map[base.ShardID]error)},
+	var db *DB
+	opts.FS = &integrity.ReadsFS{FS: retrying, Damaged: func(e *integrity.FileError) { db.fileDamaged(e.Path, e) }}
+	db = &DB{
+		plainFS: &integrity.ReadsFS{FS: retrying},
+		closing: make(chan struct{}),
+		failed:  make(chan struct{}),
+		opts:    opts,
+		volume:  space,
+		files:   files,
+		inUse:   inUse,
+		garbage: garbage{passing: make(chan struct{}, 1), merging: make(chan struct{}, 1), files: make(map[uint64]fileGarbage)},
+		damages: damages{reported: make(map[string]bool), shards: make(map[base.ShardID]error)},
 		blobs: tuning.NewBlobMerger(tuning.BlobOptions{
 			Shrink:               opts.Shrink,
 			TableBytes:           space.TableBytes(opts.Shrink.TableSize(tuning.TableBytes)),
@@ -127,19 +153,15 @@ func newStore(opts Options) (_ *Store, err error) {
 			SpareBytes:           func() int64 { return space.Usage().Free - space.Headroom() },
 		}),
 	}
-	s.damages.record = integrity.NewRecord(s.plainFS, opts.Dir)
-	s.fs = diskfs.NewFailStopFS(space.ReserveFS(opts.FS), opts.Dir, func(err error) { _ = s.fail(err) })
-	s.watcher = integrity.NewWatcher(integrity.WatchOptions{
-		FS: s.fs, Dir: opts.Dir, Fail: s.fail, ValueFileLost: s.valueFileLost,
+	db.damages.record = integrity.NewRecord(db.plainFS, opts.Dir)
+	db.fs = diskfs.NewFailStopFS(space.ReserveFS(opts.FS), opts.Dir, func(err error) { _ = db.fail(err) })
+	db.watcher = integrity.NewWatcher(integrity.WatchOptions{
+		FS: db.fs, Dir: opts.Dir, Fail: db.fail, ValueFileLost: db.valueFileLost,
 	})
-	s.wal = volume.NewWAL(space, diskfs.MarkerFS{FS: s.watcher.FS()})
-	s.blobFS = &integrity.BlobFS{FS: s.wal.FS(), Damaged: s.fileDamaged}
-	s.compactions = tuning.NewScheduler(s.blobs, s.compactionsHeld)
-	s.garbage.emptied = s.partitionEmptied
-	s.committer.idle.L = &s.committer.mu
-	s.rows.init()
-	s.held.init(s.volume)
-	return s, nil
+	db.wal = volume.NewWAL(space, diskfs.MarkerFS{FS: db.watcher.FS()})
+	db.blobFS = &integrity.BlobFS{FS: db.wal.FS(), Damaged: db.fileDamaged}
+	db.compactions = tuning.NewScheduler(db.blobs, db.compactionsHeld)
+	return db, nil
 }
 
 // resolveDir creates the directory and makes its path canonical. The store must keep creating files
@@ -166,108 +188,107 @@ func resolveDir(o *Options) error {
 	return nil
 }
 
-// openDB opens Pebble, and recovers from its panics on some kinds of corruption.
-func openDB(s *Store) (db *pebble.DB, err error) {
+// openPebble opens Pebble, and recovers from its panics on some kinds of corruption.
+func openPebble(db *DB) (p *pebble.DB, err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("opening %s: %w in %s: %v", s.opts.Dir, storetype.ErrCorrupt, s.fs.LastRead(), r)
+			err = fmt.Errorf("opening %s: %w in %s: %v", db.opts.Dir, storetype.ErrCorrupt, db.fs.LastRead(), r)
 		}
 	}()
-	lock, err := s.lockDirectory()
+	lock, err := db.lockDirectory()
 	if err != nil {
 		return nil, err
 	}
-	s.lock = lock
+	db.lock = lock
 	defer func() {
-		if db == nil {
+		if p == nil {
 			err = errors.Join(err, lock.Close())
 		}
 	}()
-	verified, names, err := s.salvageAtOpen(lock)
+	verified, names, err := db.salvageAtOpen(lock)
 	// A salvage opens its copy with stand-ins for the damaged files, and so continues after that verification error.
-	if _, standIns := errors.AsType[*integrity.DamagedError](err); err != nil && !(standIns && s.opts.salvaging) {
-		return nil, fmt.Errorf("opening %s: %w", s.opts.Dir, err)
+	if _, standIns := errors.AsType[*integrity.DamagedError](err); err != nil && !(standIns && db.opts.salvaging) {
+		return nil, fmt.Errorf("opening %s: %w", db.opts.Dir, err)
 	}
-	names, err = s.prepareSpace(lock, names)
+	names, err = db.prepareSpace(lock, names)
 	if err == nil {
 		// The options hold no data, and Pebble would fail if they were damaged.
-		err = s.watcher.Load(verified, slices.DeleteFunc(slices.Clone(names), integrity.IsOptions))
+		err = db.watcher.Load(verified, slices.DeleteFunc(slices.Clone(names), integrity.IsOptions))
 	}
 	if err != nil {
-		return nil, s.openError(err)
+		return nil, db.openError(err)
 	}
-	fileBytes := s.opts.Shrink.ValueSize(valueFileBytes)
-	if s.opts.ApartBytes > 0 {
+	fileBytes := db.opts.Shrink.ValueSize(valueFileBytes)
+	if db.opts.ApartBytes > 0 {
 		fileBytes = smallValueFileBytes
 	}
-	s.values, err = vlog.Open(s.watcher.FS(), s.opts.Dir, s.volume.Scaled(fileBytes, 2), s.opts.Logger)
+	db.values, err = vlog.Open(db.watcher.FS(), db.opts.Dir, db.volume.Scaled(fileBytes, 2), db.opts.Logger)
 	if err != nil {
-		return nil, s.openError(err)
+		return nil, db.openError(err)
 	}
-	o := pebbleOptions(s)
-	o.Lock, o.Cache = lock, pebble.NewCache(s.opts.CacheBytes)
+	o := pebbleOptions(db)
+	o.Lock, o.Cache = lock, pebble.NewCache(db.opts.CacheBytes)
 	defer o.Cache.Unref() // the database holds its own reference
-	s.blocks.Cache = kv.CacheOf(o.Cache)
-	s.rows.cache.Init(s.opts.CacheBytes/2, o.Cache.Reserve)
-	o.Experimental.CompactionScheduler = s.compactions
+	db.blocks.Cache = kv.CacheOf(o.Cache)
+	o.Experimental.CompactionScheduler = db.compactions
 	o.DisableConsistencyCheck = true // part of verifyFiles
-	opening := diskfs.NewOpeningFS(o.FS, names, s.fail)
+	opening := diskfs.NewOpeningFS(o.FS, names, db.fail)
 	defer opening.Opened()
 	o.FS = opening
 	defer func() {
-		if db == nil {
-			s.fs.Release()
-			s.compactions.Unregister()
-			s.fs.Abandon()
+		if p == nil {
+			db.fs.Release()
+			db.compactions.Unregister()
+			db.fs.Abandon()
 		}
 	}()
-	db, err = pebble.Open(s.opts.Dir, o)
+	p, err = pebble.Open(db.opts.Dir, o)
 	if err != nil {
-		return nil, errors.Join(s.diskErr(), s.openError(err))
+		return nil, errors.Join(db.Failure(), db.openError(err))
 	}
-	return db, nil
+	return p, nil
 }
 
 // prepareSpace frees the space needed to open a directory on a full volume. names lists the directory, and the
 // result lists what is left.
-func (s *Store) prepareSpace(lock *pebble.Lock, names []string) ([]string, error) {
-	if _, free, err := s.DiskUsage(); err == nil && free < uint64(s.volume.Headroom()) {
-		if err := s.removeObsolete(lock, names); err != nil { // if it matters, Pebble's Open fails too
-			s.opts.Logger.Warn("removing obsolete files before opening failed", "dir", s.opts.Dir, "err", err)
+func (db *DB) prepareSpace(lock *pebble.Lock, names []string) ([]string, error) {
+	if _, free, err := db.DiskUsage(); err == nil && free < uint64(db.volume.Headroom()) {
+		if err := db.removeObsolete(lock, names); err != nil { // if it matters, Pebble's Open fails too
+			db.opts.Logger.Warn("removing obsolete files before opening failed", "dir", db.opts.Dir, "err", err)
 		}
-		names, err = s.opts.FS.List(s.opts.Dir)
+		names, err = db.opts.FS.List(db.opts.Dir)
 		if err != nil {
 			return nil, err
 		}
 	}
-	s.volume.AdoptReserve(names)
+	db.volume.AdoptReserve(names)
 	return names, nil
 }
 
-func (s *Store) removeObsolete(lock *pebble.Lock, names []string) error {
-	o, release := readOnlyOptions(s, lock)
+func (db *DB) removeObsolete(lock *pebble.Lock, names []string) error {
+	o, release := readOnlyOptions(db, lock)
 	defer release()
-	return volume.RemoveObsolete(s.opts.FS, s.opts.Dir, names, o, s.diskErr)
+	return volume.RemoveObsolete(db.opts.FS, db.opts.Dir, names, o, db.Failure)
 }
 
-func (s *Store) openError(err error) error {
+func (db *DB) openError(err error) error {
 	if pebble.IsCorruptionError(err) || errors.Is(err, fs.ErrNotExist) {
 		// The replay, which precedes Pebble's writes, has failed to load an sstable that a write-ahead log adds.
-		return fmt.Errorf("opening %s: %w in %s: %w; %s", s.opts.Dir, storetype.ErrCorrupt, s.fs.LastRead(), err, integrity.Remedy)
+		return fmt.Errorf("opening %s: %w in %s: %w; %s", db.opts.Dir, storetype.ErrCorrupt, db.fs.LastRead(), err, integrity.Remedy)
 	}
-	return fmt.Errorf("opening %s: %w", s.opts.Dir, err)
+	return fmt.Errorf("opening %s: %w", db.opts.Dir, err)
 }
 
 // lockDirectory locks the directory for this Store. It returns ErrLocked if another Store, in any
 // process, holds the lock.
-func (s *Store) lockDirectory() (*pebble.Lock, error) {
-	fsys := diskfs.LockingDir(s.opts.FS)
-	if s.opts.Lock != nil {
-		fsys = diskfs.Holding(fsys, s.opts.Lock)
+func (db *DB) lockDirectory() (*pebble.Lock, error) {
+	fsys := diskfs.LockingDir(db.opts.FS)
+	if db.opts.Lock != nil {
+		fsys = diskfs.Holding(fsys, db.opts.Lock)
 	}
-	lock, err := pebble.LockDirectory(s.opts.Dir, fsys)
+	lock, err := pebble.LockDirectory(db.opts.Dir, fsys)
 	if err != nil {
-		return nil, fmt.Errorf("opening %s: %w", s.opts.Dir, lockError(err))
+		return nil, fmt.Errorf("opening %s: %w", db.opts.Dir, lockError(err))
 	}
 	return lock, nil
 }

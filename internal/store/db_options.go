@@ -22,7 +22,7 @@ func Disk() FS { return vfs.Default }
 // NewMemFS returns an empty in-memory file system.
 func NewMemFS() FS { return vfs.NewMem() }
 
-// Options configure a Store. Zero values select the defaults.
+// Options configure a DB and the store that owns it. Zero values select the defaults.
 type Options struct {
 	// Dir is the data directory. It is created if missing.
 	Dir string
@@ -82,7 +82,6 @@ type Options struct {
 	// store, because the caller may hold Pebble's locks.
 	OnFail func(error)
 
-	keepCache bool // CacheBytes is not a default
 	salvaging bool // the directory is a copy with stand-ins, of which Open must read no key
 	// fragmentedReferences is tuning.BlobOptions.FragmentedReferences.
 	fragmentedReferences int64
@@ -90,10 +89,6 @@ type Options struct {
 
 // DefaultProducerIDExpiration is the default of Options.ProducerIDExpiration.
 const DefaultProducerIDExpiration = 24 * time.Hour
-
-// SetProducerIDExpiration replaces Options.ProducerIDExpiration, for a value that is kept in the store itself. It must not be
-// called concurrently with a write.
-func (s *Store) SetProducerIDExpiration(d time.Duration) { s.opts.ProducerIDExpiration = d }
 
 func (o Options) withDefaults() Options {
 	if o.FS == nil {
@@ -105,8 +100,7 @@ func (o Options) withDefaults() Options {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	o.keepCache = o.CacheBytes != 0
-	if !o.keepCache {
+	if o.CacheBytes == 0 {
 		o.CacheBytes = int64(o.Memory.Scale(32<<20)) + o.Memory.Surplus()
 	}
 	if o.MemTableBytes == 0 {

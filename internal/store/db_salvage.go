@@ -30,51 +30,58 @@ var errSalvageLoses = errors.New(`without the file some data is lost; if there i
 
 // salvageAtOpen is verifyFiles, but first replaces the damaged sstables and blob files. It returns the listing
 // that it has verified.
-func (s *Store) salvageAtOpen(lock *pebble.Lock) (verified integrity.Verified, names []string, err error) {
-	verified, names, err = s.verifyFiles(lock)
+func (db *DB) salvageAtOpen(lock *pebble.Lock) (verified integrity.Verified, names []string, err error) {
+	verified, names, err = db.verifyFiles(lock)
 	found, isDamage := errors.AsType[*integrity.DamagedError](err)
 	unsalvageable := err != nil && !isDamage
-	readableAsIs := err == nil && s.opts.ReadOnly
-	if !s.opts.Salvage || unsalvageable || readableAsIs {
+	readableAsIs := err == nil && db.opts.ReadOnly
+	if !db.opts.Salvage || unsalvageable || readableAsIs {
 		return verified, names, err
 	}
 	// Even if the verification has passed, a read of the last run may have recorded a file as damaged.
 	ctx, began := context.Background(), time.Now()
-	damaged, failed := s.damagedTables(ctx, s.damages.record.Names(), found)
+	damaged, failed := db.damagedTables(ctx, db.damages.record.Names(), found)
 	// The recorded files can be read again, or are gone. Value log files stay recorded, because they were not read
 	// here.
 	if failed == nil && len(damaged) == 0 {
-		return verified, names, s.damages.record.Remove(slices.DeleteFunc(s.damages.record.Names(), isValueFile)...)
+		return verified, names, db.damages.record.Remove(slices.DeleteFunc(db.damages.record.Names(), isValueFile)...)
 	}
 	var c salvaged
 	if failed == nil {
-		s.opts.Logger.Info("salvaging damaged files", "dir", s.opts.Dir, "files", damaged)
-		c, failed = s.salvageCopy(ctx, damaged)
+		db.opts.Logger.Info("salvaging damaged files", "dir", db.opts.Dir, "files", damaged)
+		c, failed = db.salvageCopy(ctx, damaged)
 	}
 	// A file is missing or has the wrong size, as after an incomplete copy of the directory. The owner may still have
 	// the file, and a standalone store has no replica, so Open does not give up the data by itself.
-	if failed == nil && c.lossy && isDamage && found.Incomplete && !s.opts.Clustered {
+	if failed == nil && c.lossy && isDamage && found.Incomplete && !db.opts.Clustered {
 		failed = errSalvageLoses
 	}
 	if failed != nil {
-		failed = errors.Join(failed, salvage.Discard(s.plainFS, s.opts.Dir))
+		failed = errors.Join(failed, salvage.Discard(db.plainFS, db.opts.Dir))
 		// Only the copy was changed. If the original has passed the verification, it can still be opened, and only the
 		// reads of the damaged parts fail.
 		if err != nil {
 			return verified, names, fmt.Errorf("%w; %w", err, failed)
 		}
-		s.opts.Logger.Error("salvage failed; opening with the damaged files", "dir", s.opts.Dir, "files", damaged, "err", failed.Error())
+		db.opts.Logger.Error("salvage failed; opening with the damaged files", "dir", db.opts.Dir, "files", damaged, "err", failed.Error())
 		return verified, names, nil
 	}
-	if err := errors.Join(salvage.Swap(s.plainFS, s.opts.Dir, c.files), s.damages.record.Load()); err != nil {
+	if err := errors.Join(salvage.Swap(db.plainFS, db.opts.Dir, c.files), db.damages.record.Load()); err != nil {
 		return verified, names, fmt.Errorf("replacing the damaged files: %w", err)
 	}
-	s.opts.Logger.Warn("damaged files were salvaged", "dir", s.opts.Dir, "files", c.files, "lossless", !c.lossy, "took", time.Since(began))
+	db.opts.Logger.Warn("damaged files were salvaged", "dir", db.opts.Dir, "files", c.files, "lossless", !c.lossy, "took", time.Since(began))
 	for _, name := range c.files {
-		path := s.plainFS.PathJoin(s.opts.Dir, name)
-		s.report(path, Damage{File: path, Err: fmt.Errorf("%w: Open has salvaged %s", storetype.ErrCorrupt, path), salvaged: true})
+		path := db.plainFS.PathJoin(db.opts.Dir, name)
+		db.report(path, Damage{File: path, Err: fmt.Errorf("%w: Open has salvaged %s", storetype.ErrCorrupt, path), salvaged: true})
 	}
-	return s.verifyFiles(lock)
+	return db.verifyFiles(lock)
+}
+
+// Opened is a store that embeds its DB.
+type Opened interface {
+	Close() error
+	DamagedValueFiles() []string
+	checkValueFiles(context.Context) error
 }
 
 // Salvage lets the owner of a closed store see what is lost, and accept it. It salvages a copy as Open would, opens the
@@ -83,37 +90,38 @@ func (s *Store) salvageAtOpen(lock *pebble.Lock) (verified integrity.Verified, n
 //
 // Salvage reads the files that were recorded as damaged. If there are none or full is set, it reads all, and tells accept
 // to do the same.
-func Salvage(ctx context.Context, opts Options, full bool, accept func(s *Store, damaged []string, full bool) (keep bool, err error)) (err error) {
-	s, err := newStore(opts)
+func Salvage[S Opened](ctx context.Context, opts Options, full bool, open func(Options) (S, error),
+	accept func(store S, damaged []string, full bool) (keep bool, err error)) (err error) {
+	db, err := newDB(opts)
 	if err != nil {
 		return err
 	}
-	defer s.inUse.Stop()
-	lock, err := s.lockDirectory()
+	defer db.inUse.Stop()
+	lock, err := db.lockDirectory()
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, salvage.Discard(s.plainFS, s.opts.Dir), lock.Close()) }()
-	_, names, err := s.verifyFiles(lock)
+	defer func() { err = errors.Join(err, salvage.Discard(db.plainFS, db.opts.Dir), lock.Close()) }()
+	_, names, err := db.verifyFiles(lock)
 	found, isDamage := errors.AsType[*integrity.DamagedError](err)
 	if err != nil && !isDamage {
 		return err
 	}
-	suspects := s.damages.record.Names()
+	suspects := db.damages.record.Names()
 	full = full || len(suspects) == 0 && !isDamage
 	if full {
-		s.opts.Logger.Info("reading all files", "dir", s.opts.Dir)
+		db.opts.Logger.Info("reading all files", "dir", db.opts.Dir)
 		suspects = names
 	}
-	damaged, err := s.damagedTables(ctx, suspects, found)
+	damaged, err := db.damagedTables(ctx, suspects, found)
 	if err != nil {
 		return err
 	}
-	c, err := s.salvageCopy(ctx, damaged)
+	c, err := db.salvageCopy(ctx, damaged)
 	if err != nil {
 		return err
 	}
-	opened, err := Open(s.copyOptions(c.dir))
+	opened, err := open(db.copyOptions(c.dir))
 	if err != nil {
 		return err
 	}
@@ -127,7 +135,7 @@ func Salvage(ctx context.Context, opts Options, full bool, accept func(s *Store,
 		return err
 	}
 	slices.Sort(kept)
-	return salvage.Swap(s.plainFS, s.opts.Dir, slices.Compact(kept))
+	return salvage.Swap(db.plainFS, db.opts.Dir, slices.Compact(kept))
 }
 
 func isValueFile(name string) bool {
@@ -136,7 +144,7 @@ func isValueFile(name string) bool {
 }
 
 // damagedTables returns the sstables and blob files among suspects that cannot be read, and those that Verify has found.
-func (s *Store) damagedTables(ctx context.Context, suspects []string, found *integrity.DamagedError) (damaged []string, err error) {
+func (db *DB) damagedTables(ctx context.Context, suspects []string, found *integrity.DamagedError) (damaged []string, err error) {
 	if found != nil {
 		damaged = slices.Clone(found.Files)
 	}
@@ -144,7 +152,7 @@ func (s *Store) damagedTables(ctx context.Context, suspects []string, found *int
 		if !integrity.IsData(name) || !diskfs.IsTable(name) || slices.Contains(damaged, name) {
 			continue
 		}
-		switch err := s.checkFile(s.opts.Dir, name); {
+		switch err := db.checkFile(db.opts.Dir, name); {
 		case errors.Is(err, fs.ErrNotExist): // Verify has found it, if it is needed
 		case salvage.IsDamage(err):
 			damaged = append(damaged, name)
@@ -155,8 +163,8 @@ func (s *Store) damagedTables(ctx context.Context, suspects []string, found *int
 	return damaged, nil
 }
 
-func (s *Store) checkFile(dir, name string) error {
-	return salvage.Check(s.plainFS, s.plainFS.PathJoin(dir, name), pebbleOptions(s).MakeReaderOptions())
+func (db *DB) checkFile(dir, name string) error {
+	return salvage.Check(db.plainFS, db.plainFS.PathJoin(dir, name), pebbleOptions(db).MakeReaderOptions())
 }
 
 // salvaged is a verified copy of a store that has no damaged sstable or blob file.
@@ -167,14 +175,14 @@ type salvaged struct {
 }
 
 // salvageCopy salvages a copy of the directory. It starts again whenever it meets another damaged file.
-func (s *Store) salvageCopy(ctx context.Context, damaged []string) (c salvaged, err error) {
+func (db *DB) salvageCopy(ctx context.Context, damaged []string) (c salvaged, err error) {
 	for {
-		c.dir, err = salvage.Link(s.plainFS, s.opts.Dir)
+		c.dir, err = salvage.Link(db.plainFS, db.opts.Dir)
 		if err != nil {
 			return c, fmt.Errorf("copying the directory: %w", err)
 		}
-		record := integrity.NewRecord(s.plainFS, c.dir)
-		err = errors.Join(s.repairCopy(ctx, &c, damaged), record.Load())
+		record := integrity.NewRecord(db.plainFS, c.dir)
+		err = errors.Join(db.repairCopy(ctx, &c, damaged), record.Load())
 		// The repair reads other files to derive the lost keys, and may find one of those damaged too. It then starts
 		// again on a new copy, with the longer list. The list grows each time, so the loop ends.
 		more := record.Names()
@@ -182,7 +190,7 @@ func (s *Store) salvageCopy(ctx context.Context, damaged []string) (c salvaged, 
 			more = append(more, found.Files...)
 		}
 		more = slices.DeleteFunc(more, func(name string) bool {
-			_, missing := s.plainFS.Stat(s.plainFS.PathJoin(s.opts.Dir, name)) // a file of the copy's own
+			_, missing := db.plainFS.Stat(db.plainFS.PathJoin(db.opts.Dir, name)) // a file of the copy's own
 			return isValueFile(name) || slices.Contains(damaged, name) || missing != nil
 		})
 		if len(more) > 0 && ctx.Err() == nil {
@@ -191,7 +199,7 @@ func (s *Store) salvageCopy(ctx context.Context, damaged []string) (c salvaged, 
 		}
 		// The copy's record of damaged files will replace the original's. The value log files were not repaired, so
 		// they must be on it.
-		for _, name := range s.damages.record.Names() {
+		for _, name := range db.damages.record.Names() {
 			if err == nil && isValueFile(name) {
 				err = record.Add(name)
 			}
@@ -201,17 +209,17 @@ func (s *Store) salvageCopy(ctx context.Context, damaged []string) (c salvaged, 
 }
 
 // copyOptions returns the options for a copy, which the lock of the original covers.
-func (s *Store) copyOptions(dir string) Options {
-	return Options{Dir: dir, FS: s.inUse.Unwrap(), Lock: io.NopCloser(nil), Clock: s.opts.Clock, Guard: s.opts.Guard, Logger: s.opts.Logger,
-		Memory: s.opts.Memory, MemTableBytes: s.opts.MemTableBytes, Shrink: s.opts.Shrink, ApartBytes: s.opts.ApartBytes, Segments: s.opts.Segments}
+func (db *DB) copyOptions(dir string) Options {
+	return Options{Dir: dir, FS: db.inUse.Unwrap(), Lock: io.NopCloser(nil), Clock: db.opts.Clock, Guard: db.opts.Guard, Logger: db.opts.Logger,
+		Memory: db.opts.Memory, MemTableBytes: db.opts.MemTableBytes, Shrink: db.opts.Shrink, ApartBytes: db.opts.ApartBytes, Segments: db.opts.Segments}
 }
 
 // repairCopy runs the steps of package salvage on a new copy, and verifies the result.
-func (s *Store) repairCopy(ctx context.Context, c *salvaged, damaged []string) error {
-	opts := s.copyOptions(c.dir)
+func (db *DB) repairCopy(ctx context.Context, c *salvaged, damaged []string) error {
+	opts := db.copyOptions(c.dir)
 	opts.salvaging = true
 	var plan *salvage.Plan
-	err := withClosedStore(opts, func(closed *Store, lock *pebble.Lock) (err error) {
+	err := withClosedDB(opts, func(closed *DB, lock *pebble.Lock) (err error) {
 		o, release := readOnlyOptions(closed, lock)
 		defer release()
 		plan, err = salvage.StandIn(ctx, closed.opts.FS, c.dir, o, damaged)
@@ -220,81 +228,81 @@ func (s *Store) repairCopy(ctx context.Context, c *salvaged, damaged []string) e
 	if err != nil {
 		return err
 	}
-	open, err := Open(opts)
+	open, err := OpenDB(opts)
 	if err != nil {
 		return err
 	}
 	c.files = plan.Files
 	c.lossy, err = plan.Finish(ctx, salvageDB(open))
-	if err := errors.Join(err, open.Close()); err != nil {
+	if err := errors.Join(err, open.closeUnowned()); err != nil {
 		return err
 	}
-	return withClosedStore(opts, func(closed *Store, lock *pebble.Lock) error {
+	return withClosedDB(opts, func(closed *DB, lock *pebble.Lock) error {
 		_, names, err := closed.verifyFiles(lock)
 		for _, name := range names {
-			if _, isNew := s.plainFS.Stat(s.plainFS.PathJoin(s.opts.Dir, name)); err == nil && isNew != nil && diskfs.IsTable(name) {
-				err = s.checkFile(c.dir, name)
+			if _, isNew := db.plainFS.Stat(db.plainFS.PathJoin(db.opts.Dir, name)); err == nil && isNew != nil && diskfs.IsTable(name) {
+				err = db.checkFile(c.dir, name)
 			}
 		}
 		return err
 	})
 }
 
-// withClosedStore calls fn with a locked store whose database is not open.
-func withClosedStore(opts Options, fn func(*Store, *pebble.Lock) error) error {
-	s, err := newStore(opts)
+// withClosedDB calls fn with a locked store whose database is not open.
+func withClosedDB(opts Options, fn func(*DB, *pebble.Lock) error) error {
+	db, err := newDB(opts)
 	if err != nil {
 		return err
 	}
-	defer s.inUse.Stop()
-	lock, err := s.lockDirectory()
+	defer db.inUse.Stop()
+	lock, err := db.lockDirectory()
 	if err != nil {
 		return err
 	}
-	return errors.Join(fn(s, lock), lock.Close())
+	return errors.Join(fn(db, lock), lock.Close())
 }
 
 // readOnlyOptions returns the options for a read-only Open of Pebble. Call release after that has closed.
-func readOnlyOptions(s *Store, lock *pebble.Lock) (o *pebble.Options, release func()) {
-	never := tuning.NewScheduler(s.blobs, func() bool { return true })
-	o = pebbleOptions(s)
+func readOnlyOptions(db *DB, lock *pebble.Lock) (o *pebble.Options, release func()) {
+	never := tuning.NewScheduler(db.blobs, func() bool { return true })
+	o = pebbleOptions(db)
 	o.Lock, o.Experimental.CompactionScheduler = lock, never
 	return o, never.Unregister
 }
 
 // salvageDB returns the database of a store with Options.salvaging, which has no Tap.
-func salvageDB(s *Store) salvage.DB {
-	return salvage.DB{Pebble: kv.PebbleDB(s.db), FS: s.opts.FS, Dir: s.opts.Dir, Logger: s.opts.Logger, ReadBatch: s.readReferenced,
-		Compact: func(ctx context.Context, from, to []byte) error { return s.compactions.Compact(ctx, s.db, from, to) },
+func salvageDB(db *DB) salvage.DB {
+	return salvage.DB{Pebble: kv.PebbleDB(db.kv), FS: db.opts.FS, Dir: db.opts.Dir, Logger: db.opts.Logger, ReadBatch: db.readReferenced,
+		Compact: func(ctx context.Context, from, to []byte) error { return db.compactions.Compact(ctx, db.kv, from, to) },
 		EnableHoles: func() error {
-			if s.format.version.Load() == 0 { // the settings may have been in doubt at Open
-				if err := s.checkFormat(); err != nil {
+			if db.format.version.Load() == 0 { // the settings may have been in doubt at Open
+				if err := db.checkFormat(); err != nil {
 					return err
 				}
 			}
-			return s.raiseFormat(formatValues)
+			return db.raiseFormat(formatValues)
 		},
 	}
 }
 
 // readReferenced returns the batch that the value of a data key is or refers to. It waits for a download.
-func (s *Store) readReferenced(ctx context.Context, id base.PartitionID, value []byte) ([]byte, error) {
+func (db *DB) readReferenced(ctx context.Context, id base.PartitionID, value []byte) ([]byte, error) {
 	if ref, ok := vlog.DecodeRef(value); ok {
-		d, batch := &dataIter{s: s}, make([]byte, ref.Size)
+		d, batch := &dataIter{db: db}, make([]byte, ref.Size)
 		return batch, errors.Join(d.readValue(&ref, batch), d.closeFile())
 	}
 	ref, remote := layout.DecodeRemoteRef(value)
 	if !remote {
 		return value, nil
 	}
-	if s.opts.Segments == nil {
+	if db.opts.Segments == nil {
 		return nil, errNoSegments
 	}
 	for ready := make(chan struct{}, 1); ; {
-		segment, err := s.opts.Segments.Get(id, ref.Segment, ref.Position, func() { base.Signal(ready) })
+		segment, err := db.opts.Segments.Get(id, ref.Segment, ref.Position, func() { base.Signal(ready) })
 		if err == nil {
 			if ref.Position+ref.Size == ref.Segment.Size {
-				s.opts.Segments.Done(id, ref.Segment)
+				db.opts.Segments.Done(id, ref.Segment)
 			}
 			return segment[ref.Position:][:ref.Size], nil
 		} else if !errors.Is(err, storetype.ErrDownloading) {

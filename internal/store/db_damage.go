@@ -20,7 +20,11 @@ import (
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
+
+// ErrSalvageDue is wrapped by the error of a store that has recorded a damaged file, and has stopped or not opened.
+var ErrSalvageDue = errors.New("the next Open salvages the damaged file")
 
 // Damage describes a damaged file, or a partition in which a reader found an unreadable batch.
 type Damage struct {
@@ -77,20 +81,20 @@ type damages struct {
 
 // Damages returns the damage found since Open, in order of discovery: one for each file, and one for each partition
 // with damage whose file is unknown.
-func (s *Store) Damages() []Damage {
-	s.damages.mu.Lock()
-	known := slices.Clone(s.damages.known)
-	s.damages.mu.Unlock()
+func (db *DB) Damages() []Damage {
+	db.damages.mu.Lock()
+	known := slices.Clone(db.damages.known)
+	db.damages.mu.Unlock()
 	for i := range known {
 		if d := &known[i]; diskfs.IsTable(d.File) {
-			d.spans = s.spansOf(d.File)
+			d.spans = db.spansOf(d.File)
 		}
 	}
 	return known
 }
 
 // HasDamage reports whether the store has found damage that Open has not repaired.
-func (s *Store) HasDamage() bool { return s.damages.first() != nil }
+func (db *DB) HasDamage() bool { return db.damages.first() != nil }
 
 // first returns the first damage that is still there, or nil.
 func (d *damages) first() *Damage {
@@ -103,14 +107,14 @@ func (d *damages) first() *Damage {
 }
 
 // spansOf returns the key ranges of the sstables that are in a file, or that have values in it.
-func (s *Store) spansOf(path string) (spans []keySpan) {
-	digits, _, _ := strings.Cut(s.opts.FS.PathBase(path), ".")
+func (db *DB) spansOf(path string) (spans []keySpan) {
+	digits, _, _ := strings.Cut(db.opts.FS.PathBase(path), ".")
 	number, err := strconv.ParseUint(digits, 10, 64)
-	if err != nil || s.enter() != nil {
+	if err != nil || db.enter() != nil {
 		return nil
 	}
-	defer s.endRead()
-	levels, err := s.db.SSTables()
+	defer db.endRead()
+	levels, err := db.kv.SSTables()
 	if err != nil {
 		return nil
 	}
@@ -127,68 +131,68 @@ func (s *Store) spansOf(path string) (spans []keySpan) {
 }
 
 // report passes damage to OnDamage, once for each key.
-func (s *Store) report(key string, d Damage) {
-	s.damages.mu.Lock()
-	news := !s.damages.reported[key]
+func (db *DB) report(key string, d Damage) {
+	db.damages.mu.Lock()
+	news := !db.damages.reported[key]
 	if news {
-		s.damages.reported[key], s.damages.known = true, append(s.damages.known, d)
+		db.damages.reported[key], db.damages.known = true, append(db.damages.known, d)
 	}
-	s.damages.mu.Unlock()
-	if news && s.opts.OnDamage != nil && s.opened.Load() {
-		s.opts.OnDamage()
+	db.damages.mu.Unlock()
+	if news && db.opts.OnDamage != nil && db.opened.Load() {
+		db.opts.OnDamage()
 	}
 }
 
 // fileDamaged records a damaged data file for the next Open. The caller may hold Pebble's locks.
-func (s *Store) fileDamaged(path string, cause error) {
-	name := s.opts.FS.PathBase(path)
-	own := s.opts.FS.PathJoin(s.opts.Dir, integrity.RelativePath(s.opts.FS, name))
-	if !integrity.IsData(name) || path != own && !strings.HasPrefix(path, s.opts.FS.PathJoin(s.opts.Dir, UploadDir)) { // which has links
+func (db *DB) fileDamaged(path string, cause error) {
+	name := db.opts.FS.PathBase(path)
+	own := db.opts.FS.PathJoin(db.opts.Dir, integrity.RelativePath(db.opts.FS, name))
+	if !integrity.IsData(name) || path != own && !strings.HasPrefix(path, db.opts.FS.PathJoin(db.opts.Dir, UploadDir)) { // which has links
 		return
 	}
-	news := !slices.Contains(s.damages.record.Names(), name)
-	if err := s.WithReserve(func() error { return s.damages.record.Add(name) }); err != nil {
-		s.opts.Logger.Warn("recording a damaged file failed", "file", own, "err", err)
+	news := !slices.Contains(db.damages.record.Names(), name)
+	if err := db.WithReserve(func() error { return db.damages.record.Add(name) }); err != nil {
+		db.opts.Logger.Warn("recording a damaged file failed", "file", own, "err", err)
 	} else if news && diskfs.IsTable(name) {
-		s.damages.due.Store(true)
+		db.damages.due.Store(true)
 	}
 	if !diskfs.IsTable(name) {
 		return // the reader of the batch reports its partition
 	}
-	s.report(own, Damage{File: own, Err: cause})
-	if s.opts.Clustered && strings.HasSuffix(name, ".sst") {
-		s.stopForDamage(cause)
+	db.report(own, Damage{File: own, Err: cause})
+	if db.opts.Clustered && strings.HasSuffix(name, ".sst") {
+		db.stopForDamage(cause)
 	}
 }
 
 // salvageDue returns ErrSalvageDue if another Open would salvage a file.
-func (s *Store) salvageDue() error {
-	if s.opts.Salvage && !s.opts.ReadOnly && s.damages.due.Load() {
+func (db *DB) salvageDue() error {
+	if db.opts.Salvage && !db.opts.ReadOnly && db.damages.due.Load() {
 		return ErrSalvageDue
 	}
 	return nil
 }
 
 // stopForDamage fails the store for a read that it cannot do without.
-func (s *Store) stopForDamage(cause error) {
+func (db *DB) stopForDamage(cause error) {
 	if info := pebble.ExtractDataCorruptionInfo(cause); info != nil {
 		cause = fmt.Errorf("%s: %w", info.Path, info.Details) // the text of the wrapper has a second line without meaning
 	}
 	if pebble.IsCorruptionError(cause) {
 		cause = fmt.Errorf("%w: %s", storetype.ErrCorrupt, cause.Error()) // a logger would print the stack of Pebble's error
 	}
-	if due := s.salvageDue(); due != nil {
+	if due := db.salvageDue(); due != nil {
 		cause = fmt.Errorf("%w; %w", cause, due)
 	}
-	_ = s.fail(cause)
+	_ = db.fail(cause)
 }
 
 // dataCorruption handles Pebble's event for a wrong checksum or a missing file.
-func (s *Store) dataCorruption(info pebble.DataCorruptionInfo) {
+func (db *DB) dataCorruption(info pebble.DataCorruptionInfo) {
 	err := fmt.Errorf("%s: %w", info.Path, info.Details)
-	s.fileDamaged(info.Path, err)
+	db.fileDamaged(info.Path, err)
 	if strings.HasSuffix(info.Path, ".sst") {
-		s.tableReadFailed(err)
+		db.tableReadFailed(err)
 	}
 }
 
@@ -197,113 +201,108 @@ func (s *Store) dataCorruption(info pebble.DataCorruptionInfo) {
 // A compaction can take a failed read for the end of its input, and then deletes files that it has not copied. Nothing
 // tells whose read has failed, so the store stops if any compaction is running. The directory is then frozen and stays
 // whole, but Pebble's memory may not, so reads fail too.
-func (s *Store) tableReadFailed(err error) {
-	if s.damages.rewriting.Load() > 0 {
-		s.stopForDamage(err)
-		s.damages.unreliable.Store(true)
+func (db *DB) tableReadFailed(err error) {
+	if db.damages.rewriting.Load() > 0 {
+		db.stopForDamage(err)
+		db.damages.unreliable.Store(true)
 	}
 }
 
 // unreliable returns the store's failure if reads must not use Pebble's memory.
-func (s *Store) unreliable() error {
-	if s.damages.unreliable.Load() {
-		return s.diskErr()
+func (db *DB) unreliable() error {
+	if db.damages.unreliable.Load() {
+		return db.Failure()
 	}
 	return nil
 }
 
 // blame records the sstable or blob file that an error of Pebble names, and reports whether there is one. Pebble raises
 // no event for a corrupt blob file, nor for some blocks in a compaction.
-func (s *Store) blame(err error) bool {
-	path := integrity.DamagedTable(s.opts.FS, s.opts.Dir, err)
-	if path != "" && s.damages.record != nil { // nil while Verify reads
-		s.fileDamaged(path, err)
+func (db *DB) blame(err error) bool {
+	path := integrity.DamagedTable(db.opts.FS, db.opts.Dir, err)
+	if path != "" && db.damages.record != nil { // nil while Verify reads
+		db.fileDamaged(path, err)
 	}
 	return path != ""
 }
 
 // backgroundError handles an error of Pebble's own work, which Pebble repeats at once and forever. It is a failed read or
 // a lack of space, because diskfs.FailStopFS hides other write errors.
-func (s *Store) backgroundError(err error) {
+func (db *DB) backgroundError(err error) {
 	switch {
 	case errors.Is(err, pebble.ErrCancelledCompaction), errors.Is(err, pebble.ErrClosed):
 	case errors.Is(err, diskfs.ErrNoSpaceForTable):
-		s.compactions.BackOff(err)
+		db.compactions.BackOff(err)
 	default:
-		s.blame(err)
-		s.stopForDamage(err)
-		if !s.compactions.Running() { // the collector of statistics, which holds no lock
+		db.blame(err)
+		db.stopForDamage(err)
+		if !db.compactions.Running() { // the collector of statistics, which holds no lock
 			select {
 			case <-time.After(time.Second):
-			case <-s.closing:
+			case <-db.closing:
 			}
 		}
 	}
 }
 
-// readDamaged reports the damage that a read of the partition has met, if any.
-func (p *Partition) readDamaged(err error) {
-	if !errors.Is(err, storetype.ErrCorrupt) {
-		return
-	}
-	p.store.partitionDamaged(p.id, err)
-	if p.sh != nil && !p.isDropped() { // a late read of a removed replica must not mark its successor
-		p.store.shardDamaged(p.sh.id, err)
+// partitionDamaged reports the file of an error, or else the partition.
+func (db *DB) partitionDamaged(id base.PartitionID, err error) {
+	if !db.blame(err) && db.unreliable() == nil {
+		db.report(fmt.Sprint(id), Damage{Err: err, spans: []keySpan{partitionSpan(id, id)}})
 	}
 }
 
-// partitionDamaged reports the file of an error, or else the partition.
-func (s *Store) partitionDamaged(id base.PartitionID, err error) {
-	if !s.blame(err) && s.unreliable() == nil {
-		s.report(fmt.Sprint(id), Damage{Err: err, spans: []keySpan{partitionSpan(id, id)}})
+// ReportLostShares reports the partitions in which a salvage has removed the state of share groups.
+func (db *DB) ReportLostShares(lost layout.LostShares, err error) {
+	d := Damage{Err: err}
+	for _, r := range lost {
+		d.spans = append(d.spans, partitionSpan(r[0], r[1]))
 	}
+	db.report(layout.LostSharesSetting, d)
 }
 
 // shardDamaged notes that a shard's replica is damaged, until it is removed.
-func (s *Store) shardDamaged(id base.ShardID, err error) {
-	s.damages.mu.Lock()
-	known := s.damages.shards[id]
-	s.damages.shards[id] = cmp.Or(known, err)
-	s.damages.mu.Unlock()
-	if known == nil && s.opts.OnDamage != nil && s.opened.Load() {
-		s.opts.OnDamage()
+func (db *DB) shardDamaged(id base.ShardID, err error) {
+	db.damages.mu.Lock()
+	known := db.damages.shards[id]
+	db.damages.shards[id] = cmp.Or(known, err)
+	db.damages.mu.Unlock()
+	if known == nil && db.opts.OnDamage != nil && db.opened.Load() {
+		db.opts.OnDamage()
 	}
 }
 
 // KnownCorrupt reports whether a shard's replica has been found damaged. It reads nothing.
-func (s *Store) KnownCorrupt(id base.ShardID) bool {
-	s.damages.mu.Lock()
-	defer s.damages.mu.Unlock()
-	return s.damages.shards[id] != nil
+func (db *DB) KnownCorrupt(id base.ShardID) bool {
+	db.damages.mu.Lock()
+	defer db.damages.mu.Unlock()
+	return db.damages.shards[id] != nil
 }
 
 // DamagedShards returns the first error of each shard whose replica is known to be damaged. It stops the store if a
 // damaged blob file has other values than batches, which fileDamaged cannot find out under Pebble's locks.
 //
 // A value log file has the batches of many shards. If one read of it has failed, the first call reads all of that file.
-func (s *Store) DamagedShards() (map[base.ShardID]error, error) {
-	if err := s.examineRecordedValueFiles(); err != nil {
+func (db *DB) DamagedShards() (map[base.ShardID]error, error) {
+	if err := db.examineRecordedValueFiles(); err != nil {
 		return nil, err
 	}
-	for _, d := range s.Damages() {
-		if s.opts.Clustered && slices.ContainsFunc(d.spans, func(k keySpan) bool { return k.first[0] != keys.KindData }) {
-			s.stopForDamage(d.Err)
+	for _, d := range db.Damages() {
+		if db.opts.Clustered && slices.ContainsFunc(d.spans, func(k keySpan) bool { return k.first[0] != keys.KindData }) {
+			db.stopForDamage(d.Err)
 		}
 	}
-	s.damages.mu.Lock()
-	defer s.damages.mu.Unlock()
-	return maps.Clone(s.damages.shards), s.diskErr()
+	db.damages.mu.Lock()
+	defer db.damages.mu.Unlock()
+	return maps.Clone(db.damages.shards), db.Failure()
 }
 
 // replicaRemoved forgets the damage of a shard's replica.
-func (s *Store) replicaRemoved(id base.ShardID, members []base.PartitionID) {
-	s.damages.mu.Lock()
-	defer s.damages.mu.Unlock()
-	delete(s.damages.shards, id)
+func (db *DB) replicaRemoved(id base.ShardID, members []base.PartitionID) {
+	db.damages.mu.Lock()
+	defer db.damages.mu.Unlock()
+	delete(db.damages.shards, id)
 	for _, p := range members {
-		delete(s.damages.reported, fmt.Sprint(p))
+		delete(db.damages.reported, fmt.Sprint(p))
 	}
 }
-
-// Unreadable returns a handle for dropping a partition for which Partition returns ErrCorrupt.
-func (s *Store) Unreadable(id base.PartitionID) *Partition { return &Partition{id: id, store: s} }
