@@ -27,6 +27,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/standalone"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -146,7 +147,7 @@ func (c *Config) clusterConfig() core.Config {
 }
 
 // raftFS returns the file system for dragonboat's files, given that of the store. nil is the operating system's.
-func (c *Config) raftFS(storeFS store.FS) *replication.FS {
+func (c *Config) raftFS(storeFS db.FS) *replication.FS {
 	switch fs, _ := c.Machine.RaftFS.(*replication.FS); {
 	case fs != nil:
 		return fs

@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/sim/seam"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/topic/policy"
 )
 
@@ -198,7 +198,7 @@ func (c Config) withDefaults() Config {
 	c.CompactionBytesPerSecond = cmp.Or(c.CompactionBytesPerSecond, defaultCompactionRate)
 	c.Groups = GroupsConfig(groupconfig.Config(c.Groups).WithDefaults())
 	if c.Machine.FS == nil && c.InMemory {
-		c.Machine.FS = store.NewMemFS()
+		c.Machine.FS = db.NewMemFS()
 	}
 	if c.Dir == "" && c.Machine.FS != nil {
 		c.Dir = "leat"

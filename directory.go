@@ -7,8 +7,8 @@ import (
 	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/directory/dirlock"
 	"github.com/leatlog/leat/internal/directory/readonly"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // claimDirectory takes the lock that c asks for. It returns nil if the store's own attempt is enough.
@@ -19,7 +19,7 @@ func (c *Config) claimDirectory(ctx context.Context) (*dirlock.Lock, error) {
 		return nil, err
 	}
 	// The keys are checked before the wait for the lock, so that a deployment with a wrong key fails while its predecessor still runs.
-	if _, err := store.Unseal(c.Machine.FS, c.Dir, keys); err != nil {
+	if _, err := db.Unseal(c.Machine.FS, c.Dir, keys); err != nil {
 		return nil, fmt.Errorf("leat: %w", err)
 	}
 	if !c.WaitForLock && !c.ReadOnly && keys == nil {
@@ -39,9 +39,9 @@ func (c *Config) claimDirectory(ctx context.Context) (*dirlock.Lock, error) {
 // useView points c to the file system through which its locked directory is used.
 func (c *Config) useView(keys cryptfs.Keys) (err error) {
 	if c.ReadOnly {
-		c.Machine.FS, err = store.Unseal(c.Machine.FS, c.Dir, keys)
+		c.Machine.FS, err = db.Unseal(c.Machine.FS, c.Dir, keys)
 	} else {
-		c.Machine.FS, err = store.UnsealForWrite(c.Machine.FS, c.Dir, keys, c.Logger)
+		c.Machine.FS, err = db.UnsealForWrite(c.Machine.FS, c.Dir, keys, c.Logger)
 	}
 	if err != nil {
 		return fmt.Errorf("leat: %w", err)

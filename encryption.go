@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/base/textfile"
 	"github.com/leatlog/leat/internal/directory/convert"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // ErrEncryptionKey means that the keys do not fit a directory: a key is wrong, missing or unavailable, or the directory is not
@@ -101,7 +101,7 @@ func Convert(ctx context.Context, cfg ConvertConfig) (skipped []string, err erro
 		if err != nil {
 			return nil, err
 		}
-		skipped, err := convert.Run(ctx, convert.Options{FS: store.Disk(), From: cfg.From, To: cfg.To, Keys: keys, Decrypt: cfg.Decrypt, Progress: cfg.Progress})
+		skipped, err := convert.Run(ctx, convert.Options{FS: db.Disk(), From: cfg.From, To: cfg.To, Keys: keys, Decrypt: cfg.Decrypt, Progress: cfg.Progress})
 		if err != nil {
 			return nil, public(fmt.Errorf("leat: converting %s: %w", cfg.From, err))
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 var (
@@ -152,7 +152,7 @@ func Restore(ctx context.Context, b Bucket, dir string, at time.Time, opts ...Re
 }
 
 func restore(ctx context.Context, b Bucket, dir string, at time.Time, o restoreOptions) error {
-	dir, err := store.ResolvePath(store.Disk(), dir)
+	dir, err := db.ResolvePath(db.Disk(), dir)
 	if err != nil {
 		return err
 	}
@@ -160,7 +160,7 @@ func restore(ctx context.Context, b Bucket, dir string, at time.Time, o restoreO
 	if err != nil {
 		return err
 	}
-	target := archive.Target{FS: store.Disk(), Dir: dir, Keys: keys, Retrying: o.retrying, Progress: func(p archive.Progress) { o.progress(RestoreProgress(p)) }}
+	target := archive.Target{FS: db.Disk(), Dir: dir, Keys: keys, Retrying: o.retrying, Progress: func(p archive.Progress) { o.progress(RestoreProgress(p)) }}
 	return public(archive.Restore(ctx, remote.Guard(b), target, at))
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // chaosClient is an idempotent producer for its own partition. It appends through the current
@@ -78,7 +79,7 @@ func chaosSequence(n int) int32 { return int32((math.MaxInt32 - 20 + int64(n)) &
 func (m *member) age(index base.RaftIndex, term uint64) {
 	t := m.c.t
 	t.Helper()
-	s, err := store.Open(store.Options{Dir: "store", FS: m.disk.FS()})
+	s, err := store.Open(db.Options{Dir: "store", FS: m.disk.FS()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // cluster is an in-process cluster with in-memory disks and a network that can be partitioned.
@@ -74,7 +75,7 @@ func (m *member) tryOpen() error {
 	t := m.c.t
 	t.Helper()
 	var err error
-	if m.store, err = store.Open(store.Options{Dir: "store", FS: m.disk.FS()}); err != nil {
+	if m.store, err = store.Open(db.Options{Dir: "store", FS: m.disk.FS()}); err != nil {
 		t.Fatal(err)
 	}
 	m.transport, err = NewTransport(TransportConfig{NodeID: m.id, ClusterID: "c", RaftAddr: m.addr(),

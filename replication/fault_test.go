@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // fullFS injects faults. If full is set, the disk is full. If failDirSync is set, syncing a
@@ -339,7 +340,7 @@ func TestOpenRejectsDirectoryOfAnotherNode(t *testing.T) {
 // own goroutine if it gets only part of the requested entries.
 func TestIterateEntriesOnClosedNodeReturnsFullRange(t *testing.T) {
 	t.Parallel()
-	s, err := store.Open(store.Options{Dir: "store", FS: faultdisk.New(1).FS()})
+	s, err := store.Open(db.Options{Dir: "store", FS: faultdisk.New(1).FS()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -368,9 +369,9 @@ func TestStoppedStoreFailsAnIdleNode(t *testing.T) {
 		c.createPartition(100)
 		leader := c.dataLeader()
 		time.Sleep(time.Second)
-		leader.store.Stop(store.ErrSalvageDue)
+		leader.store.Stop(db.ErrSalvageDue)
 		synctest.Wait()
-		if err := leader.node.Err(); !errors.Is(err, store.ErrSalvageDue) {
+		if err := leader.node.Err(); !errors.Is(err, db.ErrSalvageDue) {
 			t.Fatalf("Err is %v", err)
 		}
 		leader.data = nil // no longer usable
@@ -422,7 +423,7 @@ func TestFailedReadsFailOnlyTheirNode(t *testing.T) {
 // dragonboat reads the record of the latest snapshot before it removes the previous file, and panics if that fails.
 func TestFailedNodeReportsASnapshotAndKeepsItsFiles(t *testing.T) {
 	t.Parallel()
-	s, err := store.Open(store.Options{Dir: "store", FS: faultdisk.New(1).FS()})
+	s, err := store.Open(db.Options{Dir: "store", FS: faultdisk.New(1).FS()})
 	if err != nil {
 		t.Fatal(err)
 	}

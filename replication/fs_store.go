@@ -8,24 +8,24 @@ import (
 
 	"github.com/lni/vfs"
 
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 )
 
 // FS is a file system for dragonboat's own files: Raft snapshots of the metadata, and incoming Raft
 // snapshots of data shards.
-type FS struct{ fs store.FS }
+type FS struct{ fs db.FS }
 
 // NewFS returns an FS backed by a store's file system, so that a test's simulated crashes, full
 // disks and I/O errors affect dragonboat and the store alike.
-func NewFS(fs store.FS) *FS { return &FS{fs} }
+func NewFS(fs db.FS) *FS { return &FS{fs} }
 
 // NewMemFS returns an empty in-memory file system for tests. Its files persist when a Node is
 // closed and reopened.
 func NewMemFS() *FS { return &FS{diskfs.NewMem()} }
 
-func osFS() *FS { return &FS{store.Disk()} }
+func osFS() *FS { return &FS{db.Disk()} }
 
 // Crash simulates a power loss on an in-memory file system: data that has not been synced yet is
 // lost at the next Restart. An open Node may keep running until then.
@@ -55,12 +55,12 @@ func CopyDir(fs *FS, from, to string) error {
 	if _, err := fs.fs.Stat(from); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	return store.LinkDir(fs.fs, from, to)
+	return db.LinkDir(fs.fs, from, to)
 }
 
 // storeFS adapts a store's file system to dragonboat's interface. The methods that it does not
 // override have the same signature in both.
-type storeFS struct{ store.FS }
+type storeFS struct{ db.FS }
 
 var _ vfs.FS = storeFS{}
 

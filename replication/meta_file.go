@@ -15,7 +15,7 @@ import (
 	"github.com/lni/vfs"
 
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // Version 2 of dragonboat's snapshot file format:
@@ -36,7 +36,7 @@ const (
 )
 
 // restoreMeta restores m from a Raft snapshot file.
-func restoreMeta(fs store.FS, dir string, s *pb.Snapshot, m MetaMachine) error {
+func restoreMeta(fs db.FS, dir string, s *pb.Snapshot, m MetaMachine) error {
 	rest, ok := strings.CutPrefix(s.Filepath, relativePath)
 	if !ok {
 		return fmt.Errorf("%w: unexpected Raft snapshot path %q", storetype.ErrCorrupt, s.Filepath)

@@ -17,8 +17,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/bufpool"
 	"github.com/leatlog/leat/internal/base/openfiles"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/inuse"
 )
@@ -71,7 +71,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	if cryptfs.Raw(c.FS.fs) == store.Disk() {
+	if cryptfs.Raw(c.FS.fs) == db.Disk() {
 		dir, err := filepath.Abs(c.Dir)
 		if err != nil {
 			return nil, fmt.Errorf("replication: %w", err)

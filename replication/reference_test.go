@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -60,7 +61,7 @@ func newPair(t *testing.T, seed uint64) *pair {
 func (p *pair) open() {
 	p.t.Helper()
 	var err error
-	if p.store, err = store.Open(store.Options{Dir: "store", FS: p.disk.FS()}); err != nil {
+	if p.store, err = store.Open(db.Options{Dir: "store", FS: p.disk.FS()}); err != nil {
 		p.t.Fatal(err)
 	}
 	f := newFault(func() {})

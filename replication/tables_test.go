@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // update appends an update's batch through the leader. An empty key means a read-only update.
@@ -153,7 +154,7 @@ func TestTables(t *testing.T) {
 // result.
 func TestApplySplitsLargeRowBatches(t *testing.T) {
 	t.Parallel()
-	s, err := store.Open(store.Options{Dir: "log", FS: store.NewMemFS()})
+	s, err := store.Open(db.Options{Dir: "log", FS: db.NewMemFS()})
 	if err != nil {
 		t.Fatal(err)
 	}

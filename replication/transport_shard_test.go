@@ -18,18 +18,19 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // shardEnd is a raftEnd with a store.
 type shardEnd struct {
 	*raftEnd
-	fs store.FS
+	fs db.FS
 }
 
 func startShards(t *testing.T, c TransportConfig) *shardEnd {
 	t.Helper()
-	e := &shardEnd{fs: store.NewMemFS()}
-	s, err := store.Open(store.Options{Dir: "store", FS: e.fs})
+	e := &shardEnd{fs: db.NewMemFS()}
+	s, err := store.Open(db.Options{Dir: "store", FS: e.fs})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -309,7 +310,7 @@ func (l lines) Write(b []byte) (int, error) {
 func TestShardIsRejectedWithoutDiskSpace(t *testing.T) {
 	t.Parallel()
 	logged := make(lines, 100)
-	s, err := store.Open(store.Options{Dir: t.TempDir()}) // a real disk, which reports its usage
+	s, err := store.Open(db.Options{Dir: t.TempDir()}) // a real disk, which reports its usage
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/base/clockguard"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 func (a *app) backupCommand() *cobra.Command {
@@ -250,7 +250,7 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 		bars := a.stages()
-		out, err := remote.Verify(ctx, b, archive.Target{FS: cryptfs.Temporary(store.Disk()), Dir: dir, Retrying: a.warnOfRetry, Progress: func(p archive.Progress) { showRestore(bars, p) }},
+		out, err := remote.Verify(ctx, b, archive.Target{FS: cryptfs.Temporary(db.Disk()), Dir: dir, Retrying: a.warnOfRetry, Progress: func(p archive.Progress) { showRestore(bars, p) }},
 			at, func(bytes int64) { bars.add("tiered bytes", bytes, -1) })
 		bars.end()
 		if err != nil {

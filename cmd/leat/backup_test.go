@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/miniotest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
@@ -293,7 +294,7 @@ func TestBackupVerifyFailsForAFrozenBackup(t *testing.T) {
 	}
 	fails("its newest state is", "--max-age", "1ns")
 
-	s, err := store.Open(store.Options{Dir: dir})
+	s, err := store.Open(db.Options{Dir: dir})
 	require.NoError(t, err)
 	_, err = archive.Claim(t.Context(), archive.Options{Bucket: b}, s, dir, "c1", "")
 	require.NoError(t, errors.Join(err, s.Close()))

@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/backup/remote"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -65,7 +65,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 			return err
 		}
 		var to *backupUpload
-		once := func() (backupResult, error) { return a.backUp(ctx, store.Disk(), args[0], users, to) }
+		once := func() (backupResult, error) { return a.backUp(ctx, db.Disk(), args[0], users, to) }
 		if cmd.Flags().Changed("bucket") {
 			logger := slog.New(slog.NewTextHandler(escapingWriter{a.stderr}, nil))
 			finish, err := upload.open(args[0], logger)
@@ -103,7 +103,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 }
 
 // backUp backs up the cluster to dir, with or without its users. to is nil without a bucket.
-func (a *app) backUp(ctx context.Context, fsys store.FS, dir string, users bool, to *backupUpload) (backupResult, error) {
+func (a *app) backUp(ctx context.Context, fsys db.FS, dir string, users bool, to *backupUpload) (backupResult, error) {
 	keys, err := a.dir.keys.read()
 	if err != nil {
 		return backupResult{}, err

@@ -24,6 +24,7 @@ import (
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/internal/wire"
@@ -31,7 +32,7 @@ import (
 )
 
 // backUpTo runs the backup command against addr, into the directory "copy" of a file system.
-func backUpTo(t *testing.T, fsys store.FS, addr string, timeout time.Duration) (backupResult, error) {
+func backUpTo(t *testing.T, fsys db.FS, addr string, timeout time.Duration) (backupResult, error) {
 	a := newApp(nil, io.Discard, io.Discard, func(string) string { return "" })
 	a.client.addFlags(new(pflag.FlagSet), a.getenv)
 	a.client.brokers, a.client.timeout = []string{addr}, timeout
@@ -40,14 +41,14 @@ func backUpTo(t *testing.T, fsys store.FS, addr string, timeout time.Duration) (
 
 // backupContents describes everything in a backup, a sorted line for each item. It opens only
 // the store, so the directory remains a backup.
-func backupContents(t *testing.T, fsys store.FS) (lines []string) {
+func backupContents(t *testing.T, fsys db.FS) (lines []string) {
 	t.Helper()
 	add := func(a ...any) { lines = append(lines, fmt.Sprintln(a...)) }
 	defaults, err := backup.ReadDefaults(fsys, "copy")
 	require.NoError(t, err)
 	add(defaults.Topics, defaults.OffsetsRetentionMinutes)
 
-	s, err := store.Open(store.Options{Dir: "copy", FS: fsys, CacheBytes: 1 << 20, MemTableBytes: 1 << 20})
+	s, err := store.Open(db.Options{Dir: "copy", FS: fsys, CacheBytes: 1 << 20, MemTableBytes: 1 << 20})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	record, err := backup.Load(s)
@@ -99,7 +100,7 @@ func TestClusterBackupWithFaultyResponses(t *testing.T) {
 		require.NoError(t, errors.Join(err, kerr.ErrorForCode(resp.Resources[0].ErrorCode)))
 	}
 
-	clean, fsys := kafkatest.NewProxy(t, addr), store.NewMemFS()
+	clean, fsys := kafkatest.NewProxy(t, addr), db.NewMemFS()
 	_, err = backUpTo(t, fsys, clean.Addr(), time.Minute)
 	require.NoError(t, err)
 	want := backupContents(t, fsys)
@@ -119,7 +120,7 @@ func TestClusterBackupWithFaultyResponses(t *testing.T) {
 		}
 		t.Run(f.String(), func(t *testing.T) {
 			t.Parallel()
-			p, fsys, timeout := kafkatest.NewProxy(t, addr), store.NewMemFS(), 5*time.Second
+			p, fsys, timeout := kafkatest.NewProxy(t, addr), db.NewMemFS(), 5*time.Second
 			if p.Inject(f); f.Repeat {
 				timeout = 250 * time.Millisecond
 			}
@@ -146,7 +147,7 @@ func TestClusterBackupWithLaggingBroker(t *testing.T) {
 	for _, topic := range []string{"grown", "new"} {
 		in("1\tx\n2\tx\n3\tx\n4\tx\n5\tx\n", "produce", topic, "-K", `\t`)
 	}
-	fsys := store.NewMemFS()
+	fsys := db.NewMemFS()
 	_, err = backUpTo(t, fsys, c.ListenAddrs()[0], time.Minute)
 	require.NoError(t, err)
 	want := backupContents(t, fsys)

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -55,7 +55,7 @@ func TestBackupSurvivesKilledBroker(t *testing.T) {
 				victim := int(topics["t"].Partitions[0].Leader) // only a leader receives every kind of request
 				seed := c.ClientAddrs()[victim%3]
 				backUp := func() []string {
-					a, fsys := c.app("", new(strings.Builder), new(strings.Builder)), store.NewMemFS()
+					a, fsys := c.app("", new(strings.Builder), new(strings.Builder)), db.NewMemFS()
 					a.client.brokers, a.client.timeout = []string{seed}, 9*time.Second // less than kgo waits for a response
 					out, err := a.backUp(t.Context(), fsys, "copy", false, nil)
 					require.NoError(t, err)

@@ -25,7 +25,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
@@ -38,7 +38,7 @@ type queueBackups struct {
 	ctx   context.Context
 	l     *leat.Log
 	nodes *leattest.Cluster // nil for a standalone Log
-	fs    store.FS          // l's disk, which also holds the backups
+	fs    db.FS             // l's disk, which also holds the backups
 	addr  string
 	dial  func(ctx context.Context, network, addr string) (net.Conn, error)
 	dirs  int
@@ -58,7 +58,7 @@ func inQueueBackups(t *testing.T, heavy bool, fn func(x *queueBackups)) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 				defer cancel()
-				x := &queueBackups{T: t, queues: 1, ctx: ctx, fs: store.NewMemFS()}
+				x := &queueBackups{T: t, queues: 1, ctx: ctx, fs: db.NewMemFS()}
 				if kind == "standalone" {
 					x.l = x.open("log", false)
 					t.Cleanup(func() { require.NoError(t, x.l.Close()) })
@@ -332,7 +332,7 @@ func TestClusterBackupOfQueuesRequiresACLs(t *testing.T) {
 // Kafka skips the tagged field that asks for queue state.
 func TestClusterBackupReportsHiddenQueues(t *testing.T) {
 	t.Parallel()
-	p, fsys := kafkatest.NewProxy(t, leattest.ServeKafka(t, newLogWithQueue(t))), store.NewMemFS()
+	p, fsys := kafkatest.NewProxy(t, leattest.ServeKafka(t, newLogWithQueue(t))), db.NewMemFS()
 	p.Rewrite(func(_ kmsg.Request, resp kmsg.Response) {
 		if resp, ok := resp.(*kmsg.DescribeShareGroupOffsetsResponse); ok {
 			resp.UnknownTags = kmsg.Tags{}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -43,7 +43,7 @@ func partial[T any](c memoryCluster, args ...string) (T, string) {
 func (c memoryCluster) backUp() error {
 	a := c.app("", new(strings.Builder), new(strings.Builder))
 	a.client.brokers, a.client.timeout = c.ClientAddrs()[:1], defaultTimeout
-	_, err := a.backUp(c.t.Context(), store.NewMemFS(), "backup", false, nil)
+	_, err := a.backUp(c.t.Context(), db.NewMemFS(), "backup", false, nil)
 	return err
 }
 

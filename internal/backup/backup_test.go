@@ -24,7 +24,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/seam"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/leattest"
 )
@@ -139,7 +139,7 @@ func (c *cluster) Fetch(_ context.Context, t *backup.Topic, partition int32, fro
 
 // disk is the file system that holds the backup, in directory "copy".
 type disk struct {
-	store.FS
+	db.FS
 	clock *leattest.Clock
 	looks int
 }
@@ -167,7 +167,7 @@ func (d *disk) records(t testing.TB) map[string][]string {
 	t.Helper()
 	d.looks++
 	dir := fmt.Sprint("look", d.looks)
-	require.NoError(t, store.LinkDir(d.FS, "copy", dir))
+	require.NoError(t, db.LinkDir(d.FS, "copy", dir))
 	l, err := leat.Open(t.Context(), leat.Config{Dir: dir, Machine: seam.Machine{FS: d.FS}})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, l.Close()) }()

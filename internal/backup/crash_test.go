@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/seam"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -98,7 +98,7 @@ func TestRunPreservesOpenedBackup(t *testing.T) {
 	d.FS = machine.FS()
 	c.add("t", 1).logs[0].grow(t)
 	d.mustRun(t, c)
-	require.NoError(t, store.LinkDir(d.FS, "copy", "other"))
+	require.NoError(t, db.LinkDir(d.FS, "copy", "other"))
 	l, err := leat.Open(t.Context(), leat.Config{Dir: "copy", Machine: seam.Machine{FS: d.FS}})
 	require.NoError(t, err)
 	machine.Crash(0)
@@ -148,7 +148,7 @@ func TestRunRejectsConcurrentRun(t *testing.T) {
 		if (op.Kind == errorfs.OpLink || op.Kind == errorfs.OpRename) && !strings.Contains(op.Path, "unfinished/") {
 			tries++
 			_, err := second.run(t, c)
-			require.ErrorIs(t, err, store.ErrLocked)
+			require.ErrorIs(t, err, db.ErrLocked)
 		}
 		return nil
 	}))

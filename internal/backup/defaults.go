@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
@@ -18,7 +18,7 @@ import (
 const DefaultsFile = "DEFAULTS"
 
 // WriteDefaults stores d in the backup in dir, durably.
-func WriteDefaults(fsys store.FS, dir string, d engine.Defaults) error {
+func WriteDefaults(fsys db.FS, dir string, d engine.Defaults) error {
 	data, err := json.MarshalIndent(d, "", "\t")
 	if err != nil {
 		return err
@@ -27,7 +27,7 @@ func WriteDefaults(fsys store.FS, dir string, d engine.Defaults) error {
 }
 
 // ReadDefaults returns nil if dir has no DefaultsFile.
-func ReadDefaults(fsys store.FS, dir string) (*engine.Defaults, error) {
+func ReadDefaults(fsys db.FS, dir string) (*engine.Defaults, error) {
 	path := fsys.PathJoin(dir, DefaultsFile)
 	f, err := fsys.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -48,7 +48,7 @@ func ReadDefaults(fsys store.FS, dir string) (*engine.Defaults, error) {
 }
 
 // writeFile creates or replaces a file, durably.
-func writeFile(fsys store.FS, dir, name string, data []byte) error {
+func writeFile(fsys db.FS, dir, name string, data []byte) error {
 	f, err := fsys.Create(fsys.PathJoin(dir, name), "backup")
 	if err != nil {
 		return err

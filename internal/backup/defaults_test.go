@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/leattest"
@@ -26,7 +26,7 @@ import (
 const day = 24 * time.Hour
 
 // logConfig returns the config of a standalone Log, or of a cluster's only node.
-func logConfig(t *testing.T, fsys store.FS, dir string, node bool) leat.Config {
+func logConfig(t *testing.T, fsys db.FS, dir string, node bool) leat.Config {
 	if node {
 		testenv.NeedsCluster(t)
 	}
@@ -54,7 +54,7 @@ func propertiesOf(t *testing.T, l *leat.Log, name string) map[string]string {
 	return topic.Config().Properties()
 }
 
-func readDefaults(t *testing.T, fsys store.FS, dir string) *engine.Defaults {
+func readDefaults(t *testing.T, fsys db.FS, dir string) *engine.Defaults {
 	t.Helper()
 	d, err := backup.ReadDefaults(fsys, dir)
 	require.NoError(t, err)
@@ -125,7 +125,7 @@ func TestRestoreWithOtherDefaults(t *testing.T) {
 			{"cleanup.policy", "compact", "delete", "compact"},
 			{"compression.type", "gzip", "zstd", "zstd"},
 		} {
-			fsys := store.NewMemFS()
+			fsys := db.NewMemFS()
 			with := func(dir, value string) *leat.Log {
 				cfg := logConfig(t, fsys, dir, false)
 				if value != "" {
@@ -173,7 +173,7 @@ func TestRestoreKeepsOffsetsRetention(t *testing.T) {
 			age, explicit time.Duration
 			kept          int
 		}{{age: 20 * day, kept: 1}, {age: 40 * day}, {age: 20 * day, explicit: day}} {
-			fsys, clock := store.NewMemFS(), leattest.NewClock(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
+			fsys, clock := db.NewMemFS(), leattest.NewClock(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
 			cfg := logConfig(t, fsys, "source", false)
 			cfg.Clock, cfg.Groups = clock, leat.GroupsConfig{OffsetsRetention: 30 * day, OffsetsPartitions: 1}
 			source := open(t, cfg)
@@ -231,7 +231,7 @@ func TestRestoreDefaultsKilledAtEveryWrite(t *testing.T) {
 }
 
 func TestReadDefaultsCorrupt(t *testing.T) {
-	fsys := store.NewMemFS()
+	fsys := db.NewMemFS()
 	f, err := fsys.Create(backup.DefaultsFile, "test")
 	require.NoError(t, err)
 	require.NoError(t, f.Close())

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/inuse"
 	"github.com/leatlog/leat/internal/store/volume"
@@ -33,15 +34,15 @@ const (
 
 // directory is the destination of a backup.
 type directory struct {
-	fs     store.FS // without encryption
+	fs     db.FS // without encryption
 	keys   cryptfs.Keys
 	dir    string
 	clock  base.Clock
 	logger *slog.Logger
 
-	view    store.FS // through which the files of the unfinished directory are used
-	created bool     // this Run created the unfinished directory
-	corrupt error    // why this Run did not reuse the previous backup
+	view    db.FS // through which the files of the unfinished directory are used
+	created bool  // this Run created the unfinished directory
+	corrupt error // why this Run did not reuse the previous backup
 }
 
 func (d *directory) unfinished() string { return d.dir + unfinishedSuffix }
@@ -79,7 +80,7 @@ func (d *directory) lock() (io.Closer, error) {
 	if err := d.checkOwnership(); err != nil {
 		return nil, err
 	}
-	lock, err := store.LockFile(d.fs, d.dir+lockSuffix)
+	lock, err := db.LockFile(d.fs, d.dir+lockSuffix)
 	if err != nil {
 		return nil, fmt.Errorf("backup to %s: %w", d.dir, err)
 	}
@@ -164,7 +165,7 @@ func (d *directory) open(load func(*store.Store) error) (*store.Store, error) {
 	}
 	d.created = !begun
 	if !begun && whole {
-		if _, err := store.Unseal(d.fs, d.dir, d.keys); err != nil {
+		if _, err := db.Unseal(d.fs, d.dir, d.keys); err != nil {
 			return nil, err
 		}
 		if err := d.linkTo(scratch); err != nil {
@@ -194,23 +195,23 @@ func (d *directory) linkTo(scratch string) error {
 	if err := d.fs.MkdirAll(scratch, info.Mode().Perm()&0o755|0o700); err != nil {
 		return err
 	}
-	return store.LinkDir(d.fs, d.dir, scratch)
+	return db.LinkDir(d.fs, d.dir, scratch)
 }
 
 // makePrivate restricts the unfinished backup to its owner. Only the OS file system has modes.
 func (d *directory) makePrivate() error {
-	if d.fs != store.Disk() {
+	if d.fs != db.Disk() {
 		return nil
 	}
 	return os.Chmod(d.unfinished(), 0o700)
 }
 
 func (d *directory) openStore(load func(*store.Store) error) (_ *store.Store, err error) {
-	d.view, err = store.UnsealForWrite(d.fs, d.unfinished(), d.keys, nil)
+	d.view, err = db.UnsealForWrite(d.fs, d.unfinished(), d.keys, nil)
 	if err != nil {
 		return nil, err
 	}
-	s, err := store.Open(store.Options{Dir: d.unfinished(), FS: d.view, Clock: d.clock, Logger: d.logger,
+	s, err := store.Open(db.Options{Dir: d.unfinished(), FS: d.view, Clock: d.clock, Logger: d.logger,
 		CacheBytes: 8 << 20, MemTableBytes: 4 << 20, TailCacheBytes: 1 << 20})
 	if err != nil {
 		return nil, err

@@ -8,13 +8,13 @@ import (
 	"path/filepath"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // destination returns the absolute path that a Run replaces. It follows a symbolic link, since renaming
 // the link would move the backup off the target's volume.
-func destination(fsys store.FS, dir string) (string, error) {
-	dir, err := store.ResolvePath(fsys, dir)
+func destination(fsys db.FS, dir string) (string, error) {
+	dir, err := db.ResolvePath(fsys, dir)
 	if err != nil {
 		return "", err
 	}
@@ -22,7 +22,7 @@ func destination(fsys store.FS, dir string) (string, error) {
 	if err != nil {
 		return dir, nil // not a link; checkOwnership reports an unusable path
 	}
-	if resolved, err := store.RealPath(fsys, dir); !errors.Is(err, fs.ErrNotExist) {
+	if resolved, err := db.RealPath(fsys, dir); !errors.Is(err, fs.ErrNotExist) {
 		return resolved, err
 	}
 	if !filepath.IsAbs(target) {

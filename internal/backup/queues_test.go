@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
@@ -33,7 +34,7 @@ type queueSource struct {
 }
 
 func newQueueSource(t *testing.T, values ...string) *queueSource {
-	s, err := store.Open(store.Options{Dir: "node", FS: store.NewMemFS()})
+	s, err := store.Open(db.Options{Dir: "node", FS: db.NewMemFS()})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	p, err := s.Partition(1)

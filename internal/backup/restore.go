@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
@@ -33,7 +34,7 @@ func Restore(ctx context.Context, from, to string, keys cryptfs.Keys) error {
 	if lacks(Mark) && lacks(DefaultsFile) { // the first Open removes both
 		return &engine.DirectoryError{Dir: from, Rule: "directory is not a backup, or is a backup that has been opened as a Log"}
 	}
-	if _, err := store.Unseal(nil, from, keys); err != nil {
+	if _, err := db.Unseal(nil, from, keys); err != nil {
 		return err
 	}
 	before, err := os.Stat(from)
@@ -41,7 +42,7 @@ func Restore(ctx context.Context, from, to string, keys cryptfs.Keys) error {
 		return err
 	}
 	os.SameFile(before, before) // on Windows, only the first comparison reads the identity
-	d := directory{fs: store.Disk(), dir: filepath.Clean(to)}
+	d := directory{fs: db.Disk(), dir: filepath.Clean(to)}
 	if there, err := d.has(d.dir); err != nil {
 		return err
 	} else if there {
@@ -60,7 +61,7 @@ func Restore(ctx context.Context, from, to string, keys cryptfs.Keys) error {
 	if err := os.Mkdir(partial, diskfs.DirMode); err != nil {
 		return err
 	}
-	err = store.LinkDir(d.fs, from, partial)
+	err = db.LinkDir(d.fs, from, partial)
 	// A Run replaces the directory, and never changes it in place.
 	if after, serr := os.Stat(from); serr != nil || !os.SameFile(before, after) {
 		err = errors.Join(fmt.Errorf("%s was replaced by a newer backup during the copy; restore it again", from), serr)
@@ -78,7 +79,7 @@ func Restore(ctx context.Context, from, to string, keys cryptfs.Keys) error {
 
 // verify reads all local data of a backup without changing it.
 func verify(ctx context.Context, dir string, keys cryptfs.Keys) (err error) {
-	view, err := store.Unseal(nil, dir, keys)
+	view, err := db.Unseal(nil, dir, keys)
 	if err != nil {
 		return err
 	}
@@ -89,7 +90,7 @@ func verify(ctx context.Context, dir string, keys cryptfs.Keys) (err error) {
 	if err := RejectPartialCopy(view, dir); err != nil {
 		return err
 	}
-	s, err := store.Open(store.Options{Dir: dir, FS: view, ReadOnly: true, Lock: io.NopCloser(nil)}) // no Log uses the copy yet
+	s, err := store.Open(db.Options{Dir: dir, FS: view, ReadOnly: true, Lock: io.NopCloser(nil)}) // no Log uses the copy yet
 	if err != nil {
 		return err
 	}
@@ -105,7 +106,7 @@ func verify(ctx context.Context, dir string, keys cryptfs.Keys) (err error) {
 
 // RejectPartialCopy returns an error that matches storetype.ErrCorrupt if dir has the first files of a backup or checkpoint, but
 // no database. Opening the store would create an empty one.
-func RejectPartialCopy(fsys store.FS, dir string) error {
+func RejectPartialCopy(fsys db.FS, dir string) error {
 	for _, mark := range []string{Mark, DefaultsFile} {
 		if info, err := fsys.Stat(fsys.PathJoin(dir, mark)); err != nil || info.IsDir() {
 			continue // opening the store reports an unreadable directory

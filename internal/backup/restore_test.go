@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 func TestRestoreRejectsOverlapAndDamage(t *testing.T) {
@@ -26,7 +26,7 @@ func TestRestoreRejectsOverlapAndDamage(t *testing.T) {
 	require.NoError(t, backup.Restore(t.Context(), from, filepath.Join(root, "intact"), nil))
 
 	values := filepath.Join(from, "values", "00000001.values")
-	corrupt(t, store.Disk(), values)
+	corrupt(t, db.Disk(), values)
 	require.ErrorIs(t, backup.Restore(t.Context(), from, to, nil), storetype.ErrCorrupt)
 	require.NoError(t, os.Remove(values))
 	require.ErrorIs(t, backup.Restore(t.Context(), from, to, nil), storetype.ErrCorrupt)

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -37,7 +38,7 @@ const (
 // Options configure a Run.
 type Options struct {
 	Dir    string
-	FS     store.FS     // nil: the OS file system
+	FS     db.FS        // nil: the OS file system
 	Clock  base.Clock   // nil: the system clock
 	Logger *slog.Logger // nil: no logging
 	// Keys, if not nil, encrypt the backup. The default is the user's keys of FS, if that encrypts.
@@ -60,7 +61,7 @@ type Options struct {
 
 func (o Options) withDefaults() Options {
 	if o.FS == nil {
-		o.FS = store.Disk()
+		o.FS = db.Disk()
 	}
 	if o.Keys == nil {
 		o.Keys = cryptfs.KeysOf(o.FS)
@@ -134,7 +135,7 @@ type copied struct {
 }
 
 // Run creates a backup of src, or updates the existing backup. It returns an *engine.DirectoryError
-// if the directory is not a backup of the same cluster, store.ErrLocked if another Run is using it,
+// if the directory is not a backup of the same cluster, db.ErrLocked if another Run is using it,
 // ctx's error, or an error from the Source or the disk.
 func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 	o = o.withDefaults()

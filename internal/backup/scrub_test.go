@@ -7,10 +7,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/backup"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
-func corrupt(t *testing.T, fsys store.FS, path string) {
+func corrupt(t *testing.T, fsys db.FS, path string) {
 	f, err := fsys.OpenReadWrite(path, "test")
 	require.NoError(t, err)
 	info, err := f.Stat()

@@ -15,13 +15,13 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/replication"
 )
 
 // filesOf returns the sizes of the files that contain records, by name.
-func filesOf(t testing.TB, fs store.FS, dir string) map[string]int64 {
+func filesOf(t testing.TB, fs db.FS, dir string) map[string]int64 {
 	t.Helper()
 	all := make(map[string]int64)
 	for _, sub := range []string{"", "values"} {
@@ -46,7 +46,7 @@ func TestCheckpointOfACluster(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 		defer cancel()
 		var retry retried
-		var fs store.FS
+		var fs db.FS
 		c := newCluster(t, 2, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
 			if node != 1 || fs != nil {
 				return

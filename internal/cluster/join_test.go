@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -122,7 +123,7 @@ func TestRestartAfterAllKnownPeersReplaced(t *testing.T) {
 		two := c.Add()
 		clustertest.AwaitImage(t, c.Nodes[two], func(img *raftmeta.Image) bool { return len(img.Shard(raftmeta.MetadataShard).Voters()) == 2 })
 		c.Stop(two)
-		s, err := store.Open(store.Options{Dir: "/leat", FS: c.Disks[two]})
+		s, err := store.Open(db.Options{Dir: "/leat", FS: c.Disks[two]})
 		require.NoError(t, err)
 		require.NoError(t, s.Update(func(tx *store.Tx) error {
 			return tx.Set(identity.PeersSetting, []byte(`[{"node":8,"raft_addr":"node8:7001"},{"node":9,"raft_addr":"node9:7001"}]`))

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/raftmeta"
@@ -88,7 +89,7 @@ func TestDamagedSSTableStopsItsNodeUntilItIsSalvaged(t *testing.T) {
 		}
 		err := c.Node(2).Close()
 		require.ErrorIs(t, err, leat.ErrStorageFailed)
-		require.ErrorIs(t, err, store.ErrSalvageDue)
+		require.ErrorIs(t, err, db.ErrSalvageDue)
 
 		c.Restart(2)
 		time.Sleep(10 * time.Second)
@@ -163,7 +164,7 @@ func TestLostReplicaWithoutRaftStateDoesNotStartEmpty(t *testing.T) {
 		c := newRotting(t, leat.TopicConfig{Partitions: 1}, 1, time.Hour)
 		shard := base.ShardID(c.shards()[0].ID)
 		c.Stop(2)
-		s, err := store.Open(store.Options{Dir: simcluster.Dir, FS: c.Disk(2).FS()})
+		s, err := store.Open(db.Options{Dir: simcluster.Dir, FS: c.Disk(2).FS()})
 		require.NoError(t, err)
 		replicas, err := s.Replicas()
 		require.NoError(t, err)

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // A node that starts on a stale directory rebuilds all replicas, whichever of its directories was
@@ -68,7 +69,7 @@ func (i *diskCluster) forgetCluster(id int) {
 	before, err := json.Marshal(identity)
 	require.NoError(i.t, err)
 	i.disks[id].Wipe()
-	s, err := store.Open(store.Options{Dir: diskClusterDir, FS: i.disks[id].FS()})
+	s, err := store.Open(db.Options{Dir: diskClusterDir, FS: i.disks[id].FS()})
 	require.NoError(i.t, err)
 	require.NoError(i.t, s.Update(func(tx *store.Tx) error { return tx.Set("cluster-identity", before) }))
 	require.NoError(i.t, s.Close())
@@ -110,7 +111,7 @@ func TestStaleDirectoryWhileLeaderIsDown(t *testing.T) {
 // setting reads a store setting from a stopped node's directory.
 func (i *diskCluster) setting(id int, name string) string {
 	i.t.Helper()
-	s, err := store.Open(store.Options{Dir: diskClusterDir, FS: i.disks[id].FS()})
+	s, err := store.Open(db.Options{Dir: diskClusterDir, FS: i.disks[id].FS()})
 	require.NoError(i.t, err)
 	v, _, err := s.Get(name)
 	require.NoError(i.t, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // A node that cannot read its replicas still reports, and does not report them as empty. It warns
@@ -22,7 +23,7 @@ func TestMeasureOmitsUnreadableReplicas(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.OpenNode(t)
-		closed, err := store.Open(store.Options{Dir: "closed", FS: store.NewMemFS()})
+		closed, err := store.Open(db.Options{Dir: "closed", FS: db.NewMemFS()})
 		require.NoError(t, err)
 		require.NoError(t, closed.Close())
 		var logged strings.Builder

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -152,7 +153,7 @@ func newFakeCluster(t testing.TB, limits Limits) *fakeCluster {
 		n := &fakeNode{cluster: fc, id: i + 1, rack: string(rune('a' + i))}
 		fc.nodes = append(fc.nodes, n)
 		var err error
-		n.store, err = store.Open(store.Options{Dir: "node", FS: store.NewMemFS()})
+		n.store, err = store.Open(db.Options{Dir: "node", FS: db.NewMemFS()})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, n.store.Close()) })
 		n.server, err = NewServer(n, Options{Limits: limits})

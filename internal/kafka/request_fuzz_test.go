@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
@@ -55,7 +56,7 @@ func FuzzHandle(f *testing.F) {
 			}
 		}
 	}
-	s, err := store.Open(store.Options{Dir: "node", FS: store.NewMemFS()})
+	s, err := store.Open(db.Options{Dir: "node", FS: db.NewMemFS()})
 	require.NoError(f, err)
 	f.Cleanup(func() { require.NoError(f, s.Close()) })
 	fc := &fakeCluster{coordinator: 1, deposed: make(map[int32]bool), draining: make(map[int32]bool)}

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/topic/erasure/step"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
@@ -77,7 +77,7 @@ func (e *Engine) MaxBatchBytes() int                    { return 0 }
 
 // Checkpoint implements engine.Engine.
 func (e *Engine) Checkpoint(_ context.Context, dir string, _ func(done, total int64)) error {
-	dir, err := store.ResolvePath(e.Store.FS(), dir) // it may end with a separator
+	dir, err := db.ResolvePath(e.Store.FS(), dir) // it may end with a separator
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // someTopic has the single topic t, with a few partitions.
@@ -32,7 +33,7 @@ const groupLogPartitions = 3
 // random. The newest record that is not in an aborted transaction wins.
 func TestGroupLogTransactions(t *testing.T) {
 	ctx := t.Context()
-	s, err := store.Open(store.Options{Dir: t.TempDir(), Clock: base.SystemClock{}})
+	s, err := store.Open(db.Options{Dir: t.TempDir(), Clock: base.SystemClock{}})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	p, err := s.Partition(1)

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // abortHistory writes single-record transactions and tracks the aborted ones.
@@ -22,7 +23,7 @@ type abortHistory struct {
 	aborted []storetype.AbortedTransaction // by marker
 }
 
-func newAbortHistory(t *testing.T, o Options) *abortHistory {
+func newAbortHistory(t *testing.T, o db.Options) *abortHistory {
 	s, p := openPartition(t, o)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	return &abortHistory{t: t, p: p, first: map[int64]base.Offset{}, next: map[int64]int32{}}
@@ -66,7 +67,7 @@ func (h *abortHistory) read(f *storetype.Fetch, from base.Offset, maxBytes int) 
 func TestReadCommittedWorkIsLinearBehindLongTransaction(t *testing.T) {
 	const n = 1500
 	for _, end := range []recordbatch.Marker{commits, aborts} {
-		for _, tail := range []Options{{TailCacheBytes: 1}, {}} {
+		for _, tail := range []db.Options{{TailCacheBytes: 1}, {}} {
 			t.Run(fmt.Sprintf("commit=%v/tail=%d", end.Commit, tail.TailCacheBytes), func(t *testing.T) {
 				h := newAbortHistory(t, tail)
 				h.toggle(1, end)
@@ -92,7 +93,7 @@ func TestReadCommittedWorkIsLinearBehindLongTransaction(t *testing.T) {
 func TestAbortedIndexMatchesHistory(t *testing.T) {
 	for seed := range uint64(4) {
 		rng := rand.New(rand.NewPCG(seed, 21))
-		h := newAbortHistory(t, Options{TailCacheBytes: 1})
+		h := newAbortHistory(t, db.Options{TailCacheBytes: 1})
 		f := storetype.Fetch{Committed: true}
 		for step := range 3000 {
 			producer := rng.Int64N(3)

@@ -24,6 +24,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/tuning"
@@ -35,7 +36,7 @@ import (
 // "checkpoint". It has about 300 MB in the soak, and the same shape with shrunk units in the gate.
 type agedStore struct {
 	fs        *vfs.MemFS
-	o         Options
+	o         db.Options
 	digest    [32]byte
 	oldMarker string // of the previous MANIFEST
 }
@@ -43,7 +44,7 @@ type agedStore struct {
 func newAgedStore(t *testing.T) *agedStore {
 	k := testenv.Size[int64](64, 1)
 	a := &agedStore{fs: vfs.NewMem()}
-	a.o = Options{Dir: "closed", FS: a.fs, Clock: new(fakeclock.Stopped), Shrink: tuning.Shrink{Tables: k, Values: k * k}, ApartBytes: testenv.Size(2000, 0)}
+	a.o = db.Options{Dir: "closed", FS: a.fs, Clock: new(fakeclock.Stopped), Shrink: tuning.Shrink{Tables: k, Values: k * k}, ApartBytes: testenv.Size(2000, 0)}
 	r := rand.New(rand.NewPCG(testenv.Seed(), 1))
 	var s *Store
 	write := func(batches int) {
@@ -76,8 +77,8 @@ func newAgedStore(t *testing.T) *agedStore {
 	time.Sleep(3 * time.Second) // for the record of the last fsync
 	var err error
 	a.digest, err = s.Digest()
-	require.NoError(t, errors.Join(err, LinkDir(a.fs, "closed", "killed"), s.Checkpoint("checkpoint")))
-	t.Logf("%d bytes in Pebble, %d in the value log", Inspect(s.DB).WAL.DatabaseBytes(s.KV().Metrics()), s.Values().Files.Total())
+	require.NoError(t, errors.Join(err, db.LinkDir(a.fs, "closed", "killed"), s.Checkpoint("checkpoint")))
+	t.Logf("%d bytes in Pebble, %d in the value log", db.Inspect(s.DB).WAL.DatabaseBytes(s.KV().Metrics()), s.Values().Files.Total())
 	require.NoError(t, s.Close())
 	return a
 }
@@ -102,7 +103,7 @@ func (a *agedStore) kinds(t *testing.T, dir string) map[string][]string {
 // nothing, or have all data. Only corruption in the files that hold batches may be left for reads to report.
 func (a *agedStore) try(t *testing.T, dir, what, culprit string, changes files) (outcome string) {
 	what = fmt.Sprintf("%s/%s %s", dir, culprit, what)
-	require.NoError(t, errors.Join(a.fs.RemoveAll("copy"), LinkDir(a.fs, dir, "copy")))
+	require.NoError(t, errors.Join(a.fs.RemoveAll("copy"), db.LinkDir(a.fs, dir, "copy")))
 	for name, data := range changes {
 		replaceFile(t, a.fs, path.Join("copy", name), data)
 	}
@@ -134,15 +135,15 @@ func (a *agedStore) try(t *testing.T, dir, what, culprit string, changes files) 
 		closeDamaged(t, s, what)
 		return "whole"
 	}
-	require.True(t, isImmutable(culprit), "%s: data was lost", what)
+	require.True(t, db.IsImmutable(culprit), "%s: data was lost", what)
 	_, err = s.Verify(t.Context(), nil)
 	require.ErrorIs(t, err, storetype.ErrCorrupt, what)
 	defer closeDamaged(t, s, what)
 	// A compaction reads the file on one of Pebble's goroutines, where a panic would end the process.
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if from, to := []byte{keys.KindData}, []byte{keys.KindData + 1}; path.Ext(culprit) != vlog.Suffix && Inspect(s.DB).Overlap(from, to) == nil {
-		_ = Inspect(s.DB).Compactions.Merge(ctx, s.KV(), from, to)
+	if from, to := []byte{keys.KindData}, []byte{keys.KindData + 1}; path.Ext(culprit) != vlog.Suffix && db.Inspect(s.DB).Overlap(from, to) == nil {
+		_ = db.Inspect(s.DB).Compactions.Merge(ctx, s.KV(), from, to)
 	}
 	return "contained"
 }
@@ -152,11 +153,11 @@ func closeDamaged(t *testing.T, s *Store, what string) {
 	if err := s.Close(); err != nil {
 		require.ErrorIs(t, err, storetype.ErrFailed, what)
 		require.ErrorIs(t, err, storetype.ErrCorrupt, what)
-		require.NotEmpty(t, Inspect(s.DB).Record.Names(), what)
+		require.NotEmpty(t, db.Inspect(s.DB).Record.Names(), what)
 	}
 }
 
-func readFile(t *testing.T, fs FS, name string) []byte {
+func readFile(t *testing.T, fs db.FS, name string) []byte {
 	f, err := fs.Open(name)
 	require.NoError(t, err)
 	data, err := io.ReadAll(f)
@@ -165,7 +166,7 @@ func readFile(t *testing.T, fs FS, name string) []byte {
 }
 
 // replaceFile writes a new file, or removes the file if data is nil.
-func replaceFile(t *testing.T, fs FS, name string, data []byte) {
+func replaceFile(t *testing.T, fs db.FS, name string, data []byte) {
 	require.NoError(t, fs.RemoveAll(name))
 	if data != nil {
 		f, err := fs.Create(name, vfs.WriteCategoryUnspecified)
@@ -233,7 +234,7 @@ func TestAgedStoreWithDamagedManifest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAgedStore(t)
 		for _, dir := range []string{"closed", "killed"} { // as an earlier release leaves them
-			require.NoError(t, errors.Join(LinkDir(a.fs, dir, "old-"+dir), a.fs.Remove(path.Join("old-"+dir, integrity.SyncedName))))
+			require.NoError(t, errors.Join(db.LinkDir(a.fs, dir, "old-"+dir), a.fs.Remove(path.Join("old-"+dir, integrity.SyncedName))))
 		}
 		for _, dir := range []string{"closed", "killed", "old-closed", "old-killed", "checkpoint"} {
 			kinds := a.kinds(t, dir)

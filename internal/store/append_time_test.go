@@ -7,13 +7,14 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
 // LogAppendTime timestamps do not follow the clock backwards unless it was far ahead, and a
 // duplicate gets the stored timestamp.
 func TestAppendTimes(t *testing.T) {
-	s, err := Open(Options{Dir: "store", FS: NewMemFS()})
+	s, err := Open(db.Options{Dir: "store", FS: db.NewMemFS()})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	p, err := s.Partition(1)

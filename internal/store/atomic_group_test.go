@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // atomicGroupOf returns an atomic group with one batch for each partition.
@@ -43,7 +44,7 @@ func openPartitions(t testing.TB, s *Store, n int) []*Partition {
 // TestAtomicGroupRejectedAsUnit checks that a rejected batch fails its atomic group, but no other
 // batch in the call.
 func TestAtomicGroupRejectedAsUnit(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	ps := openPartitions(t, s, 3)
 	require.NoError(t, s.Update(func(tx *Tx) error { return tx.DropPartition(ps[1]) }))
 
@@ -65,7 +66,7 @@ func TestAtomicGroupRejectedAsUnit(t *testing.T) {
 
 // TestAtomicGroupVisibility checks that a reader that sees one batch of a group sees all of them.
 func TestAtomicGroupVisibility(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	ps := openPartitions(t, s, 16)
 	first, last := ps[0], ps[len(ps)-1]
 	var writers, readers sync.WaitGroup
@@ -104,7 +105,7 @@ func TestAtomicGroupAfterPowerLoss(t *testing.T) {
 	for seed := range uint64(10) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		disk := faultdisk.NewMem()
-		o := Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable, ApartBytes: []int{0, 64}[seed%2]}
+		o := db.Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable, ApartBytes: []int{0, 64}[seed%2]}
 		s, err := Open(o)
 		require.NoError(t, err)
 		ps := openPartitions(t, s, 4)

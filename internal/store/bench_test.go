@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // BenchmarkAppend appends single-record batches from several goroutines, each to its own partition,
@@ -21,7 +22,7 @@ import (
 func BenchmarkAppend(b *testing.B) {
 	for _, c := range []struct{ writers, size int }{{1, 1 << 10}, {64, 1 << 10}, {16, 64 << 10}, {16, 256 << 10}} {
 		b.Run(fmt.Sprintf("writers=%d/size=%d", c.writers, c.size), func(b *testing.B) {
-			s, err := Open(Options{Dir: b.TempDir()})
+			s, err := Open(db.Options{Dir: b.TempDir()})
 			require.NoError(b, err)
 			defer func() { require.NoError(b, s.Close()) }()
 			value := make([]byte, c.size)
@@ -87,7 +88,7 @@ func BenchmarkCompact(b *testing.B) {
 			const batches, perBatch = 500, 100
 			for b.Loop() {
 				b.StopTimer()
-				s, err := Open(Options{Dir: b.TempDir()})
+				s, err := Open(db.Options{Dir: b.TempDir()})
 				require.NoError(b, err)
 				p, err := s.Partition(1)
 				require.NoError(b, err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -28,11 +29,11 @@ type spread struct {
 
 const spreadPartitions = 32
 
-func (s *spread) open(fs FS, fragmented int64) {
+func (s *spread) open(fs db.FS, fragmented int64) {
 	if s.Store != nil {
 		require.NoError(s.t, s.Close())
 	}
-	opened, err := Open(Options{Dir: "log", FS: fs, TailCacheBytes: 1, Shrink: tuning.Shrink{Tables: 768, Share: 4}, fragmentedReferences: fragmented})
+	opened, err := Open(db.Options{Dir: "log", FS: fs, TailCacheBytes: 1, Shrink: tuning.Shrink{Tables: 768, Share: 4}, FragmentedReferences: fragmented})
 	require.NoError(s.t, err)
 	s.t.Cleanup(func() { require.NoError(s.t, opened.Close()) })
 	s.Store = opened
@@ -85,7 +86,7 @@ func (s *spread) references() int64 {
 func TestBlobReferencesStayBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 300
-		fs, s := NewMemFS(), &spread{t: t}
+		fs, s := db.NewMemFS(), &spread{t: t}
 
 		// An earlier version, which never merges, leaves a fragmented directory. Opening it rewrites nothing.
 		s.open(fs, math.MaxInt64)
@@ -129,7 +130,7 @@ func TestBlobReferencesStayBounded(t *testing.T) {
 
 func TestOnlyIndexOfFragmentedStoreIsCompressed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs, s := NewMemFS(), &spread{t: t}
+		fs, s := db.NewMemFS(), &spread{t: t}
 		compressedKinds := func() map[byte]bool {
 			s.grow(s.batches + 4)
 			levels, err := s.KV().SSTables(pebble.WithProperties())
@@ -152,7 +153,7 @@ func TestOnlyIndexOfFragmentedStoreIsCompressed(t *testing.T) {
 func TestBlobMergerLeavesSpaceFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &spread{t: t}
-		s.open(NewMemFS(), math.MaxInt64)
+		s.open(db.NewMemFS(), math.MaxInt64)
 		s.grow(10)
 		levels, err := s.KV().SSTables()
 		require.NoError(t, err)
@@ -174,12 +175,12 @@ func TestBlobMergerLeavesSpaceFree(t *testing.T) {
 }
 
 func TestHighestKeysHaveUnboundedTableSpan(t *testing.T) {
-	s, err := Open(Options{Dir: "log", FS: NewMemFS()})
+	s, err := Open(db.Options{Dir: "log", FS: db.NewMemFS()})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
-	Inspect(s.DB).GroupSize.Store(1)
+	db.Inspect(s.DB).GroupSize.Store(1)
 	for _, from := range [][]byte{{0xff}, keys.Partition(keys.KindData, math.MaxUint64)} {
-		_, end, err := Inspect(s.DB).TableSpan(from)
+		_, end, err := db.Inspect(s.DB).TableSpan(from)
 		require.NoError(t, err)
 		require.Nil(t, end, "the span from %x", from)
 	}
@@ -187,7 +188,7 @@ func TestHighestKeysHaveUnboundedTableSpan(t *testing.T) {
 
 func TestTableGroupsFollowSizeWithoutReopening(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := Open(Options{Dir: "log", FS: NewMemFS(), MemTableBytes: 1 << 20, Shrink: tuning.Shrink{Tables: 16 << 10}}) // groups up to 64 KiB
+		s, err := Open(db.Options{Dir: "log", FS: db.NewMemFS(), MemTableBytes: 1 << 20, Shrink: tuning.Shrink{Tables: 16 << 10}}) // groups up to 64 KiB
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Close()) }()
 		w := &spread{Store: s, t: t}
@@ -195,7 +196,7 @@ func TestTableGroupsFollowSizeWithoutReopening(t *testing.T) {
 			w.settle()
 			w.grow(w.batches + 1)
 			require.NoError(t, s.Flush())
-			_, end, err := Inspect(s.DB).TableSpan([]byte("\x07\x00\x00\x00\x00\x00\x00\x00\x01"))
+			_, end, err := db.Inspect(s.DB).TableSpan([]byte("\x07\x00\x00\x00\x00\x00\x00\x00\x01"))
 			require.NoError(t, err)
 			return len(end) > 1
 		}

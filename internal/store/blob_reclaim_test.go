@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/purge"
@@ -34,7 +35,7 @@ type sharedBlobs struct {
 
 const sharedValueBytes = 4000
 
-func openSharedBlobs(t *testing.T, o Options, partitions int) *sharedBlobs {
+func openSharedBlobs(t *testing.T, o db.Options, partitions int) *sharedBlobs {
 	o.Dir, o.TailCacheBytes, o.CacheBytes = "log", 1, 1
 	opened, err := Open(o)
 	require.NoError(t, err)
@@ -68,9 +69,9 @@ func (s *sharedBlobs) trim(spared, below int) {
 	for _, p := range s.all[spared:] {
 		require.NoError(s.t, p.TrimTo(base.Offset(below)))
 	}
-	require.NoError(s.t, Inspect(s.DB).AwaitRemovals(s.t.Context()))
-	s.closeRetired()
-	require.NoError(s.t, Inspect(s.DB).Compactions.Compact(s.t.Context(), s.KV(), []byte{keys.KindData}, []byte{keys.KindData + 1}))
+	require.NoError(s.t, db.Inspect(s.DB).AwaitRemovals(s.t.Context()))
+	s.CloseRetired()
+	require.NoError(s.t, db.Inspect(s.DB).Compactions.Compact(s.t.Context(), s.KV(), []byte{keys.KindData}, []byte{keys.KindData + 1}))
 	synctest.Wait()
 }
 
@@ -96,7 +97,7 @@ func (s *sharedBlobs) requireIntact() {
 
 func TestPebbleNeverRewritesBlobFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := openSharedBlobs(t, Options{FS: NewMemFS()}, 16)
+		s := openSharedBlobs(t, db.Options{FS: db.NewMemFS()}, 16)
 		defer func() { require.NoError(t, s.Close()) }()
 		s.grow(4)
 		require.NoError(t, s.Flush())
@@ -118,7 +119,7 @@ func TestReclaimCopiesOnlyValuesOfFilesWithGarbage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := openSharedBlobs(t, Options{FS: NewMemFS(), MemTableBytes: 256 << 10}, 8)
+				s := openSharedBlobs(t, db.Options{FS: db.NewMemFS(), MemTableBytes: 256 << 10}, 8)
 				defer func() { require.NoError(t, s.Close()) }()
 				s.grow(100)
 				s.trim(2, 50)
@@ -141,7 +142,7 @@ func TestReclaimCopiesOnlyValuesOfFilesWithGarbage(t *testing.T) {
 func TestFullDiskFreesSharedBlobFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := quotaDisk(32 << 20)
-		s := openSharedBlobs(t, Options{FS: disk.FS(), GuardSpace: true}, 32)
+		s := openSharedBlobs(t, db.Options{FS: disk.FS(), GuardSpace: true}, 32)
 		defer func() { require.NoError(t, s.Close()) }()
 		for s.Volume().Probe().Full == nil {
 			s.grow(1)
@@ -166,7 +167,7 @@ func TestPebbleAbandonsMergeWithoutSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f faults
 		fs := f.wrap(quotaDisk(512 << 20).FS())
-		s := openSharedBlobs(t, Options{FS: fs, GuardSpace: true}, 4)
+		s := openSharedBlobs(t, db.Options{FS: fs, GuardSpace: true}, 4)
 		defer func() { require.NoError(t, s.Close()) }()
 		s.grow(200)
 		require.NoError(t, s.Flush())
@@ -190,13 +191,13 @@ func TestPebbleAbandonsMergeWithoutSpace(t *testing.T) {
 				}
 				return nil
 			})
-			require.ErrorIs(t, Inspect(s.DB).ReclaimBlobs(t.Context()), diskfs.ErrNoSpaceForTable)
+			require.ErrorIs(t, db.Inspect(s.DB).ReclaimBlobs(t.Context()), diskfs.ErrNoSpaceForTable)
 			require.NoError(t, s.Failure())
 			require.ElementsMatch(t, before, blobs())
 			s.requireIntact()
 		}
 		f.set(func(errorfs.Op) error { return nil })
-		require.NoError(t, Inspect(s.DB).ReclaimBlobs(t.Context()))
+		require.NoError(t, db.Inspect(s.DB).ReclaimBlobs(t.Context()))
 		require.Zero(t, s.unused())
 		s.requireIntact()
 	})
@@ -227,7 +228,7 @@ func TestUnreadableBlobFileInMergeKeepsProcess(t *testing.T) {
 // mergeUnreadableBlobFile damages a blob file, which Pebble may already have open, merges it, and closes the store.
 func mergeUnreadableBlobFile(t *testing.T, fault, place string, cached bool) {
 	fs := &blobFaultFS{FS: vfs.NewMem()}
-	s := openSharedBlobs(t, Options{FS: fs}, 1)
+	s := openSharedBlobs(t, db.Options{FS: fs}, 1)
 	s.grow(16)
 	require.NoError(t, s.Flush())
 	if cached {
@@ -251,7 +252,7 @@ func mergeUnreadableBlobFile(t *testing.T, fault, place string, cached bool) {
 	}
 	fs.hook.Store(&hook)
 	from, to := []byte{keys.KindData}, []byte{keys.KindData + 1}
-	err := errors.Join(Inspect(s.DB).Overlap(from, to), Inspect(s.DB).Compactions.Merge(t.Context(), s.KV(), from, to))
+	err := errors.Join(db.Inspect(s.DB).Overlap(from, to), db.Inspect(s.DB).Compactions.Merge(t.Context(), s.KV(), from, to))
 	if place != "footer" || !cached { // only opening the file reads its footer
 		require.Positive(t, hits.Load())
 		require.Error(t, err)
@@ -260,7 +261,7 @@ func mergeUnreadableBlobFile(t *testing.T, fault, place string, cached bool) {
 	_ = s.Close() // may report the damage
 
 	fs.hook.Store(nil)
-	s = openSharedBlobs(t, Options{FS: fs}, 1)
+	s = openSharedBlobs(t, db.Options{FS: fs}, 1)
 	s.batches = 16
 	s.requireIntact()
 	require.NoError(t, s.Close())

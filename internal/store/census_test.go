@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
@@ -14,7 +15,7 @@ import (
 // writeKeys sets n keys of a kind to values of the given size, or deletes them if it is negative.
 func writeKeys(t *testing.T, s *Store, kind byte, n, size int) {
 	t.Helper()
-	require.NoError(t, s.writeDirectly(false, func(b *kv.Batch) error {
+	require.NoError(t, s.WriteDirectly(false, func(b *kv.Batch) error {
 		for i := range n {
 			if key := append(keys.Partition(kind, 1), 1, byte(i)); size < 0 {
 				require.NoError(t, b.Delete(key))
@@ -46,7 +47,7 @@ func TestSweepMeasuresAndFreesEveryKind(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s, err := Open(Options{Dir: "log", FS: NewMemFS()})
+				s, err := Open(db.Options{Dir: "log", FS: db.NewMemFS()})
 				require.NoError(t, err)
 				defer func() { require.NoError(t, s.Close()) }()
 				writeKeys(t, s, c.kind, 64, value)
@@ -69,20 +70,20 @@ func TestSweepMeasuresAndFreesEveryKind(t *testing.T) {
 
 func TestSweepReadsOnlyChangedKinds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := Open(Options{Dir: "log", FS: NewMemFS()})
+		s, err := Open(db.Options{Dir: "log", FS: db.NewMemFS()})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Close()) }()
 		writeKeys(t, s, keys.KindRows, 200, 1)
 		writeKeys(t, s, keys.KindShare, 10, 1)
 		require.NoError(t, s.Flush())
 		sweepAfter(t, s, time.Minute)
-		read := Inspect(s.DB).CensusKeys.Load()
+		read := db.Inspect(s.DB).CensusKeys.Load()
 		writeKeys(t, s, keys.KindShare, 10, 1)
 		sweepAfter(t, s, time.Second)
-		require.Equal(t, read, Inspect(s.DB).CensusKeys.Load(), "the last measurement is recent")
+		require.Equal(t, read, db.Inspect(s.DB).CensusKeys.Load(), "the last measurement is recent")
 		for range 2 {
 			sweepAfter(t, s, time.Hour)
-			require.Equal(t, read+10, Inspect(s.DB).CensusKeys.Load())
+			require.Equal(t, read+10, db.Inspect(s.DB).CensusKeys.Load())
 		}
 	})
 }
@@ -100,7 +101,7 @@ func TestSweepFreesWhatASnapshotKept(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				opts := Options{Dir: "log", FS: NewMemFS()}
+				opts := db.Options{Dir: "log", FS: db.NewMemFS()}
 				s, err := Open(opts)
 				require.NoError(t, err)
 				defer func() { require.NoError(t, s.Close()) }()
@@ -108,7 +109,7 @@ func TestSweepFreesWhatASnapshotKept(t *testing.T) {
 					t.Helper()
 					work := func() [3]int64 {
 						m := s.KV().Metrics()
-						return [3]int64{m.Flush.Count, m.Compact.Count, Inspect(s.DB).CensusKeys.Load()}
+						return [3]int64{m.Flush.Count, m.Compact.Count, db.Inspect(s.DB).CensusKeys.Load()}
 					}
 					sweepAfter(t, s, time.Minute)
 					before := work()
@@ -135,7 +136,7 @@ func TestSweepFreesWhatASnapshotKept(t *testing.T) {
 				require.Zero(t, s.KV().Metrics().BlobFiles.LiveSize)
 				require.Zero(t, s.GarbageBytes())
 				requireIdle()
-				live, err := Inspect(s.DB).LiveBytes(t.Context(), []byte{keys.KindRows}, []byte{keys.KindRows + 1})
+				live, err := db.Inspect(s.DB).LiveBytes(t.Context(), []byte{keys.KindRows}, []byte{keys.KindRows + 1})
 				require.NoError(t, err)
 				require.Equal(t, c.size > 0, live > 0)
 			})
@@ -146,7 +147,7 @@ func TestSweepFreesWhatASnapshotKept(t *testing.T) {
 func TestSweepUnderOverlappingSnapshots(t *testing.T) {
 	const value = 32 << 10
 	synctest.Test(t, func(t *testing.T) {
-		s, err := Open(Options{Dir: "log", FS: NewMemFS()})
+		s, err := Open(db.Options{Dir: "log", FS: db.NewMemFS()})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Close()) }()
 		writeKeys(t, s, keys.KindRows, 64, value)
@@ -163,20 +164,20 @@ func TestSweepUnderOverlappingSnapshots(t *testing.T) {
 		require.Zero(t, s.GarbageBytes())
 
 		// What is left of the rewrite must not keep the census from completing.
-		require.NoError(t, s.writeDirectly(false, func(b *kv.Batch) error {
+		require.NoError(t, s.WriteDirectly(false, func(b *kv.Batch) error {
 			return b.RangeKeyDelete(keys.Partition(keys.KindAborted, 1), keys.Partition(keys.KindAborted, 2))
 		}))
 		require.NoError(t, s.Flush())
 		sweepAfter(t, s, time.Minute)
 		sweepAfter(t, s, time.Minute)
-		require.EqualValues(t, 1<<keys.Kinds-1, Inspect(s.DB).UnchangedKinds.Load())
+		require.EqualValues(t, 1<<keys.Kinds-1, db.Inspect(s.DB).UnchangedKinds.Load())
 	})
 }
 
 func TestGarbageInPartlyUsedBlobFiles(t *testing.T) {
 	const value = 32 << 10
 	synctest.Test(t, func(t *testing.T) {
-		s, err := Open(Options{Dir: "log", FS: NewMemFS()})
+		s, err := Open(db.Options{Dir: "log", FS: db.NewMemFS()})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Close()) }()
 		garbageAfter := func(overwritten int) int64 {

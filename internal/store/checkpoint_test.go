@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // walReadFS calls onRead after each read of a write-ahead log.
@@ -46,7 +48,7 @@ func TestCheckpointDuringWrites(t *testing.T) {
 	nothing := func([]byte) {}
 	fs := &walReadFS{FS: vfs.Default, onRead: nothing}
 	open := func(name string) *Store {
-		s, err := Open(Options{Dir: filepath.Join(dir, name), FS: fs})
+		s, err := Open(db.Options{Dir: filepath.Join(dir, name), FS: fs})
 		require.NoError(t, err)
 		return s
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -138,10 +139,10 @@ func (c *cleaner) checkSpillSpace(bytes int64) error {
 	if s.Volume().Headroom() == 0 {
 		return nil
 	}
-	if err := s.beginRead(); err != nil {
+	if err := s.BeginRead(); err != nil {
 		return err
 	}
-	defer s.endRead()
+	defer s.EndRead()
 	if s.Volume().Probe().Free-bytes < 2*s.Volume().Headroom() {
 		return errNoSpaceToSpill
 	}
@@ -150,7 +151,7 @@ func (c *cleaner) checkSpillSpace(bytes int64) error {
 
 // spillFailed logs why the run needs more than one pass, once.
 func (c *cleaner) spillFailed(err error) {
-	if s := c.p.store; !c.warned && s.usable() == nil {
+	if s := c.p.store; !c.warned && s.Usable() == nil {
 		c.warned = true
 		s.opts.Logger.Warn("compaction cannot use temporary files; continuing in memory, which reads the partition repeatedly",
 			"partition_id", c.p.id, "err", err)
@@ -167,20 +168,20 @@ type spillFile struct {
 
 var _ keymap.File = (*spillFile)(nil)
 
-// createSpillFile creates a file in stagedRoot. Every version's Open removes it, and checkpoints
+// createSpillFile creates a file in StagedRoot. Every version's Open removes it, and checkpoints
 // exclude the directory.
 func (c *cleaner) createSpillFile() (_ keymap.File, err error) {
 	s := c.p.store
-	if err := s.beginRead(); err != nil {
+	if err := s.BeginRead(); err != nil {
 		return nil, err
 	}
 	defer func() {
 		if err != nil {
-			s.endRead()
+			s.EndRead()
 		}
 	}()
 	fsys := s.opts.FS
-	dir := fsys.PathJoin(s.opts.Dir, stagedRoot)
+	dir := fsys.PathJoin(s.opts.Dir, db.StagedRoot)
 	if err := diskfs.MakeDir(fsys, dir); err != nil { // durably, because staged snapshots rely on it
 		return nil, err
 	}
@@ -210,7 +211,7 @@ func (f *spillFile) ReadAt(p []byte, at int64) (int, error) {
 // Close closes and removes the file.
 func (f *spillFile) Close() error {
 	s := f.c.p.store
-	defer s.endRead()
+	defer s.EndRead()
 	return errors.Join(f.BulkFile.Close(), s.opts.FS.Remove(f.path))
 }
 

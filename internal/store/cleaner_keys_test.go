@@ -26,20 +26,21 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // spillFiles returns the paths of the temporary files in a store's directory.
-func spillFiles(t testing.TB, fsys FS, dir string) (paths []string) {
+func spillFiles(t testing.TB, fsys db.FS, dir string) (paths []string) {
 	t.Helper()
-	names, err := fsys.List(fsys.PathJoin(dir, stagedRoot))
+	names, err := fsys.List(fsys.PathJoin(dir, db.StagedRoot))
 	if !errors.Is(err, fs.ErrNotExist) {
 		require.NoError(t, err)
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		paths = append(paths, fsys.PathJoin(dir, stagedRoot, name))
+		paths = append(paths, fsys.PathJoin(dir, db.StagedRoot, name))
 	}
 	return paths
 }
@@ -58,7 +59,7 @@ func appendKeys(t testing.TB, p *Partition, from, to, perBatch int, value string
 
 // readCountingFS counts the bytes that are read from the value log and from temporary files.
 type readCountingFS struct {
-	FS
+	db.FS
 	batches, spilled atomic.Int64
 }
 
@@ -82,7 +83,7 @@ func (c *readCountingFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, er
 
 func (c *readCountingFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := c.FS.Create(name, category)
-	if err == nil && strings.Contains(name, stagedRoot) {
+	if err == nil && strings.Contains(name, db.StagedRoot) {
 		f = readCountingFile{f, &c.spilled}
 	}
 	return f, err
@@ -94,8 +95,8 @@ func TestCompactIsLinear(t *testing.T) {
 	const capacity, memory = 200, 302 * 24
 	for _, keys := range []int{capacity, 10 * capacity, 100 * capacity} {
 		t.Run(fmt.Sprint(keys), func(t *testing.T) {
-			disk := &readCountingFS{FS: NewMemFS()}
-			s, p := openPartition(t, Options{FS: disk, ApartBytes: 1})
+			disk := &readCountingFS{FS: db.NewMemFS()}
+			s, p := openPartition(t, db.Options{FS: disk, ApartBytes: 1})
 			value := strings.Repeat("v", 250)
 			for _, written := range []int{keys, keys / 2} {
 				appendKeys(t, p, 0, written, 50, value)
@@ -112,7 +113,7 @@ func TestCompactIsLinear(t *testing.T) {
 				require.LessOrEqual(t, st.BytesRead+st.SpillBytesRead, size*5/2)
 				require.Equal(t, keys > capacity, st.SpillBytesWritten > 0)
 			}
-			_, err := disk.Stat(disk.PathJoin("log", stagedRoot))
+			_, err := disk.Stat(disk.PathJoin("log", db.StagedRoot))
 			require.Equal(t, keys > capacity, err == nil, "keys that fit need no directory")
 			require.Empty(t, spillFiles(t, disk, "log"))
 			require.NoError(t, s.Close())
@@ -126,7 +127,7 @@ func TestSpillMetamorphic(t *testing.T) {
 	forSeeds(t, func(t *testing.T, seed uint64) {
 		x := &txnRun{t: t, r: rand.New(rand.NewPCG(seed, 4)), disk: faultdisk.NewMem(), now: time.UnixMilli(1_700_000_000_000), keys: 150}
 		x.m.producers = map[int64]*txnModelProducer{}
-		x.opts = Options{Dir: "log", Clock: fakeclock.StoppedAt(x.now), CacheBytes: 1 << 20, MemTableBytes: 1 << 20, ApartBytes: []int{0, 200}[x.r.IntN(2)]}
+		x.opts = db.Options{Dir: "log", Clock: fakeclock.StoppedAt(x.now), CacheBytes: 1 << 20, MemTableBytes: 1 << 20, ApartBytes: []int{0, 200}[x.r.IntN(2)]}
 		x.open(x.disk)
 		spilled := int64(0)
 		for range *metaSteps / 80 {
@@ -241,10 +242,10 @@ func TestCompactContinuesWithoutTemporaryFiles(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var logged bytes.Buffer
-			s, p := openPartition(t, Options{
+			s, p := openPartition(t, db.Options{
 				Logger: slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelWarn})),
-				FS: errorfs.Wrap(NewMemFS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-					if op.Kind == kind && strings.Contains(op.Path, stagedRoot) {
+				FS: errorfs.Wrap(db.NewMemFS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+					if op.Kind == kind && strings.Contains(op.Path, db.StagedRoot) {
 						return syscall.EIO
 					}
 					return nil
@@ -263,7 +264,7 @@ func TestCompactOnFullDisk(t *testing.T) {
 	for _, fillsLater := range []bool{false, true} {
 		t.Run(fmt.Sprint("later=", fillsLater), func(t *testing.T) {
 			disk := quotaDisk(64 << 20)
-			s, p := openPartition(t, Options{FS: disk.FS(), GuardSpace: true})
+			s, p := openPartition(t, db.Options{FS: disk.FS(), GuardSpace: true})
 			check := twoVersions(t, p)
 			if !fillsLater {
 				disk.Occupy()
@@ -287,7 +288,7 @@ func TestCompactOnFullDisk(t *testing.T) {
 func TestTemporaryFilesAreRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultdisk.NewMem()
-		s, p := openPartition(t, Options{FS: disk})
+		s, p := openPartition(t, db.Options{FS: disk})
 		check := twoVersions(t, p)
 		var crashed *faultdisk.Mem
 		closed := make(chan error, 1)
@@ -306,7 +307,7 @@ func TestTemporaryFilesAreRemoved(t *testing.T) {
 		require.Empty(t, spillFiles(t, disk, "log"))
 
 		require.NotEmpty(t, spillFiles(t, crashed, "log"))
-		s, p = openPartition(t, Options{FS: crashed})
+		s, p = openPartition(t, db.Options{FS: crashed})
 		require.Empty(t, spillFiles(t, crashed, "log"))
 		compact(t, p, CompactOptions{Now: 1000, MemoryBytes: 1})
 		check(p)
@@ -317,7 +318,7 @@ func TestTemporaryFilesAreRemoved(t *testing.T) {
 // A trim or drop does not wait for a compaction, which then stops reading.
 func TestRemovalOvertakesCompaction(t *testing.T) {
 	for _, want := range []error{nil, storetype.ErrPartitionDropped} {
-		s, p := openPartition(t, Options{})
+		s, p := openPartition(t, db.Options{})
 		twoVersions(t, p)
 		var read int64
 		st, err := p.Compact(t.Context(), CompactOptions{Now: 1000, MemoryBytes: 1, chunkBytes: 1, Pace: func(_ context.Context, st CompactStats) error {
@@ -341,7 +342,7 @@ func TestRemovalOvertakesCompaction(t *testing.T) {
 // DeleteRetention from when it reaches it.
 func TestLongCompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, p := openPartition(t, Options{})
+		s, p := openPartition(t, db.Options{})
 		appendKeys(t, p, 0, 20, 1, "old")
 		appendKeys(t, p, 10, 11, 1, "-")
 		appendKeys(t, p, 20, 21, 1, "last")
@@ -373,7 +374,7 @@ func BenchmarkCompactManyKeys(b *testing.B) {
 	}
 	for b.Loop() {
 		b.StopTimer()
-		s, err := Open(Options{Dir: b.TempDir()})
+		s, err := Open(db.Options{Dir: b.TempDir()})
 		require.NoError(b, err)
 		p, err := s.Partition(1)
 		require.NoError(b, err)

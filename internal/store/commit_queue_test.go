@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // TestCommitQueue runs random histories of arrivals and commits.
@@ -111,7 +112,7 @@ func TestSmallCommitPassesBulkCommits(t *testing.T) {
 			require.Equal(t, []string{"small"}, values(t, other, 0))
 			require.Empty(t, o.applied)
 
-			s, bulk := openPartition(t, Options{FS: o.disk.CrashClone(vfs.CrashCloneCfg{})})
+			s, bulk := openPartition(t, db.Options{FS: o.disk.CrashClone(vfs.CrashCloneCfg{})})
 			defer func() { require.NoError(t, s.Close()) }()
 			require.Equal(t, []string{"small"}, values(t, openPartitions(t, s, 2)[1], 0))
 			require.Len(t, values(t, bulk, 0), 1)

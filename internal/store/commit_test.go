@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
@@ -56,7 +57,7 @@ func withOverlap(t *testing.T, test func(t *testing.T, o *overlap)) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &overlap{t: t, disk: faultdisk.NewMem(), release: make(chan error, 1)}
 		var f faults
-		o.s, o.p = openPartition(t, Options{FS: f.wrap(o.disk), ApartBytes: 1 << 10, TailCacheBytes: 1})
+		o.s, o.p = openPartition(t, db.Options{FS: f.wrap(o.disk), ApartBytes: 1 << 10, TailCacheBytes: 1})
 		defer func() {
 			close(o.release)
 			o.calls.Wait()
@@ -153,7 +154,7 @@ func TestCommitOverlapsValueSync(t *testing.T) {
 		crashes := append(slices.Clone(o.crashes), overlapCrash{o.disk.CrashClone(vfs.CrashCloneCfg{}), "end", 2})
 		o.mu.Unlock()
 		for _, c := range crashes {
-			s, p := openPartition(t, Options{FS: c.disk})
+			s, p := openPartition(t, db.Options{FS: c.disk})
 			got := values(t, p, 0)
 			require.NoError(t, errors.Join(p.valid(), s.Close()), c.op)
 			require.GreaterOrEqual(t, len(got), min(1+c.published, len(want)), c.op)

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/base/ratelimit"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
@@ -106,10 +107,10 @@ func reopen(t testing.TB, s *Store, id base.PartitionID) (*Store, *Partition) {
 	return s, p
 }
 
-func openPartition(t testing.TB, o Options) (*Store, *Partition) {
+func openPartition(t testing.TB, o db.Options) (*Store, *Partition) {
 	t.Helper()
 	if o.FS == nil {
-		o.FS = NewMemFS()
+		o.FS = db.NewMemFS()
 	}
 	o.Dir, o.FS = "log", withWindowsRules(o.FS)
 	s, err := Open(o)
@@ -130,7 +131,7 @@ func compact(t testing.TB, p *Partition, o CompactOptions) CompactStats {
 func TestCompactKeepsLastRecordPerKey(t *testing.T) {
 	for _, codec := range []recordbatch.Codec{recordbatch.None, recordbatch.Zstd} {
 		t.Run(codec.String(), func(t *testing.T) {
-			s, p := openPartition(t, Options{})
+			s, p := openPartition(t, db.Options{})
 			o := nobody
 			o.Codec = codec
 			appendTo(t, p, keyed(t, o, 10, keyValue{"a", "1", 0}, keyValue{"b", "1", 0}))
@@ -180,7 +181,7 @@ func TestCompactKeepsLastRecordPerKey(t *testing.T) {
 }
 
 func TestCompactTombstones(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", "1", 0}, keyValue{"b", "1", 0}))
 	appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", "-", 0}))
 	appendTo(t, p, keyed(t, nobody, 10, keyValue{"c", "1", 0}))
@@ -201,7 +202,7 @@ func TestCompactTombstones(t *testing.T) {
 // TestCompactKeepsTheLastBatch checks that a reader below the high watermark always finds a batch
 // that advances it, and that the log end offset is preserved.
 func TestCompactKeepsTheLastBatch(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", "1", 0}))
 	appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", "-", 0}))
 	compact(t, p, CompactOptions{Now: 1000})
@@ -220,7 +221,7 @@ func TestCompactKeepsTheLastBatch(t *testing.T) {
 }
 
 func TestCompactHonoursTheMinimumLag(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	for i := range 4 {
 		appendTo(t, p, keyed(t, nobody, int64(1000*(i+1)), keyValue{"a", fmt.Sprint(i), 0}))
 	}
@@ -235,7 +236,7 @@ func TestCompactHonoursTheMinimumLag(t *testing.T) {
 func TestCompactKeepsTheIdempotenceState(t *testing.T) {
 	for _, trim := range []bool{false, true} {
 		t.Run(fmt.Sprintf("trim=%v", trim), func(t *testing.T) {
-			s, p := openPartition(t, Options{})
+			s, p := openPartition(t, db.Options{})
 			of := func(seq int32) *storetype.Append {
 				a := keyed(t, recordbatch.FinishOptions{ProducerID: 9, BaseSequence: seq}, 10, keyValue{"a", "1", 0}, keyValue{"b", "2", 0})
 				a.Partition = p
@@ -283,7 +284,7 @@ func TestCompactInBoundedMemory(t *testing.T) {
 		appends = append(appends, b)
 	}
 	for i, memory := range []int64{1, 1 << 20} {
-		s, p := openPartition(t, Options{TailCacheBytes: 4 << 10})
+		s, p := openPartition(t, db.Options{TailCacheBytes: 4 << 10})
 		for _, b := range appends {
 			appendTo(t, p, keyed(t, nobody, 10, b...))
 		}
@@ -299,7 +300,7 @@ func TestCompactInBoundedMemory(t *testing.T) {
 }
 
 func TestCompactBatchLargerThanKeyMap(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	var b []keyValue
 	for i := range 500 {
 		b = append(b, keyValue{key: fmt.Sprint(i), value: "x"})
@@ -312,7 +313,7 @@ func TestCompactBatchLargerThanKeyMap(t *testing.T) {
 }
 
 func TestCompactCanBeCancelledAndIsPaced(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	for i := range 100 {
 		appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", fmt.Sprint(i), 0}))
 	}
@@ -337,7 +338,7 @@ func TestCompactCanBeCancelledAndIsPaced(t *testing.T) {
 // TestCompactWithConcurrentOperations runs appends, reads and trims during compaction, and checks
 // that every key ends with its last value.
 func TestCompactWithConcurrentOperations(t *testing.T) {
-	s, p := openPartition(t, Options{TailCacheBytes: 32 << 10})
+	s, p := openPartition(t, db.Options{TailCacheBytes: 32 << 10})
 	const writers, perWriter = 4, 300
 	last := make([]map[string]keyValue, writers)
 	var work, wg sync.WaitGroup

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -90,7 +91,7 @@ func TestConcurrentUse(t *testing.T) {
 
 func testConcurrentUse(t *testing.T, apart int) {
 	disk := faultdisk.NewMem()
-	s, err := Open(Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable, TailCacheBytes: 32 << 10, ApartBytes: apart})
+	s, err := Open(db.Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable, TailCacheBytes: 32 << 10, ApartBytes: apart})
 	require.NoError(t, err)
 	const partitions, writers = 3, 12
 	perWriter := testenv.Size(50, 150)
@@ -186,7 +187,7 @@ func testConcurrentUse(t *testing.T, apart int) {
 		for i := range floor {
 			floor[i] = known[i].Load()
 		}
-		s2, err := Open(Options{Dir: "log", FS: disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * r.IntN(3), RNG: r})})
+		s2, err := Open(db.Options{Dir: "log", FS: disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * r.IntN(3), RNG: r})})
 		if err != nil {
 			return err
 		}
@@ -217,8 +218,8 @@ func testConcurrentUse(t *testing.T, apart int) {
 // survive a reopen, and no call hangs.
 func TestCloseWithConcurrentOperations(t *testing.T) {
 	for seed := range uint64(8) {
-		fs := NewMemFS()
-		s, p := openPartition(t, Options{FS: fs})
+		fs := db.NewMemFS()
+		s, p := openPartition(t, db.Options{FS: fs})
 		var a acks
 		var wg sync.WaitGroup
 		start := make(chan struct{})
@@ -275,7 +276,7 @@ func TestCloseWithConcurrentOperations(t *testing.T) {
 		}
 		within(t, "Close", func() { require.NoError(t, s.Close()) })
 		within(t, "the others", wg.Wait)
-		s, err := Open(Options{Dir: "log", FS: fs})
+		s, err := Open(db.Options{Dir: "log", FS: fs})
 		require.NoError(t, err)
 		p, err = s.Partition(1)
 		require.NoError(t, err)
@@ -290,7 +291,7 @@ func TestCloseWithConcurrentOperations(t *testing.T) {
 // TestOneProducerFromManyGoroutines sends the same sequences concurrently. Each batch must be
 // stored once, and every sender must get the same offset.
 func TestOneProducerFromManyGoroutines(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	const batches, senders = 100, 8
 	var offsets [batches]atomic.Int64
 	for i := range offsets {
@@ -328,7 +329,7 @@ func TestOneProducerFromManyGoroutines(t *testing.T) {
 // TestAppendRejectsInvalidHeader checks that a header that an index entry cannot represent is
 // rejected, and that the partition still opens afterwards.
 func TestAppendRejectsInvalidHeader(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	for i, change := range []func(a *storetype.Append){
 		func(a *storetype.Append) { a.Header.LastOffsetDelta = -1 },
 		func(a *storetype.Append) { a.Header.LastOffsetDelta = math.MaxInt32 },

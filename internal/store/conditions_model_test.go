@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
@@ -48,7 +49,7 @@ func (m *txnModel) checkLastRecord(p *Partition) error {
 		if got.Offset < m.compactedTo { // a later batch that compaction has removed may stand in
 			want.Offset = max(want.Offset, got.Offset)
 		}
-	} else if format := p.store.Format(); format < formatLastRecords {
+	} else if format := p.store.Format(); format < db.FormatLastRecords {
 		return fmt.Errorf("last record is tracked in format %d", format)
 	}
 	if got != want {

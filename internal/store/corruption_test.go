@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -93,7 +94,7 @@ type history struct {
 // files, either after Close or as left by a killed process.
 func damaged(t *testing.T, closed bool) (files, []history) {
 	fs := faultdisk.NewMem()
-	o := Options{Dir: "log", FS: fs, Clock: new(fakeclock.Stopped), ApartBytes: 300}
+	o := db.Options{Dir: "log", FS: fs, Clock: new(fakeclock.Stopped), ApartBytes: 300}
 	s, err := Open(o)
 	require.NoError(t, err)
 	var h []history
@@ -135,7 +136,7 @@ func damaged(t *testing.T, closed bool) (files, []history) {
 // they form an exact prefix. err is any error that the store reported.
 func outcome(t *testing.T, fl files, h []history) (prefix int, err error) {
 	t.Helper()
-	s, err := Open(Options{Dir: "log", FS: fl.mem(t), Clock: new(fakeclock.Stopped)})
+	s, err := Open(db.Options{Dir: "log", FS: fl.mem(t), Clock: new(fakeclock.Stopped)})
 	if err != nil {
 		require.Nil(t, s)
 		require.Contains(t, err.Error(), "log")
@@ -294,7 +295,7 @@ func TestCorruptFiles(t *testing.T) {
 // TestCorruptRecords checks that the store's own checksums detect corruption that Pebble cannot,
 // because the data was written corrupt.
 func TestCorruptRecords(t *testing.T) {
-	s, p := openPartition(t, Options{TailCacheBytes: 1})
+	s, p := openPartition(t, db.Options{TailCacheBytes: 1})
 	appendTo(t, p, sealed(t, -1, -1, -1, 10, "a"))
 	bad := appendTo(t, p, sealed(t, -1, -1, -1, 20, "b"))
 	appendTo(t, p, sealed(t, -1, -1, -1, 30, "c"))
@@ -302,10 +303,10 @@ func TestCorruptRecords(t *testing.T) {
 		require.NoError(t, kv.PebbleDB(s.KV()).Set(key, value, nil))
 	}
 	data, index := keys.Entry(keys.KindData, 1, bad), keys.Entry(keys.KindIndex, 1, bad)
-	good, ok, err := s.get(data)
+	good, ok, err := s.GetKey(data)
 	require.NoError(t, err)
 	require.True(t, ok)
-	entry, _, err := s.get(index)
+	entry, _, err := s.GetKey(index)
 	require.NoError(t, err)
 
 	corrupt := func(err error) {
@@ -355,7 +356,7 @@ func TestCorruptRecords(t *testing.T) {
 		require.ErrorContains(t, err, "cannot be decoded")
 		require.NoError(t, kv.PebbleDB(s.KV()).Delete(keys.Partition(kind, 9), nil))
 	}
-	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Meta(formatKey), []byte{formatNewest + 1}, nil))
+	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Meta(db.FormatKey), []byte{db.FormatNewest + 1}, nil))
 	require.NoError(t, s.Close())
 	_, err = Open(s.opts)
 	require.ErrorIs(t, err, storetype.ErrNewerFormat)

@@ -65,10 +65,10 @@ func (p *Partition) CountRecords(from, to base.Offset, committed bool) (n, open 
 
 // batchAtOrBefore returns the base offset of the last batch that begins at or before an offset, or else that offset.
 func (p *Partition) batchAtOrBefore(at base.Offset) (first base.Offset, err error) {
-	if err := p.store.beginRead(); err != nil {
+	if err := p.store.BeginRead(); err != nil {
 		return 0, err
 	}
-	defer p.store.endRead()
+	defer p.store.EndRead()
 	defer p.recoverPanic(&err)
 	it, err := p.store.KV().NewIter(p.bounds(keys.KindIndex, 0, at+1))
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/vlog"
@@ -29,8 +30,8 @@ import (
 // returns the files and each partition's values.
 func manyTopics(t *testing.T, n int) (files, map[base.PartitionID][]string) {
 	t.Helper()
-	fs := NewMemFS()
-	o := Options{Dir: "log", FS: fs, Clock: new(fakeclock.Stopped), ApartBytes: 2000}
+	fs := db.NewMemFS()
+	o := db.Options{Dir: "log", FS: fs, Clock: new(fakeclock.Stopped), ApartBytes: 2000}
 	want := map[base.PartitionID][]string{}
 	for range 3 {
 		s, err := Open(o)
@@ -81,11 +82,11 @@ func TestCorruptionIsContained(t *testing.T) {
 	require.Positive(t, kinds[vlog.Suffix])
 }
 
-func testCorruptionContained(t *testing.T, fs FS, damaged string, want map[base.PartitionID][]string) {
-	o := Options{Dir: "log", FS: fs, Clock: new(fakeclock.Stopped), HoldCompactions: func() bool { return true }}
+func testCorruptionContained(t *testing.T, fs db.FS, damaged string, want map[base.PartitionID][]string) {
+	o := db.Options{Dir: "log", FS: fs, Clock: new(fakeclock.Stopped), HoldCompactions: func() bool { return true }}
 	s := openSalvaging(t, o)
 	if s.Settle() != nil { // Pebble has met the damage while it loaded its statistics
-		require.ErrorIs(t, s.Close(), ErrSalvageDue)
+		require.ErrorIs(t, s.Close(), db.ErrSalvageDue)
 		s = openSalvaging(t, o)
 	}
 	bad := map[base.PartitionID]error{}
@@ -113,7 +114,7 @@ func testCorruptionContained(t *testing.T, fs FS, damaged string, want map[base.
 	for id, err := range bad {
 		ids = append(ids, id)
 		require.ErrorIs(t, err, storetype.ErrCorrupt)
-		require.True(t, slices.ContainsFunc(s.Damages(), func(d Damage) bool { return d.Touches(id) }), "%v", s.Damages())
+		require.True(t, slices.ContainsFunc(s.Damages(), func(d db.Damage) bool { return d.Touches(id) }), "%v", s.Damages())
 	}
 	for _, d := range s.Damages() {
 		for id := range want {
@@ -160,7 +161,7 @@ func TestStoppedStoreDoesNotSpinOnDamagedFile(t *testing.T) {
 			}
 			return nil
 		})
-		s, err := Open(Options{Dir: "log", FS: f.wrap(whole.mem(t)), Clock: new(fakeclock.Stopped)})
+		s, err := Open(db.Options{Dir: "log", FS: f.wrap(whole.mem(t)), Clock: new(fakeclock.Stopped)})
 		if err == nil {
 			time.Sleep(time.Minute)
 			err = s.Close()

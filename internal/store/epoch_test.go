@@ -8,10 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 func TestEpochEnd(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p, err := s.Partition(1)
 	require.NoError(t, err)
 	check := func(epoch, wantEpoch base.LeaderEpoch, wantEnd base.Offset) {
@@ -49,7 +50,7 @@ func TestEpochEnd(t *testing.T) {
 // A compacted partition can span more offsets than a 32-bit int counts.
 func TestSearchesSpanBillionsOfOffsets(t *testing.T) {
 	const span = 1 << 30
-	p, err := openMem(t, NewMemFS()).Partition(1)
+	p, err := openMem(t, db.NewMemFS()).Partition(1)
 	require.NoError(t, err)
 	for n := range 9 {
 		b := sealed(t, -1, -1, -1, int64(100*n), "v").Batch

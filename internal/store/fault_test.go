@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
@@ -204,7 +205,7 @@ func testDiskFault(t *testing.T, point faultPoint, cause error, once bool) {
 	disk := faultdisk.NewMem()
 	var f faults
 	failed := make(chan error, 2)
-	o := Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable, TailCacheBytes: 64 << 10,
+	o := db.Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable, TailCacheBytes: 64 << 10,
 		OnFail: func(err error) { failed <- err }}
 	o.ApartBytes = point.apart
 	s, err := Open(o)
@@ -246,7 +247,7 @@ func testDiskFault(t *testing.T, point faultPoint, cause error, once bool) {
 	f.hook.Store(nil)
 	for _, percent := range []int{0, 50, 100} {
 		crashed := disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rand.New(rand.NewPCG(1, 2))})
-		s, err := Open(Options{Dir: "log", FS: crashed})
+		s, err := Open(db.Options{Dir: "log", FS: crashed})
 		require.NoError(t, err)
 		a.require(t, s)
 		require.NoError(t, s.Close())
@@ -265,7 +266,7 @@ func testDiskFault(t *testing.T, point faultPoint, cause error, once bool) {
 // batches are not readable; earlier ones are.
 func TestHungFsync(t *testing.T) {
 	var f faults
-	s, p := openPartition(t, Options{FS: f.wrap(NewMemFS())})
+	s, p := openPartition(t, db.Options{FS: f.wrap(db.NewMemFS())})
 	appendTo(t, p, sealed(t, -1, -1, -1, 1, "before"))
 	hung, release := make(chan struct{}), make(chan struct{})
 	var once sync.Once
@@ -317,7 +318,7 @@ func TestNothingIsReadableBeforeItsFsync(t *testing.T) {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			disk := faultdisk.NewMem()
 			var f faults
-			s, p := openPartition(t, Options{FS: f.wrap(disk), MemTableBytes: smallMemTable})
+			s, p := openPartition(t, db.Options{FS: f.wrap(disk), MemTableBytes: smallMemTable})
 			appendTo(t, p, sealed(t, -1, -1, -1, 1, "0"))
 			var crashes atomic.Int64
 			var depth atomic.Int64
@@ -326,7 +327,7 @@ func TestNothingIsReadableBeforeItsFsync(t *testing.T) {
 					return nil
 				}
 				readable := p.HighWatermark()
-				s2, err := Open(Options{Dir: "log", FS: disk.CrashClone(vfs.CrashCloneCfg{})})
+				s2, err := Open(db.Options{Dir: "log", FS: disk.CrashClone(vfs.CrashCloneCfg{})})
 				if err != nil {
 					t.Error(err)
 					return nil
@@ -347,7 +348,7 @@ func TestNothingIsReadableBeforeItsFsync(t *testing.T) {
 			for i := range 10 {
 				require.Equal(t, base.Offset(1+i), appendTo(t, p, sealed(t, -1, -1, -1, 1, value)))
 				// Also crash immediately after the acknowledgment.
-				s2, err := Open(Options{Dir: "log", FS: disk.CrashClone(vfs.CrashCloneCfg{})})
+				s2, err := Open(db.Options{Dir: "log", FS: disk.CrashClone(vfs.CrashCloneCfg{})})
 				require.NoError(t, err)
 				p2, err := s2.Partition(1)
 				require.NoError(t, err)
@@ -366,7 +367,7 @@ func TestReplayedLogIsDurable(t *testing.T) {
 	disk := faultdisk.NewMem()
 	var f faults
 	f.set(func(op errorfs.Op) error { return nil })
-	s, p := openPartition(t, Options{FS: f.wrap(disk)})
+	s, p := openPartition(t, db.Options{FS: f.wrap(disk)})
 	appendTo(t, p, sealed(t, -1, -1, -1, 1, "a"))
 	// acks=1: the process dies before the fsync.
 	release := make(chan struct{})
@@ -387,14 +388,14 @@ func TestReplayedLogIsDurable(t *testing.T) {
 	var killed *faultdisk.Mem
 	require.Eventually(t, func() bool { // the log writer writes to the file asynchronously
 		killed = disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1))})
-		s2, err := Open(Options{Dir: "log", FS: killed})
+		s2, err := Open(db.Options{Dir: "log", FS: killed})
 		require.NoError(t, err)
 		p2, err := s2.Partition(1)
 		require.NoError(t, err)
 		readable := p2.HighWatermark()
 		lost := killed.CrashClone(vfs.CrashCloneCfg{})
 		require.NoError(t, s2.Close())
-		s3, err := Open(Options{Dir: "log", FS: lost})
+		s3, err := Open(db.Options{Dir: "log", FS: lost})
 		require.NoError(t, err)
 		p3, err := s3.Partition(1)
 		require.NoError(t, err)
@@ -411,7 +412,7 @@ func TestReplayedLogIsDurable(t *testing.T) {
 func TestReadFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f faults
-		s, p := openPartition(t, Options{FS: f.wrap(NewMemFS()), CacheBytes: 1, TailCacheBytes: 1})
+		s, p := openPartition(t, db.Options{FS: f.wrap(db.NewMemFS()), CacheBytes: 1, TailCacheBytes: 1})
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, strings.Repeat("x", 10<<10)))
 		require.NoError(t, s.Flush())
 		synctest.Wait() // for Pebble's own reads
@@ -427,12 +428,12 @@ func TestReadFault(t *testing.T) {
 			return p.Read(&storetype.Fetch{}, 0, 100)
 		}
 		require.NotErrorIs(t, read(math.MaxInt64, syscall.ENOMEM), storetype.ErrCorrupt)
-		require.Empty(t, Inspect(s.DB).Record.Names())
+		require.Empty(t, db.Inspect(s.DB).Record.Names())
 
 		err := read(math.MaxInt64, syscall.EIO)
 		require.ErrorIs(t, err, syscall.EIO)
 		require.ErrorIs(t, err, storetype.ErrCorrupt)
-		require.Len(t, Inspect(s.DB).Record.Names(), 1)
+		require.Len(t, db.Inspect(s.DB).Record.Names(), 1)
 		require.Len(t, s.Damages(), 1)
 		require.NoError(t, read(1, syscall.EIO))
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, "y"))
@@ -441,7 +442,7 @@ func TestReadFault(t *testing.T) {
 }
 
 func TestUpdateThatPanics(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	appendTo(t, p, sealed(t, -1, -1, -1, 1, "a"))
 	err := s.Update(func(*Tx) error { panic(errors.New("boom")) })
 	require.ErrorContains(t, err, "boom")
@@ -454,12 +455,12 @@ func TestUpdateThatPanics(t *testing.T) {
 // created parent directory.
 func TestNewDirectoriesAreDurable(t *testing.T) {
 	disk := faultdisk.NewMem()
-	s, err := Open(Options{Dir: "/a/b/c", FS: disk})
+	s, err := Open(db.Options{Dir: "/a/b/c", FS: disk})
 	require.NoError(t, err)
 	require.NoError(t, s.Update(func(tx *Tx) error { return tx.Set("k", []byte("v")) }))
 	crashed := disk.CrashClone(vfs.CrashCloneCfg{})
 	require.NoError(t, s.Close())
-	s, err = Open(Options{Dir: "/a/b/c", FS: crashed})
+	s, err = Open(db.Options{Dir: "/a/b/c", FS: crashed})
 	require.NoError(t, err)
 	v, _, err := s.Get("k")
 	require.NoError(t, err)
@@ -472,7 +473,7 @@ func TestNewDirectoriesAreDurable(t *testing.T) {
 func TestExpiredBeforeDuringAnAppend(t *testing.T) {
 	t.Parallel()
 	var f faults
-	s, p := openPartition(t, Options{FS: f.wrap(NewMemFS()), CacheBytes: 1})
+	s, p := openPartition(t, db.Options{FS: f.wrap(db.NewMemFS()), CacheBytes: 1})
 	appendTo(t, p, sealed(t, -1, -1, -1, 1, "old"))
 	require.NoError(t, s.Flush())
 	var appended atomic.Bool // a compaction may read, too
@@ -494,7 +495,7 @@ func TestExpiredBeforeDuringAnAppend(t *testing.T) {
 func TestOffsetForSizeDuringATrim(t *testing.T) {
 	t.Parallel()
 	var f faults
-	s, p := openPartition(t, Options{FS: f.wrap(NewMemFS())})
+	s, p := openPartition(t, db.Options{FS: f.wrap(db.NewMemFS())})
 	for range 10 {
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, "v"))
 	}

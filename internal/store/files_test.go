@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
@@ -35,7 +36,7 @@ func openOnDisk(t *testing.T) (s *Store, p *Partition, dir string) {
 		t.Skip("open files cannot be deleted")
 	}
 	dir = filepath.Join(t.TempDir(), "data")
-	s, err := Open(Options{Dir: dir, ApartBytes: 1000})
+	s, err := Open(db.Options{Dir: dir, ApartBytes: 1000})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = s.Close() })
 	p, err = s.Partition(1)
@@ -70,7 +71,7 @@ func TestDeletedFilesStopWrites(t *testing.T) {
 func TestReplacedDirectoryIsNotChanged(t *testing.T) {
 	for name, use := range map[string]func(*testing.T, *Partition) error{
 		"append":       func(t *testing.T, p *Partition) error { return appendSized(t, p, 1) },
-		"large append": func(t *testing.T, p *Partition) error { return appendSized(t, p, smallValueFileBytes) },
+		"large append": func(t *testing.T, p *Partition) error { return appendSized(t, p, db.SmallValueFileBytes) },
 		"flush":        func(_ *testing.T, p *Partition) error { return p.store.Flush() },
 		"check": func(t *testing.T, p *Partition) error {
 			return errors.Join(p.store.CheckFiles(t.Context()), p.store.Failure())
@@ -81,12 +82,12 @@ func TestReplacedDirectoryIsNotChanged(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s, p, dir := openOnDisk(t)
 				require.NoError(t, errors.Join(os.Rename(dir, dir+".old"), os.CopyFS(dir, os.DirFS(dir+".old"))))
-				before := readFiles(t, Disk(), dir)
+				before := readFiles(t, db.Disk(), dir)
 				err := use(t, p)
 				require.ErrorIs(t, err, storetype.ErrFailed)
 				require.ErrorContains(t, err, "was replaced")
 				_ = s.Close() // the same failure
-				require.True(t, maps.EqualFunc(before, readFiles(t, Disk(), dir), bytes.Equal))
+				require.True(t, maps.EqualFunc(before, readFiles(t, db.Disk(), dir), bytes.Equal))
 			})
 		})
 	}
@@ -95,7 +96,7 @@ func TestReplacedDirectoryIsNotChanged(t *testing.T) {
 func TestDirectoryOverwrittenInPlaceFailsStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, p, dir := openOnDisk(t)
-		old := readFiles(t, Disk(), dir)
+		old := readFiles(t, db.Disk(), dir)
 		require.NoError(t, errors.Join(appendSized(t, p, 1), s.CheckFiles(t.Context())))
 		for name, data := range old {
 			require.NoError(t, os.WriteFile(filepath.Join(dir, name), data, 0o644))
@@ -106,7 +107,7 @@ func TestDirectoryOverwrittenInPlaceFailsStore(t *testing.T) {
 }
 
 func TestLostValueFileIsReportedAndCanBePutBack(t *testing.T) {
-	s, p := openPartition(t, Options{ApartBytes: 1000})
+	s, p := openPartition(t, db.Options{ApartBytes: 1000})
 	require.NoError(t, appendSized(t, p, 2000))
 	s, _ = reopen(t, s, 1)
 	name := s.Values().Path(1)
@@ -129,7 +130,7 @@ func TestLostValueFileIsReportedAndCanBePutBack(t *testing.T) {
 // An earlier release leaves the file as it is, while the MANIFEST and the WALs move on.
 func TestOutdatedSyncedFileOpens(t *testing.T) {
 	fs, name := vfs.NewMem(), path.Join("log", integrity.SyncedName)
-	s, p := openPartition(t, Options{FS: fs})
+	s, p := openPartition(t, db.Options{FS: fs})
 	var versions [][]byte
 	for range 3 {
 		require.NoError(t, errors.Join(appendSized(t, p, 1), s.Flush(), appendSized(t, p, 1), s.CheckFiles(t.Context())))
@@ -139,7 +140,7 @@ func TestOutdatedSyncedFileOpens(t *testing.T) {
 	for _, old := range versions {
 		require.NoError(t, s.Close())
 		replaceFile(t, fs, name, old)
-		s, p = openPartition(t, Options{FS: fs})
+		s, p = openPartition(t, db.Options{FS: fs})
 		require.Len(t, values(t, p, 0), 6)
 	}
 	require.NoError(t, s.Close())
@@ -148,7 +149,7 @@ func TestOutdatedSyncedFileOpens(t *testing.T) {
 // Pebble's own check misses corruption far from the end of a WAL with records above its block size.
 func TestCorruptWALWithoutSyncedFile(t *testing.T) {
 	fs := vfs.NewMem()
-	s, p := openPartition(t, Options{FS: fs})
+	s, p := openPartition(t, db.Options{FS: fs})
 	require.NoError(t, s.Flush()) // the first WAL of a database has no counts of synced bytes
 	for _, size := range []int{66_000, 33_000, 33_000, 100, 100, 100, 100, 100} {
 		require.NoError(t, appendSized(t, p, size))
@@ -158,14 +159,14 @@ func TestCorruptWALWithoutSyncedFile(t *testing.T) {
 	delete(killed, integrity.SyncedName)
 	wal := slices.Max(slices.DeleteFunc(slices.Collect(maps.Keys(killed)), func(name string) bool { return path.Ext(name) != ".log" }))
 	killed[wal] = flipped(killed[wal], 60_000)
-	_, err := Open(Options{Dir: "log", FS: killed.mem(t)})
+	_, err := Open(db.Options{Dir: "log", FS: killed.mem(t)})
 	require.ErrorIs(t, err, storetype.ErrCorrupt)
 	require.ErrorContains(t, err, wal)
 }
 
 func TestShrinkWALKeepsForeignLogs(t *testing.T) {
-	s, _ := openPartition(t, Options{})
+	s, _ := openPartition(t, db.Options{})
 	replaceFile(t, s.FS(), "log/app.log", []byte("mine"))
-	require.NoError(t, errors.Join(Inspect(s.DB).ShrinkWAL(), s.Close()))
+	require.NoError(t, errors.Join(db.Inspect(s.DB).ShrinkWAL(), s.Close()))
 	require.Equal(t, "mine", string(readFile(t, s.FS(), "log/app.log")))
 }

@@ -26,13 +26,13 @@ type holeRow struct {
 func (s *Store) findHoleRows(id base.PartitionID, holes []Hole) (err error) {
 	it, err := s.KV().NewIter(&pebble.IterOptions{LowerBound: keys.AppendRow(nil, id, nil), UpperBound: append(keys.Partition(keys.KindRows, id), keys.RowReads)})
 	if err != nil {
-		return s.readError("rows", err)
+		return s.ReadError("rows", err)
 	}
-	defer func() { err = errors.Join(err, s.readError("rows", it.Close())) }()
+	defer func() { err = errors.Join(err, s.ReadError("rows", it.Close())) }()
 	for ok := it.First(); ok; ok = it.Next() {
 		v, err := it.ValueAndErr()
 		if err != nil {
-			return s.readError("rows", err)
+			return s.ReadError("rows", err)
 		}
 		row, err := decodeRowAt(v)
 		if err != nil {
@@ -109,7 +109,7 @@ func (s *Store) batchOfRows(at base.Offset, e *layout.IndexEntry, rows []holeRow
 			break
 		}
 		var row layout.Row
-		v, _, err := s.get(r.key)
+		v, _, err := s.GetKey(r.key)
 		if err = cmp.Or(err, rowError(row.Decode(v))); err != nil {
 			return nil, 0, err
 		}

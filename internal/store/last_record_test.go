@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // Compaction keeps the log's last batch, which need not be its last committed one.
@@ -16,7 +17,7 @@ func TestLastRecordCoversCompactedTombstone(t *testing.T) {
 		"no row remains":    {{key: "b", value: "1"}, {key: "b", value: "2"}, {key: "b", value: "-"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, p := openPartition(t, Options{})
+			s, p := openPartition(t, db.Options{})
 			for i, r := range records {
 				appendTo(t, p, inTransaction(t, p, 1, 0, int32(i), r))
 				appendTo(t, p, marker(t, p, 1, 0, commits))
@@ -40,7 +41,7 @@ func TestLastRecordCoversCompactedTombstone(t *testing.T) {
 func TestHashCoversTrackedLastRecord(t *testing.T) {
 	sums := make(map[[32]byte]bool)
 	for _, u := range []*storetype.UpdateConditions{nil, {Last: &storetype.LastRecord{Offset: -1, Newest: 0}}, {Last: &storetype.LastRecord{Offset: 0, Newest: 0}}} {
-		s := openMem(t, NewMemFS())
+		s := openMem(t, db.NewMemFS())
 		r := newReplica(t, s, 16)
 		r.create(7)
 		r.mustAppend(7, "plain")

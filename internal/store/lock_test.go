@@ -15,12 +15,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/procs"
 )
 
 // lockers are the ways in which another process may lock a directory.
 var lockers = map[string]func(dir string) (io.Closer, error){
-	"this version": func(dir string) (io.Closer, error) { return Open(Options{Dir: dir}) },
+	"this version": func(dir string) (io.Closer, error) { return Open(db.Options{Dir: dir}) },
 	// Earlier versions used only Pebble's lock.
 	"an earlier version": func(dir string) (io.Closer, error) { return pebble.LockDirectory(dir, vfs.Default) },
 }
@@ -36,7 +37,7 @@ func TestLockChild(t *testing.T) {
 		fmt.Println("locked")
 		_, err = io.Copy(io.Discard, os.Stdin)
 		require.NoError(t, errors.Join(err, l.Close()))
-	case errors.Is(err, ErrLocked), errors.Is(err, syscall.EAGAIN):
+	case errors.Is(err, db.ErrLocked), errors.Is(err, syscall.EAGAIN):
 		fmt.Println("refused")
 	default:
 		fmt.Println(err)
@@ -61,7 +62,7 @@ func TestLockSurvivesReadingLockFile(t *testing.T) {
 	for how := range lockers {
 		t.Run(how, func(t *testing.T) {
 			dir := t.TempDir()
-			s, err := Open(Options{Dir: dir})
+			s, err := Open(db.Options{Dir: dir})
 			require.NoError(t, err)
 			files, err := filepath.Glob(filepath.Join(dir, "*"))
 			require.NoError(t, err)
@@ -75,17 +76,17 @@ func TestLockSurvivesReadingLockFile(t *testing.T) {
 			answer, release := lockInChildProcess(t, how, dir)
 			release()
 			require.Equal(t, "refused", answer)
-			_, err = Open(Options{Dir: dir})
-			require.ErrorIs(t, err, ErrLocked, "in the same process")
+			_, err = Open(db.Options{Dir: dir})
+			require.ErrorIs(t, err, db.ErrLocked, "in the same process")
 			require.NoError(t, s.Update(func(tx *Tx) error { return tx.Set("a", nil) }), "the first is not disturbed")
 			require.NoError(t, s.Close())
 
 			answer, release = lockInChildProcess(t, how, dir)
 			require.Equal(t, "locked", answer)
-			_, err = Open(Options{Dir: dir})
-			require.ErrorIs(t, err, ErrLocked)
+			_, err = Open(db.Options{Dir: dir})
+			require.ErrorIs(t, err, db.ErrLocked)
 			release()
-			s, err = Open(Options{Dir: dir})
+			s, err = Open(db.Options{Dir: dir})
 			require.NoError(t, err)
 			require.NoError(t, s.Close())
 		})
@@ -101,9 +102,9 @@ func TestFileSystemWithoutLocks(t *testing.T) {
 			}
 			return nil
 		})
-		_, err := Open(Options{Dir: "log", FS: f.wrap(vfs.NewMem())})
+		_, err := Open(db.Options{Dir: "log", FS: f.wrap(vfs.NewMem())})
 		require.ErrorIs(t, err, cause)
-		require.NotErrorIs(t, err, ErrLocked)
+		require.NotErrorIs(t, err, db.ErrLocked)
 		require.ErrorContains(t, err, "cannot lock files")
 	}
 }
@@ -112,17 +113,17 @@ func TestFileSystemWithoutLocks(t *testing.T) {
 func TestCloseReleasesLockLast(t *testing.T) {
 	var f faults
 	disk := vfs.NewMem()
-	s, err := Open(Options{Dir: "log", FS: f.wrap(disk)})
+	s, err := Open(db.Options{Dir: "log", FS: f.wrap(disk)})
 	require.NoError(t, err)
 	f.set(func(op errorfs.Op) error {
-		if lock, err := LockDir(disk, "log"); err == nil {
+		if lock, err := db.LockDir(disk, "log"); err == nil {
 			t.Errorf("%s is accessed without the lock", op.Path)
 			return lock.Close()
 		}
 		return nil
 	})
 	require.NoError(t, s.Close())
-	lock, err := LockDir(disk, "log")
+	lock, err := db.LockDir(disk, "log")
 	require.NoError(t, err)
 	require.NoError(t, lock.Close())
 }

@@ -9,12 +9,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // TestWALPreallocationIsSmall checks the files' allocated blocks, which their sizes do not show.
 func TestWALPreallocationIsSmall(t *testing.T) {
 	dir := t.TempDir()
-	s, err := Open(Options{Dir: dir})
+	s, err := Open(db.Options{Dir: dir})
 	require.NoError(t, err)
 	p, err := s.Partition(1)
 	require.NoError(t, err)

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // kept appends a batch with one large record, backed by m.
@@ -26,7 +27,7 @@ func TestMemoryFreedAfterTailEviction(t *testing.T) {
 	}{{"unread", false}, {"read", true}} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			s, err := Open(Options{Dir: "d", FS: NewMemFS(), TailCacheBytes: 1000})
+			s, err := Open(db.Options{Dir: "d", FS: db.NewMemFS(), TailCacheBytes: 1000})
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, s.Close()) })
 			p, err := s.Partition(1)
@@ -55,7 +56,7 @@ func TestMemoryFreedAfterTailEviction(t *testing.T) {
 // The store holds no reference for a rejected or duplicate batch.
 func TestMemoryNotHeldForUnstoredBatch(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p, err := s.Partition(1)
 	require.NoError(t, err)
 	for _, tt := range []struct {

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -58,7 +59,7 @@ type metamorphic struct {
 	t       *testing.T
 	r       *rand.Rand
 	disk    *faultdisk.Mem
-	opts    Options
+	opts    db.Options
 	s       *Store
 	m       *model
 	now     int64
@@ -72,7 +73,7 @@ func newMetamorphic(t *testing.T, seed uint64) *metamorphic {
 		t: t, r: rand.New(rand.NewPCG(seed, 1)), disk: faultdisk.NewMem(), now: 1_700_000_000_000,
 		m: &model{partitions: map[base.PartitionID]*modelPartition{}, settings: map[string]string{}, nextID: 1},
 	}
-	x.opts = Options{
+	x.opts = db.Options{
 		Dir:            "log",
 		Clock:          fakeclock.StoppedAt(time.UnixMilli(x.now)),
 		MemTableBytes:  []int64{64 << 10, 256 << 10, 4 << 20}[x.r.IntN(3)],

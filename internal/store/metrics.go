@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 type counters struct {
@@ -21,7 +22,7 @@ type counters struct {
 
 // Metrics is a snapshot of the store's counters since Open and of its current size.
 type Metrics struct {
-	DBMetrics
+	db.Metrics
 	AppendedBatches int64
 	AppendedRecords int64
 	AppendedBytes   int64
@@ -51,6 +52,6 @@ func (s *Store) Metrics() Metrics {
 		TailMisses:       c.tailMisses.Load(),
 		ScrubbedBytes:    c.scrubbedBytes.Load(),
 		RowKeysScanned:   c.rowKeysScanned.Load(),
-		DBMetrics:        s.DB.Metrics(),
+		Metrics:          s.DB.Metrics(),
 	}
 }

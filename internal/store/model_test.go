@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // The model is a reference implementation of the store, built from slices and maps.
@@ -201,7 +202,7 @@ type model struct {
 func (m *model) check(s *Store) error {
 	got := map[string]string{}
 	if err := s.Scan("", func(name string, value []byte) error {
-		if name != formatKey && name != garbageSetting {
+		if name != db.FormatKey && name != db.GarbageSetting {
 			got[name] = string(value)
 		}
 		return nil

@@ -6,10 +6,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 func TestNextBatch(t *testing.T) {
-	s, p := openPartition(t, Options{FS: NewMemFS()})
+	s, p := openPartition(t, db.Options{FS: db.NewMemFS()})
 	defer s.Close()
 	next := func(after base.Offset) base.Offset {
 		o, err := p.NextBatch(after)

@@ -15,18 +15,19 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/integrity"
 )
 
 // crashedWithRecord returns a disk with a record that only the write-ahead log has, and a function that requires the record.
-func crashedWithRecord(t *testing.T) (crashed FS, requireRecord func()) {
+func crashedWithRecord(t *testing.T) (crashed db.FS, requireRecord func()) {
 	disk := faultdisk.NewMem()
-	s, p := openPartition(t, Options{Dir: "log", FS: disk})
+	s, p := openPartition(t, db.Options{Dir: "log", FS: disk})
 	require.NoError(t, appendSized(t, p, 1))
 	crashed = disk.CrashClone(vfs.CrashCloneCfg{})
 	require.NoError(t, s.Close())
 	return crashed, func() {
-		s, p := openPartition(t, Options{Dir: "log", FS: crashed})
+		s, p := openPartition(t, db.Options{Dir: "log", FS: crashed})
 		require.Len(t, values(t, p, 0), 1)
 		require.NoError(t, s.Close())
 	}
@@ -50,7 +51,7 @@ func TestPebbleOpenLeavesNoWorkAfterFault(t *testing.T) {
 					}
 					return nil
 				})
-				_, err := Open(Options{Dir: "log", FS: f.wrap(disk)})
+				_, err := Open(db.Options{Dir: "log", FS: f.wrap(disk)})
 				returned.Store(true)
 				time.Sleep(time.Minute)
 				require.ErrorIs(t, err, syscall.EIO)
@@ -87,7 +88,7 @@ func TestInterruptedOpensLeaveObsoleteTableWithoutWAL(t *testing.T) {
 		return nil
 	})
 	for range 2 {
-		_, err := Open(Options{Dir: "log", FS: nearlyFullFS{f.wrap(disk)}, GuardSpace: true})
+		_, err := Open(db.Options{Dir: "log", FS: nearlyFullFS{f.wrap(disk)}, GuardSpace: true})
 		require.ErrorIs(t, err, syscall.EIO)
 	}
 	names, err := disk.List("log")

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -29,7 +30,7 @@ func TestOpenFaults(t *testing.T) {
 			for n := int64(1); ; n += testenv.Size[int64](5, 1) {
 				disk := faultdisk.NewMem()
 				var f faults
-				o := Options{Dir: "log", FS: f.wrap(disk)}
+				o := db.Options{Dir: "log", FS: f.wrap(disk)}
 				s, p := openPartition(t, o)
 				var a acks
 				for range 5 {
@@ -64,7 +65,7 @@ func TestOpenFaults(t *testing.T) {
 					require.ErrorIs(t, err, syscall.ENOSPC, "fault %d", n)
 				}
 				f.hook.Store(nil)
-				for _, fs := range []FS{crashed.CrashClone(vfs.CrashCloneCfg{}), crashed} {
+				for _, fs := range []db.FS{crashed.CrashClone(vfs.CrashCloneCfg{}), crashed} {
 					o.FS, o.OnFail = fs, nil
 					s, err := Open(o)
 					require.NoError(t, err, "after fault %d", n)
@@ -83,14 +84,14 @@ func TestOpenFaults(t *testing.T) {
 
 func TestDirectoryInUse(t *testing.T) {
 	dir := t.TempDir()
-	s, err := Open(Options{Dir: dir})
+	s, err := Open(db.Options{Dir: dir})
 	require.NoError(t, err)
-	_, err = Open(Options{Dir: dir})
-	require.ErrorIs(t, err, ErrLocked)
+	_, err = Open(db.Options{Dir: dir})
+	require.ErrorIs(t, err, db.ErrLocked)
 	require.ErrorContains(t, err, dir)
 	require.NoError(t, s.Update(func(tx *Tx) error { return tx.Set("a", nil) }), "the first is not disturbed")
 	require.NoError(t, s.Close())
-	s, err = Open(Options{Dir: dir})
+	s, err = Open(db.Options{Dir: dir})
 	require.NoError(t, err)
 	require.NoError(t, s.Close())
 }
@@ -100,10 +101,10 @@ func TestOpenUnusableDirectory(t *testing.T) {
 	file := filepath.Join(dir, "file")
 	require.NoError(t, os.WriteFile(file, []byte("mine"), 0o600))
 	for _, path := range []string{file, filepath.Join(file, "below")} {
-		_, err := Open(Options{Dir: path})
+		_, err := Open(db.Options{Dir: path})
 		require.Error(t, err)
 		require.ErrorContains(t, err, file)
-		require.NotErrorIs(t, err, ErrLocked)
+		require.NotErrorIs(t, err, db.ErrLocked)
 	}
 	data, err := os.ReadFile(file)
 	require.NoError(t, err)
@@ -112,7 +113,7 @@ func TestOpenUnusableDirectory(t *testing.T) {
 	// A read-only file system must not be reported as a directory in use.
 	for _, cause := range []error{syscall.EROFS, syscall.EACCES} {
 		disk := vfs.NewMem()
-		s, err := Open(Options{Dir: "log", FS: disk})
+		s, err := Open(db.Options{Dir: "log", FS: disk})
 		require.NoError(t, err)
 		require.NoError(t, s.Close())
 		var f faults
@@ -122,17 +123,17 @@ func TestOpenUnusableDirectory(t *testing.T) {
 			}
 			return nil
 		})
-		_, err = Open(Options{Dir: "log", FS: f.wrap(disk)})
+		_, err = Open(db.Options{Dir: "log", FS: f.wrap(disk)})
 		require.ErrorIs(t, err, cause)
-		require.NotErrorIs(t, err, ErrLocked)
-		_, err = Open(Options{Dir: "new", FS: f.wrap(disk)})
+		require.NotErrorIs(t, err, db.ErrLocked)
+		_, err = Open(db.Options{Dir: "new", FS: f.wrap(disk)})
 		require.ErrorIs(t, err, cause)
 	}
 }
 
 func TestNewerFormat(t *testing.T) {
 	fs := vfs.NewMem()
-	s, err := Open(Options{Dir: "log", FS: fs})
+	s, err := Open(db.Options{Dir: "log", FS: fs})
 	require.NoError(t, err)
 	require.NoError(t, s.Close())
 	marker := func(v pebble.FormatMajorVersion) string {
@@ -141,7 +142,7 @@ func TestNewerFormat(t *testing.T) {
 	f, err := fs.Create(marker(pebble.FormatNewest+1), vfs.WriteCategoryUnspecified)
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
-	_, err = Open(Options{Dir: "log", FS: fs})
+	_, err = Open(db.Options{Dir: "log", FS: fs})
 	require.ErrorIs(t, err, storetype.ErrNewerFormat)
 	require.ErrorContains(t, err, "log")
 }
@@ -156,7 +157,7 @@ func TestForeignDirectory(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, f.Close())
 	}
-	s, p := openPartition(t, Options{FS: fs})
+	s, p := openPartition(t, db.Options{FS: fs})
 	appendTo(t, p, sealed(t, -1, -1, -1, 1, "a"))
 	s, p = reopen(t, s, 1)
 	require.Equal(t, []string{"a"}, values(t, p, 0))
@@ -166,17 +167,17 @@ func TestForeignDirectory(t *testing.T) {
 		require.NoError(t, err)
 	}
 
-	db, err := pebble.Open("other", &pebble.Options{FS: fs})
+	other, err := pebble.Open("other", &pebble.Options{FS: fs})
 	require.NoError(t, err)
-	require.NoError(t, db.Set([]byte("theirs"), []byte("1"), pebble.Sync))
-	require.NoError(t, db.Close())
-	_, err = Open(Options{Dir: "other", FS: fs})
+	require.NoError(t, other.Set([]byte("theirs"), []byte("1"), pebble.Sync))
+	require.NoError(t, other.Close())
+	_, err = Open(db.Options{Dir: "other", FS: fs})
 	require.ErrorIs(t, err, storetype.ErrCorrupt)
 	require.ErrorContains(t, err, "format record")
 }
 
 func TestClosedStore(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	appendTo(t, p, sealed(t, -1, -1, -1, 1, "a"))
 	require.NoError(t, s.Close())
 	require.NoError(t, s.Close())

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -49,31 +50,31 @@ func (s owner) KindsToReclaim(ids []base.PartitionID) []byte {
 	return kinds[:n]
 }
 
-func (s owner) PinsOf(live []liveValue) (pins []valuePin) {
+func (s owner) PinsOf(live []db.LiveValue) (pins []db.ValuePin) {
 	for i, v := range live {
-		if i+1 < len(live) && live[i+1].p == v.p {
+		if i+1 < len(live) && live[i+1].Partition == v.Partition {
 			continue
 		}
-		p, _, err := s.lookup(v.p)
-		if err != nil || p.movable(v.at) { // MoveValues reports the error
+		p, _, err := s.lookup(v.Partition)
+		if err != nil || p.movable(v.At) { // MoveValues reports the error
 			continue
 		}
-		pin := valuePin{p: v.p, at: v.at}
+		pin := db.ValuePin{Partition: v.Partition, At: v.At}
 		if p != nil {
-			pin.shard = p.Shard()
+			pin.Shard = p.Shard()
 		}
-		if j := slices.IndexFunc(pins, func(o valuePin) bool { return o.shard == pin.shard }); j < 0 {
+		if j := slices.IndexFunc(pins, func(o db.ValuePin) bool { return o.Shard == pin.Shard }); j < 0 {
 			pins = append(pins, pin)
-		} else if pin.at > pins[j].at {
+		} else if pin.At > pins[j].At {
 			pins[j] = pin
 		}
 	}
 	return pins
 }
 
-func (s owner) Pinned(v valuePin) bool {
-	p, _, err := s.lookup(v.p)
-	return err == nil && !p.movable(v.at)
+func (s owner) Pinned(v db.ValuePin) bool {
+	p, _, err := s.lookup(v.Partition)
+	return err == nil && !p.movable(v.At)
 }
 
 // movable reports whether the batch at a position belongs to the partition alone, and not to a Raft
@@ -88,17 +89,17 @@ func (p *Partition) movable(at base.Offset) bool {
 	return !p.sh.importing() && base.RaftIndex(at) < p.store.firstLogged(p.sh.id)
 }
 
-func (s owner) MoveValues(ctx context.Context, live []liveValue) (all bool, err error) {
+func (s owner) MoveValues(ctx context.Context, live []db.LiveValue) (all bool, err error) {
 	for len(live) > 0 {
-		if err := s.awaitTap(ctx); err != nil {
+		if err := s.AwaitTap(ctx); err != nil {
 			return false, err
 		}
 		n, size := 0, 0
-		for n < len(live) && live[n].p == live[0].p && (n == 0 || int64(size) < s.Volume().Scaled(chunkWriteBytes, 16)) {
-			size += int(live[n].ref.Size)
+		for n < len(live) && live[n].Partition == live[0].Partition && (n == 0 || int64(size) < s.Volume().Scaled(chunkWriteBytes, 16)) {
+			size += int(live[n].Ref.Size)
 			n++
 		}
-		p, _, err := s.lookup(live[0].p)
+		p, _, err := s.lookup(live[0].Partition)
 		if err != nil || p == nil {
 			return false, err
 		}
@@ -111,16 +112,16 @@ func (s owner) MoveValues(ctx context.Context, live []liveValue) (all bool, err 
 }
 
 // moveValues moves batches of one partition, in one commit.
-func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
+func (p *Partition) moveValues(live []db.LiveValue) (all bool, err error) {
 	// Exclude trims and compactions, which could remove the batches being moved.
 	p.maintenance.Lock()
 	defer p.maintenance.Unlock()
-	if !p.movable(live[len(live)-1].at) {
+	if !p.movable(live[len(live)-1].At) {
 		return false, nil
 	}
 	size := 0
 	for _, v := range live {
-		size += int(v.ref.Size)
+		size += int(v.Ref.Size)
 	}
 	if err := p.store.AdmitInternal(size); err != nil {
 		return false, err
@@ -131,14 +132,14 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 	}
 	err = p.change(func(b *kv.Batch, _ *layout.PartitionState) error {
 		for i, v := range live {
-			key := keys.Entry(keys.KindData, p.id, v.at)
-			now, ok, err := p.store.get(key)
+			key := keys.Entry(keys.KindData, p.id, v.At)
+			now, ok, err := p.store.GetKey(key)
 			if err != nil {
 				return err
 			}
 			// Since the batch was read, it may have been tiered, or removed by a Raft command. Writing it would undo
 			// that.
-			if ref, isRef := vlog.DecodeRef(now); !ok || !isRef || ref != v.ref {
+			if ref, isRef := vlog.DecodeRef(now); !ok || !isRef || ref != v.Ref {
 				continue
 			}
 			if err := b.Set(key, batches[i]); err != nil {
@@ -154,9 +155,9 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 }
 
 // readValues reads batches from the value log. The result is nil for a batch that has been removed or tiered.
-func (p *Partition) readValues(live []liveValue) (batches [][]byte, err error) {
+func (p *Partition) readValues(live []db.LiveValue) (batches [][]byte, err error) {
 	defer p.recoverPanic(&err)
-	it, err := p.store.newDataIter(p.store.KV(), &pebble.IterOptions{
+	it, err := p.store.NewDataIter(p.store.KV(), &pebble.IterOptions{
 		LowerBound: keys.Partition(keys.KindData, p.id), UpperBound: keys.PartitionEnd(keys.KindData, p.id),
 	})
 	if err != nil {
@@ -165,19 +166,19 @@ func (p *Partition) readValues(live []liveValue) (batches [][]byte, err error) {
 	defer func() { err = errors.Join(err, it.Close()) }()
 	batches = make([][]byte, len(live))
 	for i, v := range live {
-		key := keys.Entry(keys.KindData, p.id, v.at)
+		key := keys.Entry(keys.KindData, p.id, v.At)
 		if !it.SeekGE(key) || !bytes.Equal(it.Key(), key) {
 			if err := it.Error(); err != nil {
-				return nil, p.readError(v.at, err)
+				return nil, p.readError(v.At, err)
 			}
 			continue
 		}
-		if _, tiered := it.remoteRef(); tiered {
+		if _, tiered := it.RemoteRef(); tiered {
 			continue
 		}
-		b, err := it.batch()
-		if _, err = it.verify(b, err); err != nil {
-			return nil, fmt.Errorf("moving the batch at position %d of partition %d: %w", v.at, p.id, err)
+		b, err := it.Batch()
+		if _, err = it.Verify(b, err); err != nil {
+			return nil, fmt.Errorf("moving the batch at position %d of partition %d: %w", v.At, p.id, err)
 		}
 		batches[i] = bytes.Clone(b)
 	}

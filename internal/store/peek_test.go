@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
@@ -15,8 +16,8 @@ import (
 // TestPeekMatchesOpenPartition peeks at partitions in various states before and after they are
 // opened.
 func TestPeekMatchesOpenPartition(t *testing.T) {
-	fs := NewMemFS()
-	s, err := Open(Options{Dir: "log", FS: fs})
+	fs := db.NewMemFS()
+	s, err := Open(db.Options{Dir: "log", FS: fs})
 	require.NoError(t, err)
 	oldest := map[base.PartitionID]int64{}
 	part := func(id base.PartitionID) *Partition {
@@ -67,7 +68,7 @@ func TestPeekMatchesOpenPartition(t *testing.T) {
 
 // TestPeekExcludesUnsyncedData peeks while a batch is written but not fsynced.
 func TestPeekExcludesUnsyncedData(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p, err := s.Partition(1)
 	require.NoError(t, err)
 	a := sealed(t, -1, -1, -1, 5, "x")
@@ -86,7 +87,7 @@ func TestPeekExcludesUnsyncedData(t *testing.T) {
 
 // TestPeekReportsCorruptPartition corrupts one of three partitions.
 func TestPeekReportsCorruptPartition(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	for id := base.PartitionID(1); id <= 3; id++ {
 		p, err := s.Partition(id)
 		require.NoError(t, err)
@@ -106,7 +107,7 @@ func TestPeekReportsCorruptPartition(t *testing.T) {
 }
 
 func BenchmarkPeek(b *testing.B) {
-	s, err := Open(Options{Dir: b.TempDir()})
+	s, err := Open(db.Options{Dir: b.TempDir()})
 	require.NoError(b, err)
 	defer s.Close()
 	const n = 10_000

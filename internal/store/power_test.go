@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -83,13 +84,13 @@ func TestPowerLossAtDirectorySyncs(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var a acks
 	crashes := 0
-	view := func(t *testing.T, fs FS, dir string) FS {
-		fs, err := UnsealForWrite(fs, dir, testenv.Keys(), nil)
+	view := func(t *testing.T, fs db.FS, dir string) db.FS {
+		fs, err := db.UnsealForWrite(fs, dir, testenv.Keys(), nil)
 		require.NoError(t, err)
 		return fs
 	}
-	check := func(t *testing.T, fs FS, dir string) {
-		s, err := Open(Options{Dir: dir, FS: view(t, fs, dir)})
+	check := func(t *testing.T, fs db.FS, dir string) {
+		s, err := Open(db.Options{Dir: dir, FS: view(t, fs, dir)})
 		if err != nil {
 			names, _ := fs.List(dir) // only for the failure message
 			require.NoError(t, err, "%v", names)
@@ -97,7 +98,7 @@ func TestPowerLossAtDirectorySyncs(t *testing.T) {
 		a.require(t, s)
 		require.NoError(t, s.Close())
 	}
-	step := func(name string, do func(t *testing.T, fs FS)) {
+	step := func(name string, do func(t *testing.T, fs db.FS)) {
 		t.Run(name, func(t *testing.T) {
 			var copies []*faultdisk.Mem
 			do(t, &unorderedFS{
@@ -117,22 +118,22 @@ func TestPowerLossAtDirectorySyncs(t *testing.T) {
 			crashes += len(copies)
 		})
 	}
-	open := func(t *testing.T, fs FS) *Store {
-		s, err := Open(Options{Dir: "log", FS: view(t, fs, "log")})
+	open := func(t *testing.T, fs db.FS) *Store {
+		s, err := Open(db.Options{Dir: "log", FS: view(t, fs, "log")})
 		require.NoError(t, err)
 		return s
 	}
-	step("a new directory", func(t *testing.T, fs FS) { require.NoError(t, open(t, fs).Close()) })
+	step("a new directory", func(t *testing.T, fs db.FS) { require.NoError(t, open(t, fs).Close()) })
 
 	disk = faultdisk.NewMem()
-	db, err := pebble.Open("log", &pebble.Options{FS: view(t, disk, "log"), FormatMajorVersion: pebble.FormatMinSupported, Logger: quiet{}})
+	old, err := pebble.Open("log", &pebble.Options{FS: view(t, disk, "log"), FormatMajorVersion: pebble.FormatMinSupported, Logger: quiet{}})
 	require.NoError(t, err)
-	require.NoError(t, db.Set(keys.Meta(formatKey), []byte{formatVersion}, pebble.Sync))
-	require.NoError(t, db.Close())
-	step("a database of an earlier format", func(t *testing.T, fs FS) { require.NoError(t, open(t, fs).Close()) })
+	require.NoError(t, old.Set(keys.Meta(db.FormatKey), []byte{db.FormatVersion}, pebble.Sync))
+	require.NoError(t, old.Close())
+	step("a database of an earlier format", func(t *testing.T, fs db.FS) { require.NoError(t, open(t, fs).Close()) })
 
 	for i := range 3 {
-		s, p := openPartition(t, Options{Dir: "log", FS: view(t, disk, "log")})
+		s, p := openPartition(t, db.Options{Dir: "log", FS: view(t, disk, "log")})
 		for j := range 5 {
 			v := fmt.Sprint(i, j)
 			a.add(1, appendTo(t, p, sealed(t, -1, -1, -1, 1, v)), v)
@@ -140,9 +141,9 @@ func TestPowerLossAtDirectorySyncs(t *testing.T) {
 		crashed := disk.CrashClone(vfs.CrashCloneCfg{}) // there is a log to replay
 		require.NoError(t, s.Close())
 		disk = crashed
-		step(fmt.Sprint("opened again ", i), func(t *testing.T, fs FS) { require.NoError(t, open(t, fs).Close()) })
+		step(fmt.Sprint("opened again ", i), func(t *testing.T, fs db.FS) { require.NoError(t, open(t, fs).Close()) })
 	}
-	step("a checkpoint", func(t *testing.T, fs FS) {
+	step("a checkpoint", func(t *testing.T, fs db.FS) {
 		s := open(t, fs)
 		require.NoError(t, s.Checkpoint("copy"))
 		require.NoError(t, s.Close())

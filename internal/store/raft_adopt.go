@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 )
@@ -49,7 +50,7 @@ func (e *AdoptError) Unwrap() error { return e.Err }
 // belongs to a shard, or ErrNoRows if it is a table with incomplete rows.
 func (tx *Tx) AdoptShard(a AdoptedShard) error {
 	s := tx.s
-	if _, ok, err := s.get(keys.Shard(keys.KindShard, a.Shard)); err != nil || ok {
+	if _, ok, err := s.GetKey(keys.Shard(keys.KindShard, a.Shard)); err != nil || ok {
 		return errors.Join(err, fmt.Errorf("shard %d already exists", a.Shard))
 	}
 	now := s.opts.Clock.Now().UnixMilli()
@@ -95,7 +96,7 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		return err
 	}
 	rec := layout.ShardRecord{Applied: index}
-	format := max(s.Format(), formatTransactions)
+	format := max(s.Format(), db.FormatTransactions)
 	tx.OnDurable(func() {
 		s.FormatStored(format)
 		// A partition that is already open, for example after a restore, does not know its shard.
@@ -113,7 +114,7 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftState), r.State),
 		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftSnapshot), layout.EncodeRaftSnapshot(index, r.Snapshot)),
 		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftStart), layout.EncodeRaftStart(index+1, index)),
-		setMeta(tx.b, formatKey, []byte{byte(format)}),
+		db.SetSetting(tx.b, db.FormatKey, []byte{byte(format)}),
 	)
 }
 
@@ -178,10 +179,10 @@ func (s *Store) LogVotes(shard base.ShardID, replica base.ReplicaID) (bool, erro
 // LogHeads calls fn for every entry of a replica's Raft log, in order and without payloads. The
 // entry is valid until fn returns.
 func (s *Store) LogHeads(shard base.ShardID, replica base.ReplicaID, fn func(e LogEntry) error) error {
-	if err := s.beginRead(); err != nil {
+	if err := s.BeginRead(); err != nil {
 		return err
 	}
-	defer s.endRead()
+	defer s.EndRead()
 	l, err := s.raftLog(shard, replica)
 	if err != nil {
 		return err

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -32,8 +33,8 @@ const (
 )
 
 // unreplicated fills the partitions like a standalone Log, and closes the store.
-func unreplicated(t testing.TB, fs FS) {
-	s, err := Open(Options{Dir: "log", FS: fs})
+func unreplicated(t testing.TB, fs db.FS) {
+	s, err := Open(db.Options{Dir: "log", FS: fs})
 	require.NoError(t, err)
 	part := func(id base.PartitionID) *Partition {
 		p, err := s.Partition(id)
@@ -166,8 +167,8 @@ func TestAdoptShard(t *testing.T) {
 	}
 
 	// Build a second replica from this one, and a third from the second.
-	first := openMem(t, NewMemFS())
-	for from, to := s, first; ; from, to = first, openMem(t, NewMemFS()) {
+	first := openMem(t, db.NewMemFS())
+	for from, to := s, first; ; from, to = first, openMem(t, db.NewMemFS()) {
 		_, err = importShard(to, 16, bytes.NewReader(export(t, from, 16)), nil, nil)
 		require.NoError(t, err)
 		require.Equal(t, hashOf(t, s, 16, nil), hashOf(t, to, 16, nil))

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -24,7 +25,7 @@ import (
 // A shard whose applied index is older than its Raft log proves is not served.
 func TestRegressedAppliedIndexIsRejected(t *testing.T) {
 	t.Parallel()
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	r := newReplica(t, s, 16)
 	r.create(7)
@@ -53,7 +54,7 @@ func TestApplyCrash(t *testing.T) {
 	for percent := 0; percent <= 100; percent += 50 {
 		for seed := range testenv.Size[uint64](2, 20) {
 			disk := faultdisk.NewMem()
-			o := Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable}
+			o := db.Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable}
 			s, err := Open(o)
 			require.NoError(t, err)
 			r := newReplica(t, s, 16)
@@ -89,7 +90,7 @@ func TestApplyCrash(t *testing.T) {
 			require.NoError(t, again.partition(7).valid())
 			require.Equal(t, base.Offset(len(batches)), again.partition(7).HighWatermark())
 			require.NoError(t, s.SyncApplied())
-			s2, err := Open(Options{Dir: "log", FS: crashed.CrashClone(vfs.CrashCloneCfg{})})
+			s2, err := Open(db.Options{Dir: "log", FS: crashed.CrashClone(vfs.CrashCloneCfg{})})
 			require.NoError(t, err)
 			require.Equal(t, r.last, newReplica(t, s2, 16).applied())
 			require.NoError(t, s2.Close())
@@ -102,7 +103,7 @@ func TestApplyAfterDiskFailure(t *testing.T) {
 	t.Parallel()
 	disk := faultdisk.NewMem()
 	var f faults
-	s, err := Open(Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable})
+	s, err := Open(db.Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable})
 	require.NoError(t, err)
 	r := newReplica(t, s, 16)
 	r.create(7)
@@ -146,7 +147,7 @@ func TestApplyAfterDiskFailure(t *testing.T) {
 // TestReadsConcurrentWithApply reads, inspects and compacts while several shards apply entries.
 func TestReadsConcurrentWithApply(t *testing.T) {
 	t.Parallel()
-	s, err := Open(Options{Dir: "log", FS: NewMemFS(), TailCacheBytes: 64 << 10, MemTableBytes: smallMemTable})
+	s, err := Open(db.Options{Dir: "log", FS: db.NewMemFS(), TailCacheBytes: 64 << 10, MemTableBytes: smallMemTable})
 	require.NoError(t, err)
 	const shards, rounds = 3, 150
 	var writers, readers sync.WaitGroup

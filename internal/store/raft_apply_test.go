@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/producers"
 )
@@ -117,8 +118,8 @@ func (r *replica) applied() base.RaftIndex {
 func TestApplyMakesBatchesReadable(t *testing.T) {
 	t.Parallel()
 	for _, tail := range []int64{1, 1 << 20} {
-		fs := NewMemFS()
-		s, err := Open(Options{Dir: "log", FS: fs, TailCacheBytes: tail})
+		fs := db.NewMemFS()
+		s, err := Open(db.Options{Dir: "log", FS: fs, TailCacheBytes: tail})
 		require.NoError(t, err)
 		r := newReplica(t, s, 16)
 		_, err = s.Replicated(7)
@@ -163,7 +164,7 @@ func TestApplyMakesBatchesReadable(t *testing.T) {
 		}
 		check()
 		require.NoError(t, s.Close())
-		s, err = Open(Options{Dir: "log", FS: fs, TailCacheBytes: tail})
+		s, err = Open(db.Options{Dir: "log", FS: fs, TailCacheBytes: tail})
 		require.NoError(t, err)
 		r = newReplica(t, s, 16)
 		check()
@@ -173,7 +174,7 @@ func TestApplyMakesBatchesReadable(t *testing.T) {
 
 func TestApplyRejectsDuplicatesAndSkipsTheirData(t *testing.T) {
 	t.Parallel()
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	r := newReplica(t, s, 16)
 	r.create(7)
@@ -238,7 +239,7 @@ func countKeys(t testing.TB, s *Store, kind byte) (n int) {
 
 func TestReplicatedTrimKeepsWhatTheRaftLogNeeds(t *testing.T) {
 	t.Parallel()
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	r := newReplica(t, s, 16)
 	r.create(7)
@@ -305,7 +306,7 @@ func TestReplicatedTrimKeepsWhatTheRaftLogNeeds(t *testing.T) {
 
 func TestReplicatedDrop(t *testing.T) {
 	t.Parallel()
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	r := newReplica(t, s, 16)
 	r.create(7, 8)
@@ -364,7 +365,7 @@ func TestDropAndCreateInOneApply(t *testing.T) {
 	t.Parallel()
 	var hashes [][32]byte
 	for _, together := range []int{1, 5} {
-		s := openMem(t, NewMemFS())
+		s := openMem(t, db.NewMemFS())
 		r := newReplica(t, s, 16)
 		r.create(7)
 		r.mustAppend(7, "old", "old", "old")
@@ -407,7 +408,7 @@ func TestDropAndCreateInOneApply(t *testing.T) {
 
 func TestApplyCommitAndDiscard(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	r := newReplica(t, s, 16)
 	r.create(7)
 	r.mustAppend(7, "a")
@@ -502,7 +503,7 @@ func TestApplyCommitAndDiscard(t *testing.T) {
 
 func TestReplicatedEpochNeverDecreases(t *testing.T) {
 	t.Parallel()
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	r := newReplica(t, s, 16)
 	r.create(7)
@@ -537,8 +538,8 @@ func TestReplicatedEpochNeverDecreases(t *testing.T) {
 func TestReplicatedProducersExpireByCommandTime(t *testing.T) {
 	t.Parallel()
 	for _, reopen := range []bool{false, true} {
-		fs := NewMemFS()
-		s, err := Open(Options{Dir: "log", FS: fs, Clock: fakeclock.StoppedAt(time.UnixMilli(math.MaxInt32))})
+		fs := db.NewMemFS()
+		s, err := Open(db.Options{Dir: "log", FS: fs, Clock: fakeclock.StoppedAt(time.UnixMilli(math.MaxInt32))})
 		require.NoError(t, err)
 		r := newReplica(t, s, 16)
 		r.create(7)
@@ -547,7 +548,7 @@ func TestReplicatedProducersExpireByCommandTime(t *testing.T) {
 			r.now += after.Milliseconds()
 			if reopen {
 				require.NoError(t, s.Close())
-				s, err = Open(Options{Dir: "log", FS: fs})
+				s, err = Open(db.Options{Dir: "log", FS: fs})
 				require.NoError(t, err)
 				now := r.now
 				r = newReplica(t, s, 16)
@@ -574,7 +575,7 @@ func TestReplicatedProducersExpireByCommandTime(t *testing.T) {
 // A trim removes the batches below it, and keeps those between it and the batches of its own Apply.
 func TestTrimAndAppendInOneApply(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	r := newReplica(t, s, 16)
 	r.create(7)
 	for i := range 5 {
@@ -595,13 +596,13 @@ func TestTrimAndAppendInOneApply(t *testing.T) {
 // Deferred removals still run when a snapshot replaces the Raft log.
 func TestImportRunsDeferredRemovals(t *testing.T) {
 	t.Parallel()
-	source := openMem(t, NewMemFS())
+	source := openMem(t, db.NewMemFS())
 	r := newReplica(t, source, 16)
 	r.create(8)
 	for range 5 {
 		r.mustAppend(8, "x")
 	}
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	o := newReplica(t, s, 16)
 	o.create(7)
 	o.mustAppend(7, "dropped")
@@ -619,7 +620,7 @@ func TestImportRunsDeferredRemovals(t *testing.T) {
 // Producers waits for a running Apply.
 func TestProducersWaitsForApply(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	r := newReplica(t, s, 16)
 	r.create(7)
 	p := r.partition(7)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
@@ -33,7 +34,7 @@ func BenchmarkSaveLog(b *testing.B) {
 		apply bool
 	}{{1 << 10, false}, {64 << 10, false}, {1 << 10, true}, {64 << 10, true}} {
 		b.Run(fmt.Sprintf("size=%d/apply=%v", c.size, c.apply), func(b *testing.B) {
-			s, err := Open(Options{Dir: b.TempDir()})
+			s, err := Open(db.Options{Dir: b.TempDir()})
 			require.NoError(b, err)
 			const workers, shards = 4, 3
 			x := benchBatch(b, c.size)
@@ -93,7 +94,7 @@ func BenchmarkReplicatedRead(b *testing.B) {
 	for _, size := range []int{1 << 10, 64 << 10} {
 		for _, replicated := range []bool{false, true} {
 			b.Run(fmt.Sprintf("size=%d/replicated=%v", size, replicated), func(b *testing.B) {
-				s, err := Open(Options{Dir: b.TempDir(), TailCacheBytes: 1})
+				s, err := Open(db.Options{Dir: b.TempDir(), TailCacheBytes: 1})
 				require.NoError(b, err)
 				x := benchBatch(b, size)
 				const batches = 500
@@ -138,7 +139,7 @@ func BenchmarkReplicatedRead(b *testing.B) {
 
 // BenchmarkShardStream exports a shard and imports it.
 func BenchmarkShardStream(b *testing.B) {
-	s, err := Open(Options{Dir: b.TempDir()})
+	s, err := Open(db.Options{Dir: b.TempDir()})
 	require.NoError(b, err)
 	r := newReplica(b, s, 16)
 	r.create(1)
@@ -162,7 +163,7 @@ func BenchmarkShardStream(b *testing.B) {
 	b.Run("import", func(b *testing.B) {
 		for b.Loop() {
 			b.StopTimer()
-			s, err := Open(Options{Dir: b.TempDir()})
+			s, err := Open(db.Options{Dir: b.TempDir()})
 			require.NoError(b, err)
 			b.StartTimer()
 			_, err = importShard(s, 16, io.LimitReader(bytes.NewReader(stream.Bytes()), math.MaxInt64), nil, nil)

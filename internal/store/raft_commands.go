@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/producers"
@@ -257,7 +258,7 @@ func (a *Apply) markTransactions() error {
 		return nil
 	}
 	a.transacts = true
-	if err := a.s.raiseFormat(formatTransactions); err != nil {
+	if err := a.s.RaiseFormat(db.FormatTransactions); err != nil {
 		return a.broken(err)
 	}
 	return a.Set(transactionsSetting, nil)

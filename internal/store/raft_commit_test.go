@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
@@ -47,17 +48,17 @@ func (r *replica) commit(c *storetype.ShardCommit) Outcome {
 func TestCommitEntryIsReadBackWhole(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{10, 200 << 10} { // in Pebble, and in the value log
-		fs := NewMemFS()
+		fs := db.NewMemFS()
 		s := openMem(t, fs)
 		r := newReplica(t, s, 16)
 		r.create(7, 8, 9)
-		require.Less(t, s.Format(), byte(formatCommits))
+		require.Less(t, s.Format(), byte(db.FormatCommits))
 		c := r.newCommit(strings.Repeat("v", size), 9, 7, 8)
 		r.saveCommit(c)
 		require.NoError(t, s.Close())
 
 		s = openMem(t, fs)
-		require.EqualValues(t, formatCommits, s.Format(), "before the entry is applied")
+		require.EqualValues(t, db.FormatCommits, s.Format(), "before the entry is applied")
 		require.Equal(t, size > 10, countKeys(t, s, keys.KindValue) > 0)
 		require.Equal(t, []LogEntry{commitEntry(r.last, c.AppendTo(nil))}, readLog(t, s, 16, 1, r.last, r.last+1))
 		require.NoError(t, s.Close())
@@ -66,7 +67,7 @@ func TestCommitEntryIsReadBackWhole(t *testing.T) {
 
 func TestCommitBatchesAreRemovedWithTheirEntry(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	defer s.Close()
 	r := newReplica(t, s, 16)
 	r.create(7, 8)
@@ -97,7 +98,7 @@ func TestCommitBatchesAreRemovedWithTheirEntry(t *testing.T) {
 
 func TestCorruptBatchOfACommitNamesItsPartition(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	defer s.Close()
 	r := newReplica(t, s, 16)
 	r.create(7, 8)
@@ -113,7 +114,7 @@ func TestCorruptBatchOfACommitNamesItsPartition(t *testing.T) {
 
 func TestCommitEndsItsHolds(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	defer s.Close()
 	r := newReplica(t, s, 16)
 	r.create(7, 8)
@@ -149,7 +150,7 @@ func TestCommitEndsItsHolds(t *testing.T) {
 
 func TestCommitRejectsBatchOfAProducer(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	defer s.Close()
 	r := newReplica(t, s, 16)
 	r.create(7, 8)

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -155,7 +156,7 @@ func TestRaftDiskFaults(t *testing.T) {
 func testRaftDiskFault(t *testing.T, point faultPoint, cause error, once bool) {
 	disk := faultdisk.NewMem()
 	var f faults
-	o := Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable, TailCacheBytes: 64 << 10, ApartBytes: point.apart}
+	o := db.Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable, TailCacheBytes: 64 << 10, ApartBytes: point.apart}
 	s, err := Open(o)
 	require.NoError(t, err)
 	var shards []*shardUnderLoad
@@ -214,7 +215,7 @@ func testRaftDiskFault(t *testing.T, point faultPoint, cause error, once bool) {
 	f.hook.Store(nil)
 	for _, percent := range []int{0, 50, 100} {
 		crashed := disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rand.New(rand.NewPCG(1, 2))})
-		s, err := Open(Options{Dir: "log", FS: crashed})
+		s, err := Open(db.Options{Dir: "log", FS: crashed})
 		require.NoError(t, err)
 		for _, x := range shards {
 			x.require(t, s)
@@ -240,7 +241,7 @@ func TestCrashUnderRaftLoad(t *testing.T) {
 	for seed := range testenv.Size[uint64](2, 6) {
 		rnd := rand.New(rand.NewPCG(seed, 3))
 		disk := faultdisk.NewMem()
-		o := Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable, TailCacheBytes: 64 << 10, ApartBytes: int(seed % 2)}
+		o := db.Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable, TailCacheBytes: 64 << 10, ApartBytes: int(seed % 2)}
 		s, err := Open(o)
 		require.NoError(t, err)
 		stop := make(chan struct{})
@@ -289,7 +290,7 @@ func TestCrashUnderRaftLoad(t *testing.T) {
 func TestImportOnAFailingDisk(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
-	source := openMem(t, NewMemFS())
+	source := openMem(t, db.NewMemFS())
 	r := newReplica(t, source, 16)
 	r.create(7)
 	for range 100 {
@@ -299,7 +300,7 @@ func TestImportOnAFailingDisk(t *testing.T) {
 	for n := 0; n < 12; n += testenv.Size(3, 1) {
 		disk := faultdisk.NewMem()
 		var f faults
-		s, err := Open(Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable})
+		s, err := Open(db.Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable})
 		require.NoError(t, err)
 		old := newReplica(t, s, 16)
 		old.create(7)
@@ -340,7 +341,7 @@ func TestImportOnAFailingDisk(t *testing.T) {
 // A reader must not mistake a partition that is being removed for one emptied by compaction,
 // because it would skip to the end.
 func TestReadWhileAShardIsRemoved(t *testing.T) {
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	r := newReplica(t, s, 16)
 	r.create(7)
@@ -349,7 +350,7 @@ func TestReadWhileAShardIsRemoved(t *testing.T) {
 	require.NoError(t, s.Close())
 
 	var f faults
-	s, err := Open(Options{Dir: "log", FS: f.wrap(fs)})
+	s, err := Open(db.Options{Dir: "log", FS: f.wrap(fs)})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	p, err := s.Replicated(7)

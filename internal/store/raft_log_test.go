@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -57,7 +58,7 @@ func requireBounds(t testing.TB, s *Store, shard base.ShardID, replica base.Repl
 // hasPosition reports whether a partition has data at a position, regardless of its index.
 func hasPosition(t testing.TB, s *Store, p base.PartitionID, at base.RaftIndex) bool {
 	t.Helper()
-	_, ok, err := s.get(keys.Position(p, at))
+	_, ok, err := s.GetKey(keys.Position(p, at))
 	require.NoError(t, err)
 	return ok
 }
@@ -74,13 +75,13 @@ func setApplied(t testing.TB, s *Store, id base.ShardID, to base.RaftIndex) {
 	sh, err := s.shard(id)
 	require.NoError(t, err)
 	rec := layout.ShardRecord{Applied: to}
-	require.NoError(t, s.writeDirectly(false, func(b *kv.Batch) error { return b.Set(keys.Shard(keys.KindShard, id), rec.Encode()) }))
+	require.NoError(t, s.WriteDirectly(false, func(b *kv.Batch) error { return b.Set(keys.Shard(keys.KindShard, id), rec.Encode()) }))
 	sh.applied.Store(uint64(to))
 }
 
 func TestSaveLogRoundTrip(t *testing.T) {
 	t.Parallel()
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	requireBounds(t, s, 16, 1, 1, 0)
 	_, ok, err := s.LogState(16, 1)
@@ -135,7 +136,7 @@ func TestSaveLogRoundTrip(t *testing.T) {
 // The commit latency metric counts exactly the SaveLog calls that fsync.
 func TestLogCountsFsyncs(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	commits := func() (n int64) {
 		for _, c := range s.Metrics().CommitLatency {
 			n += c
@@ -156,7 +157,7 @@ func TestLogCountsFsyncs(t *testing.T) {
 
 func TestLogReplacesAConflictingSuffix(t *testing.T) {
 	t.Parallel()
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	saveLog(t, s, LogUpdate{Shard: 16, Replica: 1, Entries: logEntries(1, 9, 7, "a")})
 	setApplied(t, s, 16, 3)
@@ -188,7 +189,7 @@ func TestLogReplacesAConflictingSuffix(t *testing.T) {
 
 func TestSaveLogRejectsNonContiguousEntries(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	save := func(e ...LogEntry) error {
 		return s.SaveLog([]LogUpdate{{Shard: 16, Replica: 1, Entries: e}})
 	}
@@ -209,7 +210,7 @@ func TestSaveLogRejectsNonContiguousEntries(t *testing.T) {
 
 func TestLogRemoval(t *testing.T) {
 	t.Parallel()
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	entries := logEntries(1, 10, 7, "a")
 	entries[6].Payload, entries[6].Partition = nil, 0
@@ -255,7 +256,7 @@ func TestLogRemoval(t *testing.T) {
 
 func TestInstalledRaftSnapshotResetsTheLog(t *testing.T) {
 	t.Parallel()
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	saveLog(t, s, LogUpdate{Shard: 16, Replica: 1, Entries: logEntries(1, 5, 7, "a")})
 	setApplied(t, s, 16, 2)
@@ -329,7 +330,7 @@ func TestSaveLogAfterDiskFailure(t *testing.T) {
 			t.Parallel()
 			disk := faultdisk.NewMem()
 			var f faults
-			s, err := Open(Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable})
+			s, err := Open(db.Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable})
 			require.NoError(t, err)
 			saveLog(t, s, LogUpdate{Shard: 16, Replica: 1, Entries: logEntries(1, 3, 7, "a")})
 			f.set(func(op errorfs.Op) error {
@@ -365,12 +366,12 @@ func TestSaveLogAfterDiskFailure(t *testing.T) {
 // A corrupt payload is an error.
 func TestLogEntriesDetectsCorruptPayload(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	saveLog(t, s, LogUpdate{Shard: 16, Replica: 1, Entries: logEntries(1, 3, 7, "a")})
 	read := func() error {
 		return s.LogEntries(16, 1, 1, 4, math.MaxUint64, func(LogEntry) (bool, error) { return true, nil })
 	}
-	good, _, err := s.get(keys.Position(7, 2))
+	good, _, err := s.GetKey(keys.Position(7, 2))
 	require.NoError(t, err)
 	for _, bad := range [][]byte{append([]byte("x"), good[1:]...), good[1:], append(good[:len(good):len(good)], 0), {}} {
 		require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Position(7, 2), bad, nil))
@@ -393,7 +394,7 @@ func TestLogEntriesDetectsCorruptPayload(t *testing.T) {
 // earlier release stored by mistake is readable while its entry exists, and is deleted with it.
 func TestDropLogOfAShardWithoutPartitions(t *testing.T) {
 	t.Parallel()
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	entries := logEntries(1, 6, 7, "a")
 	for _, i := range []int{0, 2, 3} {

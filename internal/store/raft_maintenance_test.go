@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -54,13 +55,13 @@ func TestReclaimOfReplicatedPartitions(t *testing.T) {
 // A checkpoint is an independent copy of the node.
 func TestCheckpointOfReplicatedPartitions(t *testing.T) {
 	t.Parallel()
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	r := filledShard(t, s)
 	require.NoError(t, s.Checkpoint("copy"))
 	want := contentKeys(t, s)
 	r.mustAppend(7, "later")
-	c, err := Open(Options{Dir: "copy", FS: fs})
+	c, err := Open(db.Options{Dir: "copy", FS: fs})
 	require.NoError(t, err)
 	require.Equal(t, want, contentKeys(t, c))
 	require.Equal(t, r.last-1, newReplica(t, c, 16).applied())
@@ -80,7 +81,7 @@ func TestRaftConcurrentOperations(t *testing.T) {
 }
 
 func testRaftConcurrentOperations(t *testing.T, apart int) {
-	s, err := Open(Options{Dir: "log", FS: withWindowsRules(NewMemFS()), MemTableBytes: smallMemTable, TailCacheBytes: 32 << 10, ApartBytes: apart})
+	s, err := Open(db.Options{Dir: "log", FS: withWindowsRules(db.NewMemFS()), MemTableBytes: smallMemTable, TailCacheBytes: 32 << 10, ApartBytes: apart})
 	require.NoError(t, err)
 	const shards = 3
 	batches := testenv.Size(45, 150)
@@ -200,7 +201,7 @@ func testRaftConcurrentOperations(t *testing.T, apart int) {
 // Batches that are still in the Raft log are not cleanable.
 func TestCleanableOfALoggedPartition(t *testing.T) {
 	t.Parallel()
-	s, err := Open(Options{Dir: "log", FS: withWindowsRules(NewMemFS())})
+	s, err := Open(db.Options{Dir: "log", FS: withWindowsRules(db.NewMemFS())})
 	require.NoError(t, err)
 	defer s.Close()
 	r := newReplica(t, s, 16)
@@ -222,7 +223,7 @@ func TestCleanableOfALoggedPartition(t *testing.T) {
 // A crash may occur between removing a replica and removing its shard.
 func TestShardWithoutReplicaIsRemoved(t *testing.T) {
 	t.Parallel()
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	filledShard(t, s)
 	other := newReplica(t, s, 17)
@@ -242,7 +243,7 @@ func TestShardWithoutReplicaIsRemoved(t *testing.T) {
 // A leader may address a removed replica while the node hosts another replica of the same shard.
 func TestRemovedReplicaLogDefersNoRemoval(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	r := newReplica(t, s, 16)
 	r.create(7)
 	for range 3 {
@@ -260,7 +261,7 @@ func TestRemovedReplicaLogDefersNoRemoval(t *testing.T) {
 // location, from which the reader can skip ahead.
 func TestReadOfCorruptReplicatedBatch(t *testing.T) {
 	t.Parallel()
-	s, err := Open(Options{Dir: "log", FS: withWindowsRules(NewMemFS()), TailCacheBytes: 1})
+	s, err := Open(db.Options{Dir: "log", FS: withWindowsRules(db.NewMemFS()), TailCacheBytes: 1})
 	require.NoError(t, err)
 	r := newReplica(t, s, 16)
 	r.create(7)
@@ -268,16 +269,16 @@ func TestReadOfCorruptReplicatedBatch(t *testing.T) {
 		r.mustAppend(7, "a", "b") // positions 2 to 6
 	}
 	p := r.partition(7)
-	data, _, err := s.get(keys.Position(7, 4))
+	data, _, err := s.GetKey(keys.Position(7, 4))
 	require.NoError(t, err)
-	index, _, err := s.get(keys.Entry(keys.KindIndex, 7, 4))
+	index, _, err := s.GetKey(keys.Entry(keys.KindIndex, 7, 4))
 	require.NoError(t, err)
 	restore := func() {
 		require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Position(7, 4), data, nil))
 		require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Entry(keys.KindIndex, 7, 4), index, nil))
 		require.NoError(t, p.valid())
 	}
-	other, _, err := s.get(keys.Position(7, 3))
+	other, _, err := s.GetKey(keys.Position(7, 3))
 	require.NoError(t, err)
 	for name, damage := range map[string]func() error{
 		"flipped": func() error {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // TestRaftMetamorphic runs random Raft operations on the replicas of two shards in two stores, and
@@ -107,7 +108,7 @@ type raftWorld struct {
 	t       *testing.T
 	m       *metamorphic // for its batches and history
 	r       *rand.Rand
-	opts    Options
+	opts    db.Options
 	shards  [2]*raftShard
 	nodes   [2]*raftNode
 	junk    int
@@ -120,7 +121,7 @@ func newRaftWorld(t *testing.T, seed uint64) *raftWorld {
 	r := rand.New(rand.NewPCG(seed, 2))
 	w := &raftWorld{t: t, r: r, nextID: 1, replica: 1,
 		m: &metamorphic{t: t, r: r, now: 1_700_000_000_000}}
-	w.opts = Options{
+	w.opts = db.Options{
 		Dir:            "log",
 		MemTableBytes:  []int64{64 << 10, 256 << 10, 4 << 20}[r.IntN(3)],
 		TailCacheBytes: []int64{1, 8 << 10, 1 << 20}[r.IntN(3)],

@@ -6,13 +6,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // Neither the commit of a transaction nor the validation of a range against it visits the keys of the
 // producer's earlier transactions.
 func TestPendingRowsSkipEarlierTransactions(t *testing.T) {
 	const many = pendingRowsBytesMax / pendingRowBytes
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.createTable(7)
 	x := &scannedTable{t: t, p: r.partition(7), r: r}
 	validate := func(from, to string) error {
@@ -35,7 +36,7 @@ func TestPendingRowsSkipEarlierTransactions(t *testing.T) {
 // Activity visits neither deleted rows nor the keys of earlier transactions, and reports the state of its
 // view even if the partition is ahead.
 func TestActivitySkipsDeletedRows(t *testing.T) {
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.createTable(7)
 	x := &scannedTable{t: t, p: r.partition(7), r: r}
 	require.NoError(t, r.update(7, 1, 0, nil, alternate("-", numbered(0, 1000))...))

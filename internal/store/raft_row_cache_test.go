@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // requireLookupsMatchScans compares a view's lookups, which use the cache, with its scans, which do not.
@@ -57,7 +58,7 @@ func requireRowsMatchScans(t *testing.T, p *Partition, keys ...string) {
 func TestReplicatedRowCacheServesOldViews(t *testing.T) {
 	forSeeds(t, func(t *testing.T, seed uint64) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		r := newReplica(t, openMem(t, NewMemFS()), 16)
+		r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 		r.createTable(7)
 		p, keys, hits := r.partition(7), numbered(0, 6), 0
 		views := []*RowView{r.s.RowView()}
@@ -109,7 +110,7 @@ func TestReplicatedRowCacheServesOldViews(t *testing.T) {
 
 func TestReplicatedRowCacheAfterRaftSnapshot(t *testing.T) {
 	t.Parallel()
-	source, r := newReplica(t, openMem(t, NewMemFS()), 16), newReplica(t, openMem(t, NewMemFS()), 16)
+	source, r := newReplica(t, openMem(t, db.NewMemFS()), 16), newReplica(t, openMem(t, db.NewMemFS()), 16)
 	for _, r := range []*replica{source, r} {
 		r.createTable(7)
 		require.NoError(t, r.update(7, 1, 0, wasRead("a", -1), "a", "old"))
@@ -132,7 +133,7 @@ func TestReplicatedRowCacheAfterRaftSnapshot(t *testing.T) {
 // A reader misses the cache, and reads a row while an Apply changes it. It must not cache the old value.
 func TestReplicatedRowCacheBesideAnApply(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.createTable(7)
 	p, keys := r.partition(7), numbered(0, 2000)
 	var current atomic.Int32

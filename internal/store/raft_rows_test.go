@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -93,7 +94,7 @@ func TestConflictingUpdatesAreRejected(t *testing.T) {
 		{name: "has read a range before", read: wasRead(), mine: all(0), want: storetype.ErrRowChanged, wantOnce: storetype.ErrRowChanged},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newReplica(t, openMem(t, NewMemFS()), 16)
+			r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 			r.createTable(7)
 			r.put(7, "a", "1")
 			r.put(7, "b", "1")
@@ -110,7 +111,7 @@ func TestConflictingUpdatesAreRejected(t *testing.T) {
 // Blind writes succeed regardless of row locks, and their rows win if they are newer.
 func TestRowLocksDoNotBlockBlindWrites(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.createTable(7)
 	r.create(8)
 	require.NoError(t, r.update(7, 1, 0, &storetype.UpdateConditions{Ranges: true, Newest: -1}, "a", "1", "b", "1"))
@@ -134,7 +135,7 @@ func TestRowLocksDoNotBlockBlindWrites(t *testing.T) {
 // them.
 func TestLateReadsTakeNoLocks(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.createTable(7)
 	late := AppendCommand{Partition: 7, NowMillis: r.now, Transactional: true, Update: wasRead("a", -1), Producer: 1, Ended: -1}
 	apply := func(c AppendCommand) (err error) {
@@ -160,7 +161,7 @@ func TestLateReadsTakeNoLocks(t *testing.T) {
 // A view shows a replicated table's rows as of its creation, or returns an error.
 func TestRowViewsOfReplicas(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	r := newReplica(t, s, 16)
 	before := s.RowView()
 	r.createTable(7)
@@ -176,7 +177,7 @@ func TestRowViewsOfReplicas(t *testing.T) {
 
 	// On another store, a Raft snapshot starts to replace the partition but does not finish
 	// immediately.
-	other := openMem(t, NewMemFS())
+	other := openMem(t, db.NewMemFS())
 	o := newReplica(t, other, 16)
 	o.createTable(7)
 	o.put(7, "a", "old")
@@ -217,14 +218,14 @@ func TestRowViewsOfReplicas(t *testing.T) {
 func TestTableImportDetectsCorruption(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
-	source := openMem(t, NewMemFS())
+	source := openMem(t, db.NewMemFS())
 	r := newReplica(t, source, 16)
 	r.createTable(7)
 	r.put(7, "a", "1")
 	require.NoError(t, r.update(7, 1, 0, wasRead("a", 0, "b", -1), "c", "1"))
 	stream := export(t, source, 16)
 	golden.Hex(t, "shard-stream-table", stream)
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	for i := 0; i < len(stream); i += testenv.Size(3, 1) {
 		bad := bytes.Clone(stream)
 		bad[i] ^= 1 << (i % 8)
@@ -295,7 +296,7 @@ func FuzzConditions(f *testing.F) {
 // Compaction removes rows on a replica as it does on a standalone log.
 func TestReplicatedCompactionRemovesRows(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.createTable(7)
 	p := r.partition(7)
 	compact := func(now int64) {
@@ -329,7 +330,7 @@ func TestReplicatedCompactionRemovesRows(t *testing.T) {
 // committed or discarded.
 func TestTableDropAndCreateInOneApply(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.createTable(7)
 	r.put(7, "a", "1", "b", "1")
 	require.NoError(t, r.update(7, 1, 0, wasRead("a", 0), "c", "1"))

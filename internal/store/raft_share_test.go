@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -66,7 +67,7 @@ func (r *replica) shareValue(id base.PartitionID, key []byte) string {
 
 func TestStepOfDeposedLeaderIsRejected(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.create(7)
 	x := r.partition(7).Share("g")
 	first := EncodeStep("g", nextStep(t, x, shareOp("k", []byte("first"))))[0]
@@ -91,7 +92,7 @@ func TestStepOfDeposedLeaderIsRejected(t *testing.T) {
 
 func TestStepInPartsIsAtomic(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.create(7)
 	large := func(b byte) [][]byte {
 		return EncodeStep("g", nextStep(t, r.partition(7).Share("g"), shareOp("k", bytes.Repeat([]byte{b}, stepPartBytes))))
@@ -115,7 +116,7 @@ func TestStepInPartsIsAtomic(t *testing.T) {
 
 func TestMarkersEndHolds(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.create(7)
 	r.hold(7, 1, 10, 0)
 	r.hold(7, 2, 11, 0)
@@ -138,7 +139,7 @@ func TestMarkersEndHolds(t *testing.T) {
 // A replica gets the share partitions whole, whether it is empty, has a prefix, or resumes from segments.
 func TestTransferIncludesSharePartitions(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.create(7, 8)
 	r.fill(7, 0, 20)
 	without := hashOf(t, r.s, 16, nil)
@@ -161,7 +162,7 @@ func TestTransferIncludesSharePartitions(t *testing.T) {
 	r.step(7, shareOp("finished", nil))
 	r.hold(7, 1, 10, 0)
 	r.fill(7, 20, 60)
-	for _, to := range []*Store{to, openMem(t, NewMemFS())} {
+	for _, to := range []*Store{to, openMem(t, db.NewMemFS())} {
 		x := newTransfer(t, r.s, to, 10_000)
 		x.interrupt(t, 2)
 		x.complete(t, false)
@@ -179,7 +180,7 @@ func TestTransferIncludesSharePartitions(t *testing.T) {
 
 func TestAdoptShardAbortsHolds(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p, err := s.Partition(7)
 	require.NoError(t, err)
 	x := p.Share("g")
@@ -190,7 +191,7 @@ func TestAdoptShardAbortsHolds(t *testing.T) {
 				return AdoptedRecords{[]byte("b"), []byte("s"), []byte("s")}, nil
 			}})
 	}))
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	_, err = importShard(r.s, 16, bytes.NewReader(export(t, s, 16)), nil, nil)
 	require.NoError(t, err)
 	require.Empty(t, r.shareValue(7, queue.HoldKey(1)))

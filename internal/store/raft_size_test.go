@@ -8,13 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
 
 func TestShardBytes(t *testing.T) {
-	fs := NewMemFS()
-	s, err := Open(Options{Dir: "log", FS: fs})
+	fs := db.NewMemFS()
+	s, err := Open(db.Options{Dir: "log", FS: fs})
 	require.NoError(t, err)
 	r := newReplica(t, s, 7)
 	r.create(1, 2, 3)
@@ -33,7 +34,7 @@ func TestShardBytes(t *testing.T) {
 		require.Equal(t, n*batch, got)
 	}
 	key := keys.Partition(keys.KindState, 2)
-	state, _, err := s.get(key)
+	state, _, err := s.GetKey(key)
 	require.NoError(t, err)
 	require.NoError(t, kv.PebbleDB(s.KV()).Set(key, []byte{0xff}, pebble.NoSync))
 	_, err = s.ShardBytes(7)
@@ -48,7 +49,7 @@ func TestShardBytes(t *testing.T) {
 	newReplica(t, s, 7).mustAppend(1, "c")
 	requireBatches(s, 3)
 
-	other := openMem(t, NewMemFS())
+	other := openMem(t, db.NewMemFS())
 	requireBatches(other, 0)
 	_, err = importShard(other, 7, bytes.NewReader(export(t, s, 7)), nil, nil)
 	require.NoError(t, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
@@ -87,7 +88,7 @@ func testReplicatedTransactions(t *testing.T, tables bool) {
 func newRaftTxnRun(t *testing.T, seed uint64, tables bool) *raftTxnRun {
 	x := &raftTxnRun{clock: 1_700_000_000_000, tables: tables, trimEvery: 15, decided: make(map[storetype.Slot]storetype.Sequence)}
 	x.t, x.r, x.now = t, rand.New(rand.NewPCG(seed, 3)), time.UnixMilli(x.clock)
-	x.opts = Options{
+	x.opts = db.Options{
 		Dir: "log", CacheBytes: 1 << 20, MemTableBytes: 64 << 10,
 		TailCacheBytes: []int64{1, 1 << 10, 1 << 20}[x.r.IntN(3)], ApartBytes: []int{0, 200}[x.r.IntN(2)],
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/producers"
 	"github.com/leatlog/leat/internal/test/golden"
 )
@@ -66,7 +67,7 @@ func transactingShard(t testing.TB, s *Store) *replica {
 // last markers as the other replicas.
 func TestSnapshotWithOpenTransactions(t *testing.T) {
 	t.Parallel()
-	source := openMem(t, NewMemFS())
+	source := openMem(t, db.NewMemFS())
 	r := transactingShard(t, source)
 	stream, want, sum := export(t, source, 16), contentKeys(t, source), hashOf(t, source, 16, nil)
 	require.EqualValues(t, streamVersionTransactions, stream[len(streamMagic)], "earlier versions refuse it")
@@ -93,7 +94,7 @@ func TestSnapshotWithOpenTransactions(t *testing.T) {
 			require.Equal(t, want, contentKeys(t, s))
 			require.Equal(t, sum, hashOf(t, s, 16, nil))
 			require.Equal(t, stream, export(t, s, 16))
-			require.EqualValues(t, formatTransactions, s.Format())
+			require.EqualValues(t, db.FormatTransactions, s.Format())
 			r := newReplica(t, s, 16)
 			p := r.partition(7)
 			require.NoError(t, p.valid())
@@ -131,7 +132,7 @@ func TestSnapshotWithOpenTransactions(t *testing.T) {
 // Rolling upgrades require that older versions can read snapshots without transactions.
 func TestSnapshotWithoutTransactionsIsBackwardCompatible(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	r := newReplica(t, s, 16)
 	r.create(7)
 	r.mustAppend(7, "a")
@@ -142,13 +143,13 @@ func TestSnapshotWithoutTransactionsIsBackwardCompatible(t *testing.T) {
 	require.Equal(t, base.Offset(2), r.partition(7).LastStable())
 	stream := export(t, s, 16)
 	require.EqualValues(t, streamVersion, stream[len(streamMagic)])
-	require.EqualValues(t, formatRaft, s.Format())
+	require.EqualValues(t, db.FormatRaft, s.Format())
 
 	// A stream of the old version must not contain transactions.
 	r.mustTransact(7, inTransaction(t, r.partition(7), 2, 0, 0, keyValue{"a", "1", 0}))
 	stream = export(t, s, 16)
 	stream[len(streamMagic)] = streamVersion
-	_, err = importShard(openMem(t, NewMemFS()), 16, bytes.NewReader(stream), nil, nil)
+	_, err = importShard(openMem(t, db.NewMemFS()), 16, bytes.NewReader(stream), nil, nil)
 	require.ErrorIs(t, err, storetype.ErrCorrupt)
 
 	// A snapshot staged by an older version can be installed.
@@ -169,14 +170,14 @@ func TestSnapshotWithoutTransactionsIsBackwardCompatible(t *testing.T) {
 // Every flipped bit is detected, without a panic.
 func TestImportWithTransactionsDetectsCorruption(t *testing.T) {
 	t.Parallel()
-	source := openMem(t, NewMemFS())
+	source := openMem(t, db.NewMemFS())
 	r := newReplica(t, source, 16)
 	r.create(7)
 	r.mustTransact(7, inTransaction(t, r.partition(7), 1, 0, 0, keyValue{"a", "aborted", 0}))
 	r.mustTransact(7, marker(t, r.partition(7), 1, 0, aborts))
 	stream := export(t, source, 16)
 	golden.Hex(t, "shard-stream-transactions", stream)
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	for i := range stream {
 		bad := bytes.Clone(stream)
 		bad[i] ^= 1 << (i % 8)
@@ -207,7 +208,7 @@ func TestAbortedRecordsStayHiddenDuringPartitionRemoval(t *testing.T) {
 			require.NoError(t, r.s.RemoveShard(16))
 		},
 	} {
-		s := openMem(t, NewMemFS())
+		s := openMem(t, db.NewMemFS())
 		r := transactingShard(t, s)
 		stream := export(t, s, 16)
 		p := r.partition(7)
@@ -230,7 +231,7 @@ func TestAbortedRecordsStayHiddenDuringPartitionRemoval(t *testing.T) {
 // Malformed markers are rejected without stopping the replica.
 func TestApplyRejectsMalformedMarkers(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.create(7)
 	good := recordbatch.BuildMarker(commits, 1, 0, 5)
 	for i := recordbatch.HeaderSize; i < len(good); i++ {
@@ -259,7 +260,7 @@ func TestApplyRejectsMalformedMarkers(t *testing.T) {
 func TestReadCommittedOfAReplica(t *testing.T) {
 	t.Parallel()
 	const entries, snapshotEvery = 120, 40
-	source := openMem(t, NewMemFS())
+	source := openMem(t, db.NewMemFS())
 	r := newReplica(t, source, 16)
 	r.create(7)
 	rnd := rand.New(rand.NewPCG(1, 1))
@@ -293,7 +294,7 @@ func TestReadCommittedOfAReplica(t *testing.T) {
 	slices.SortFunc(want, func(a, b keyValue) int { return int(a.offset - b.offset) })
 
 	for _, tail := range []int64{1, 1 << 20} {
-		s, err := Open(Options{Dir: "log", FS: NewMemFS(), TailCacheBytes: tail, MemTableBytes: 64 << 10})
+		s, err := Open(db.Options{Dir: "log", FS: db.NewMemFS(), TailCacheBytes: tail, MemTableBytes: 64 << 10})
 		require.NoError(t, err)
 		f := newReplica(t, s, 16)
 		f.create(7)
@@ -366,8 +367,8 @@ func TestProducerExpiryIsEqualOnAllReplicas(t *testing.T) {
 	t.Parallel()
 	var sums [3][32]byte
 	for i := range sums {
-		fs := NewMemFS()
-		s, err := Open(Options{Dir: "log", FS: fs})
+		fs := db.NewMemFS()
+		s, err := Open(db.Options{Dir: "log", FS: fs})
 		require.NoError(t, err)
 		r := newReplica(t, s, 16)
 		r.create(7)
@@ -385,7 +386,7 @@ func TestProducerExpiryIsEqualOnAllReplicas(t *testing.T) {
 		require.Equal(t, base.Offset(-1), ended)
 		if i == 1 {
 			require.NoError(t, s.Close())
-			s, err = Open(Options{Dir: "log", FS: fs})
+			s, err = Open(db.Options{Dir: "log", FS: fs})
 			require.NoError(t, err)
 			r = newReplica(t, s, 16)
 		}

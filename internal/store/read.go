@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -24,10 +25,10 @@ import (
 // from disk into new memory, or memory from f.Alloc.
 func (p *Partition) Read(f *storetype.Fetch, from base.Offset, maxBytes int) (err error) {
 	f.Reset()
-	if err := p.store.beginRead(); err != nil {
+	if err := p.store.BeginRead(); err != nil {
 		return err
 	}
-	defer p.store.endRead()
+	defer p.store.EndRead()
 	defer p.recoverPanic(&err)
 	f.HighWatermark, f.LogStart = p.HighWatermark(), p.LogStart()
 	f.LastStable = p.stableBelow(f.HighWatermark)
@@ -140,7 +141,7 @@ func (p *Partition) readDisk(f *storetype.Fetch, from base.Offset, maxBytes int)
 	if p.sh != nil {
 		return p.readReplicated(f, from, maxBytes)
 	}
-	it, err := p.store.newDataIter(p.store.KV(), p.bounds(keys.KindData, 0, f.End))
+	it, err := p.store.NewDataIter(p.store.KV(), p.bounds(keys.KindData, 0, f.End))
 	if err != nil {
 		return err
 	}
@@ -150,7 +151,7 @@ func (p *Partition) readDisk(f *storetype.Fetch, from base.Offset, maxBytes int)
 }
 
 // readBatches reads batches from an iterator and verifies them.
-func (p *Partition) readBatches(f *storetype.Fetch, it *dataIter, from base.Offset, maxBytes int) error {
+func (p *Partition) readBatches(f *storetype.Fetch, it *db.DataIter, from base.Offset, maxBytes int) error {
 
 	// A batch's key is its base offset, which is what a sequential consumer usually requests. Any other offset may lie
 	// inside the preceding batch, so the read starts there.
@@ -163,17 +164,17 @@ func (p *Partition) readBatches(f *storetype.Fetch, it *dataIter, from base.Offs
 	}
 	var arena []byte
 	for ; ok; ok = it.Next() {
-		if ref, remote := it.remoteRef(); remote && ref.Segment.End <= from {
+		if ref, remote := it.RemoteRef(); remote && ref.Segment.End <= from {
 			continue // it ends before from, and needs no download
 		}
 		if f.Bytes > 0 {
-			if size, err := it.size(); err != nil {
+			if size, err := it.BatchSize(); err != nil {
 				return p.readError(keys.EntryOffset(it.Key()), err)
 			} else if f.Bytes+size > maxBytes {
 				break
 			}
 		}
-		v, mine, err := it.batchTo(f.Allocate)
+		v, mine, err := it.BatchTo(f.Allocate)
 		h, err := p.verified(it, v, err)
 		if err != nil {
 			return err
@@ -193,9 +194,9 @@ func (p *Partition) readBatches(f *storetype.Fetch, it *dataIter, from base.Offs
 
 // verified checks the result of reading a data key, including the batch's checksum and base offset,
 // and returns the batch header.
-func (p *Partition) verified(it *dataIter, v []byte, err error) (recordbatch.Header, error) {
+func (p *Partition) verified(it *db.DataIter, v []byte, err error) (recordbatch.Header, error) {
 	at := keys.EntryOffset(it.Key())
-	h, err := it.verify(v, err)
+	h, err := it.Verify(v, err)
 	if err != nil {
 		return h, p.readError(at, err)
 	}
@@ -214,7 +215,7 @@ func readError(at base.Offset, err error, id base.PartitionID) error {
 	if errors.Is(err, storetype.ErrDownloading) {
 		return err
 	}
-	if isUnreadableBatch(err) {
+	if db.IsUnreadableBatch(err) {
 		return &storetype.CorruptBatchError{Partition: id, Offset: at, Cause: err}
 	}
 	return fmt.Errorf("reading the batch at offset %d: %w", at, err)
@@ -227,10 +228,10 @@ func (p *Partition) recoverPanic(err *error) {
 	}
 	if *err != nil {
 		if pebble.IsCorruptionError(*err) && !errors.Is(*err, storetype.ErrCorrupt) {
-			*err = p.store.readError("the partition", *err)
+			*err = p.store.ReadError("the partition", *err)
 		}
 		p.readDamaged(*err)
 	} else {
-		*err = p.store.unreliable()
+		*err = p.store.Unreliable()
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // Each seek clears a Pebble iterator's error, so a search must check for it after every step.
@@ -34,7 +35,7 @@ func TestLookupsReportEachFailedRead(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		var f faults
-		opts := Options{Dir: "log", FS: f.wrap(vfs.NewMem()), Clock: new(fakeclock.Stopped)}
+		opts := db.Options{Dir: "log", FS: f.wrap(vfs.NewMem()), Clock: new(fakeclock.Stopped)}
 		s, err := Open(opts)
 		require.NoError(t, err)
 		p, err := s.Partition(1)

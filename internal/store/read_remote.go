@@ -6,13 +6,14 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // readAheadSegments is the number of segments that are requested ahead of a sequential reader.
 const readAheadSegments = 3
 
 // endRemoteRead finishes a Read from d that has ended with err. A sequential reader gets the next segments requested.
-func (p *Partition) endRemoteRead(f *storetype.Fetch, d *dataIter, err error) error {
+func (p *Partition) endRemoteRead(f *storetype.Fetch, d *db.DataIter, err error) error {
 	switch last, ok := d.LastRemote(); {
 	case !ok:
 	case f.Lookup:
@@ -38,7 +39,7 @@ func (p *Partition) prefetch(from base.Offset) {
 		if !j.seek(from) || j.find() != nil {
 			return
 		}
-		ref, ok := j.data.remoteRef()
+		ref, ok := j.data.RemoteRef()
 		if !ok {
 			return
 		}
@@ -65,7 +66,7 @@ func (p *Partition) RemoteTime(at base.Offset) (ms int64, remote bool, err error
 		if err := t.seekData(); err != nil {
 			return err
 		}
-		ref, ok := t.data.remoteRef()
+		ref, ok := t.data.RemoteRef()
 		ms, remote = ref.MaxTimestamp, ok
 		return nil
 	})

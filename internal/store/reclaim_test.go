@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // fillStore writes about 16 MiB, spread evenly over four partitions, so that each file holds data
@@ -52,7 +53,7 @@ func awaitDisk(t *testing.T, s *Store, limit uint64) {
 
 func openSmall(t *testing.T) *Store {
 	t.Helper()
-	s, err := Open(Options{Dir: "log", FS: NewMemFS(), MemTableBytes: 1 << 20, TailCacheBytes: 1 << 20})
+	s, err := Open(db.Options{Dir: "log", FS: db.NewMemFS(), MemTableBytes: 1 << 20, TailCacheBytes: 1 << 20})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	return s
@@ -100,26 +101,10 @@ func TestReclaimCanceled(t *testing.T) {
 	require.Zero(t, s.GarbageBytes())
 }
 
-func TestReclaimRanges(t *testing.T) {
-	require.Empty(t, reclaimRanges(nil))
-	got := reclaimRanges(map[base.PartitionID]garbageSpan{
-		1: {upTo: 10, live: 5},
-		2: {upTo: 20, live: reclaimGapBytes + 1},
-		3: {upTo: 30},
-		5: {upTo: 50},
-		6: {upTo: 60},
-	})
-	require.Equal(t, []reclaimRange{
-		{[]base.PartitionID{1, 2}, 20},
-		{[]base.PartitionID{3}, 30}, // too much live data separates it from partition 2
-		{[]base.PartitionID{5, 6}, 60},
-	}, got)
-}
-
 // TestReclaimRewritesKeysOnlyForEnoughGarbage checks that removing little from a store with many
 // keys does not rewrite them.
 func TestReclaimRewritesKeysOnlyForEnoughGarbage(t *testing.T) {
-	s, p := openPartition(t, Options{MemTableBytes: 64 << 10})
+	s, p := openPartition(t, db.Options{MemTableBytes: 64 << 10})
 	for range 20 {
 		all := make([]*storetype.Append, 100)
 		for i := range all {
@@ -134,7 +119,7 @@ func TestReclaimRewritesKeysOnlyForEnoughGarbage(t *testing.T) {
 	require.NoError(t, s.Reclaim(t.Context()))
 	require.Equal(t, garbage, s.GarbageBytes())
 	for range 2 {
-		appendTo(t, p, sealed(t, -1, -1, -1, 1, string(make([]byte, reclaimDueBytes))))
+		appendTo(t, p, sealed(t, -1, -1, -1, 1, string(make([]byte, db.ReclaimDueBytes))))
 	}
 	require.NoError(t, p.TrimTo(p.HighWatermark()))
 	require.NoError(t, s.Reclaim(t.Context()))

@@ -1,15 +1,19 @@
 package store
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/leatlog/leat/internal/store/db"
+)
 
 // Replayer is a checkpoint to which the commits of a Tap are being applied.
 type Replayer struct {
-	*DBReplayer
+	*db.Replayer
 	s *Store
 }
 
 // OpenReplayer opens a checkpoint, which has no other use until Close.
-func OpenReplayer(o Options) (*Replayer, error) {
+func OpenReplayer(o db.Options) (*Replayer, error) {
 	s, err := Open(o)
 	if err != nil {
 		return nil, err

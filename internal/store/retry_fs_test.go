@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
@@ -34,7 +35,7 @@ func TestRetryFSDescriptorExhaustion(t *testing.T) {
 			t.Parallel()
 			disk := faultdisk.NewMem()
 			var f faults
-			s, p := openPartition(t, Options{FS: f.wrap(disk), MemTableBytes: smallMemTable, ApartBytes: 32 << 10})
+			s, p := openPartition(t, db.Options{FS: f.wrap(disk), MemTableBytes: smallMemTable, ApartBytes: 32 << 10})
 			var mu sync.Mutex
 			tries := map[string]int{}
 			f.set(func(op errorfs.Op) error {
@@ -62,7 +63,7 @@ func TestRetryFSDescriptorExhaustion(t *testing.T) {
 			for _, kind := range []string{"0.log", "0.sst", "0.blob", "0" + vlog.Suffix} {
 				require.Positive(t, tries[kind], "%v", tries)
 			}
-			s, err := Open(Options{Dir: "log", FS: disk})
+			s, err := Open(db.Options{Dir: "log", FS: disk})
 			require.NoError(t, err)
 			a.require(t, s)
 			require.NoError(t, s.Close())
@@ -76,7 +77,7 @@ func TestCloseDuringDescriptorExhaustion(t *testing.T) {
 	t.Parallel()
 	disk := faultdisk.NewMem()
 	var f faults
-	s, p := openPartition(t, Options{FS: f.wrap(disk), MemTableBytes: smallMemTable})
+	s, p := openPartition(t, db.Options{FS: f.wrap(disk), MemTableBytes: smallMemTable})
 	var a acks
 	a.add(1, appendTo(t, p, sealed(t, -1, -1, -1, 1, "a")), "a")
 	var once sync.Once
@@ -109,7 +110,7 @@ func TestCloseDuringDescriptorExhaustion(t *testing.T) {
 		require.Error(t, <-done)
 	})
 	f.hook.Store(nil)
-	s, err := Open(Options{Dir: "log", FS: disk})
+	s, err := Open(db.Options{Dir: "log", FS: disk})
 	require.NoError(t, err)
 	a.require(t, s)
 	require.NoError(t, s.Close())
@@ -136,7 +137,7 @@ func (r *renamingFS) ReuseForWrite(oldname, newname string, category vfs.DiskWri
 // the file before opening it.
 func TestRetryFSReuseForWriteAfterRename(t *testing.T) {
 	t.Parallel()
-	s, err := Open(Options{Dir: "log", FS: &renamingFS{FS: NewMemFS()}})
+	s, err := Open(db.Options{Dir: "log", FS: &renamingFS{FS: db.NewMemFS()}})
 	require.NoError(t, err)
 	defer s.Close()
 	f, err := s.opts.FS.Create("old", vfs.WriteCategoryUnspecified)
@@ -155,7 +156,7 @@ func TestRetryFSReuseForWriteAfterRename(t *testing.T) {
 func TestDiskUsageFails(t *testing.T) {
 	t.Parallel()
 	var f faults
-	s, p := openPartition(t, Options{FS: f.wrap(NewMemFS()), MemTableBytes: smallMemTable})
+	s, p := openPartition(t, db.Options{FS: f.wrap(db.NewMemFS()), MemTableBytes: smallMemTable})
 	asked := make(chan struct{}, 1000)
 	f.set(func(op errorfs.Op) error {
 		if op.Kind != errorfs.OpGetDiskUsage {

@@ -8,12 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
 
 func TestRevisitSurvivesRestart(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p := tables(t, s, 1)[0]
 	requireRevisit := func(want int64, why string) {
 		t.Helper()
@@ -27,7 +28,7 @@ func TestRevisitSurvivesRestart(t *testing.T) {
 	put(t, p, "a", "1", "a", "-", "b", "1", "c", "1")
 	compact(t, p, CompactOptions{Now: 1000, DeleteRetention: time.Second})
 	requireRevisit(2000, "the tombstone's horizon")
-	outdated, _, err := s.get(keys.Revisit(p.id))
+	outdated, _, err := s.GetKey(keys.Revisit(p.id))
 	require.NoError(t, err)
 
 	put(t, p, "d", "1")

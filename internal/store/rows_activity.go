@@ -127,7 +127,7 @@ func (v *RowView) changedAfter(p *Partition, ranges []storetype.KeyRange, at bas
 func (v *RowView) visit(prefix, end []byte, ranges []storetype.KeyRange, fn func(*layout.Row) bool) (err error) {
 	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: end})
 	if err != nil {
-		return v.s.readError("rows", err)
+		return v.s.ReadError("rows", err)
 	}
 	defer func() { err = errors.Join(err, v.s.closeRowIter("rows", it)) }()
 	prefix = prefix[:len(prefix):len(prefix)]
@@ -140,7 +140,7 @@ func (v *RowView) visit(prefix, end []byte, ranges []storetype.KeyRange, fn func
 		for ok := it.First(); ok; ok = it.Next() {
 			b, err := it.ValueAndErr()
 			if err != nil {
-				return v.s.readError("rows", err)
+				return v.s.ReadError("rows", err)
 			}
 			var r layout.Row
 			if err := r.Decode(b); err != nil || !fn(&r) {
@@ -148,7 +148,7 @@ func (v *RowView) visit(prefix, end []byte, ranges []storetype.KeyRange, fn func
 			}
 		}
 		if err := it.Error(); err != nil {
-			return v.s.readError("rows", err)
+			return v.s.ReadError("rows", err)
 		}
 	}
 	return nil

@@ -15,11 +15,12 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // A view never shows a partial commit.
 func TestRowViewSeesCommitsAtomically(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	ps := tables(t, s, 4)
 	var writers, readers sync.WaitGroup
 	var done atomic.Bool
@@ -107,7 +108,7 @@ func TestRowsAfterPowerLoss(t *testing.T) {
 	for seed := range uint64(4) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		disk := faultdisk.NewMem()
-		o := Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable, ApartBytes: []int{0, 64}[seed%2]}
+		o := db.Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable, ApartBytes: []int{0, 64}[seed%2]}
 		s, err := Open(o)
 		require.NoError(t, err)
 		s.rows.clocks = []int{rowClocks, 5}[seed/2%2]

@@ -6,15 +6,17 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // If a table was empty at its first lookup, the cache holds all its rows until it is full. After
 // that, and after a reopen, lookups go to the database. The results are the same throughout.
 func TestRowCacheHoldsWholeTable(t *testing.T) {
 	t.Parallel()
-	disk := NewMemFS()
+	disk := db.NewMemFS()
 	open := func() (*Store, *Partition) {
-		s, p := openPartition(t, Options{FS: disk, CacheBytes: 4 << 20})
+		s, p := openPartition(t, db.Options{FS: disk, CacheBytes: 4 << 20})
 		require.NoError(t, p.KeepRows(true))
 		return s, p
 	}

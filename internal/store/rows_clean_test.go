@@ -7,19 +7,20 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
 
 // The stored offset survives a restart, but not a compaction by a version that does not update it.
 func TestTombstonesFromAfterRestart(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p := tables(t, s, 1)[0]
 	put(t, p, "a", "1", "a", "-", "b", "1", "b", "2")
 	compact(t, p, CompactOptions{Now: 1000})
 	s, p = reopen(t, s, p.id)
 	require.Equal(t, base.Offset(0), p.TombstonesFrom())
-	outdated, ok, err := s.get(keys.Tombstones(p.id))
+	outdated, ok, err := s.GetKey(keys.Tombstones(p.id))
 	require.NoError(t, err)
 	require.True(t, ok)
 

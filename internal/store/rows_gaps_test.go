@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -32,10 +33,10 @@ type scannedTable struct {
 
 func forScannedTables(t *testing.T, run func(t *testing.T, x *scannedTable)) {
 	t.Run("standalone", func(t *testing.T) {
-		run(t, &scannedTable{t: t, p: tables(t, openMem(t, NewMemFS()), 1)[0]})
+		run(t, &scannedTable{t: t, p: tables(t, openMem(t, db.NewMemFS()), 1)[0]})
 	})
 	t.Run("replicated", func(t *testing.T) {
-		r := newReplica(t, openMem(t, NewMemFS()), 16)
+		r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 		r.createTable(7)
 		run(t, &scannedTable{t: t, p: r.partition(7), r: r})
 	})
@@ -329,7 +330,7 @@ func TestGapOfOldViewExcludesLaterPuts(t *testing.T) {
 // A scan that reaches a deletion before it is published leaves it out of the gaps, so that later views
 // also wait until it is durable.
 func TestGapsExcludeUnpublishedDeletions(t *testing.T) {
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.createTable(7)
 	x := &scannedTable{t: t, p: r.partition(7), r: r}
 	deletes := keyed(t, nobody, r.now, pairs(alternate("-", numbered(0, 100)))...)
@@ -349,12 +350,12 @@ func TestGapsExcludeUnpublishedDeletions(t *testing.T) {
 
 // Gaps that were found before a Raft snapshot, or by a view from before it, do not hide its rows.
 func TestGapsDoNotOutliveImport(t *testing.T) {
-	leader := newReplica(t, openMem(t, NewMemFS()), 16)
+	leader := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	leader.createTable(7)
 	leader.put(7, "a", "1")
 	leader.put(7, "b", "1")
 
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.createTable(7)
 	x := &scannedTable{t: t, p: r.partition(7), r: r}
 	x.set("-", numbered(0, 100)...)

@@ -104,10 +104,10 @@ func (s *Store) holdAllPendingRows() error {
 // holdPendingRows adds the pending rows among the keys in [from, to) to s.held. It seeks twice for each table partition,
 // and reads no blob file.
 func (s *Store) holdPendingRows(from, to []byte) (err error) {
-	defer s.recoverPanic("reading the rows of open transactions", &err)
+	defer s.RecoverPanic("reading the rows of open transactions", &err)
 	it, err := s.KV().NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
-		return s.readError("rows of open transactions", err)
+		return s.ReadError("rows of open transactions", err)
 	}
 	found := make(map[base.PartitionID]map[int64]*batchRows)
 	for ok := it.First(); ok; {
@@ -131,7 +131,7 @@ func (s *Store) holdPendingRows(from, to []byte) (err error) {
 			s.held.add(id, producer, rows)
 		}
 	}
-	return s.readError("rows of open transactions", it.Close())
+	return s.ReadError("rows of open transactions", it.Close())
 }
 
 // addPendingRow adds a pending row, given its Pebble key and the size of its encoding, to the rows of its producer.

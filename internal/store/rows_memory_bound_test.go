@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
@@ -33,7 +34,7 @@ func TestRowsDecompressOneBatchAtATime(t *testing.T) {
 	const size = 256 << 10
 	buffers := runtime.GOMAXPROCS(0) + 1
 	for codec := recordbatch.Gzip; codec <= recordbatch.Zstd; codec++ {
-		s := openMem(t, NewMemFS())
+		s := openMem(t, db.NewMemFS())
 		s.rows.bytesMax = size + size/2
 		p := tables(t, s, 1)[0]
 		require.NoError(t, s.Append(compressedAppends(t, p, codec, buffers, 1, make([]byte, size)), storetype.AppendHooks{})) // sizes the buffers
@@ -46,7 +47,7 @@ func TestRowsDecompressOneBatchAtATime(t *testing.T) {
 }
 
 func TestRowsLimitCountsEmptyRecords(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	s.rows.bytesMax = 10_000
 	all := compressedAppends(t, tables(t, s, 1)[0], recordbatch.Zstd, 1, 1000, nil)
 	require.NoError(t, s.Append(all, storetype.AppendHooks{}))
@@ -54,7 +55,7 @@ func TestRowsLimitCountsEmptyRecords(t *testing.T) {
 }
 
 func TestRowsPageCountsKeys(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p := tables(t, s, 1)[0]
 	for n := range 4 {
 		appendTo(t, p, keyed(t, recordbatch.FinishOptions{ProducerID: -1}, 1, keyValue{key: fmt.Sprintf("%*d", rowsPageBytes, n), value: "v"}))

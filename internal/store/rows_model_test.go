@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // rowsOf returns the latest committed record of each key, excluding tombstones, in key order.
@@ -80,7 +81,7 @@ func TestRowsMetamorphic(t *testing.T) {
 	forSeeds(t, func(t *testing.T, seed uint64) {
 		x := &txnRun{t: t, r: rand.New(rand.NewPCG(seed, 3)), disk: faultdisk.NewMem(), now: time.UnixMilli(1_700_000_000_000)}
 		x.m.producers, x.m.table = map[int64]*txnModelProducer{}, newTableModel()
-		x.opts = Options{
+		x.opts = db.Options{
 			Dir: "log", Clock: fakeclock.StoppedAt(x.now), CacheBytes: 1 << 20, MemTableBytes: 64 << 10, ApartBytes: []int{0, 200}[x.r.IntN(2)],
 		}
 		x.rowClocks = []int{0, 5}[x.r.IntN(2)]

@@ -45,7 +45,7 @@ func (p *Partition) hasPendingRow(producer int64, c *storetype.RangeCondition) (
 	}
 	it, err := p.store.KV().NewIter(&pebble.IterOptions{})
 	if err != nil {
-		return false, p.store.readError("rows of a transaction", err)
+		return false, p.store.ReadError("rows of a transaction", err)
 	}
 	defer func() { err = errors.Join(err, p.store.closeRowIter("rows of a transaction", it)) }()
 	for _, k := range c.Keys {
@@ -75,10 +75,10 @@ type Validation struct {
 // Validate returns ErrRowChanged if a read is stale in this replica, or a *RowLockedError if it is
 // about to be. It changes nothing.
 func (p *Partition) Validate(v Validation) (err error) {
-	if err := p.store.beginRead(); err != nil {
+	if err := p.store.BeginRead(); err != nil {
 		return err
 	}
-	defer p.store.endRead()
+	defer p.store.EndRead()
 	defer p.recoverPanic(&err)
 	if p.sh.importing() { // an import may hold sh.mu for a long time
 		return storetype.ErrShardImporting

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
@@ -19,7 +20,7 @@ func TestRangeSeesWritesOfSameCommit(t *testing.T) {
 	pending := recordbatch.FinishOptions{ProducerID: 7, Transactional: true}
 	for _, by := range []recordbatch.FinishOptions{nobody, pending} {
 		for key, want := range map[string]error{"a": nil, "b": storetype.ErrRowChanged, "c": nil} {
-			s := openMem(t, NewMemFS())
+			s := openMem(t, db.NewMemFS())
 			ps := tables(t, s, 2)
 			write, reader := keyed(t, by, 1, keyValue{key: key, value: "v"}), keyed(t, nobody, 1, keyValue{key: "decided", value: "v"})
 			write.Partition, write.Ended = ps[0], -1

@@ -24,6 +24,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
@@ -64,7 +65,7 @@ func rowValue(t testing.TB, v *RowView, p *Partition, key string) string {
 }
 
 func TestRowViewIsPointInTime(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p := tables(t, s, 1)[0]
 	put(t, p, "a", "1", "b", "1")
 	v := s.RowView()
@@ -83,7 +84,7 @@ func TestRowViewIsPointInTime(t *testing.T) {
 
 // A row has all the fields of its record, with the log append time.
 func TestRowHasAllRecordFields(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p := tables(t, s, 1)[0]
 	var b recordbatch.Builder
 	headers := []recordbatch.RecordHeader{{Key: "h", Value: []byte("1")}, {Key: "h"}}
@@ -116,7 +117,7 @@ func TestRowHasAllRecordFields(t *testing.T) {
 
 // A scan over several pages is consistent as of one point in time.
 func TestRowsPages(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p := tables(t, s, 2)[0]
 	const n = 3*rowsPage + 7
 	for i := range n {
@@ -157,7 +158,7 @@ func TestCommitValidatesRowReads(t *testing.T) {
 		{name: "trimmed and new", trimTo: 1, between: []string{"a", "2"}, key: "a", refused: true},
 	} {
 		for _, asOf := range []bool{false, true} {
-			s := openMem(t, NewMemFS())
+			s := openMem(t, db.NewMemFS())
 			ps := tables(t, s, 2)
 			put(t, ps[0], "a", "1", "b", "1")
 			v := s.RowView()
@@ -201,7 +202,7 @@ func TestCommitValidatesRowReads(t *testing.T) {
 // Partition.Row returns only durable rows, and RowView.Durable waits for durability.
 func TestRowIsDurable(t *testing.T) {
 	disk := faultdisk.New(1)
-	s, err := Open(Options{Dir: "log", FS: disk.FS()})
+	s, err := Open(db.Options{Dir: "log", FS: disk.FS()})
 	require.NoError(t, err)
 	p := tables(t, s, 1)[0]
 	put(t, p, "k", "1")
@@ -235,7 +236,7 @@ func TestRowIsDurable(t *testing.T) {
 // TestRowsRejectMisuse covers invalid uses of rows.
 func TestRowsRejectMisuse(t *testing.T) {
 	clock := new(fakeclock.Shifted)
-	s, err := Open(Options{Dir: "log", FS: NewMemFS(), Clock: clock})
+	s, err := Open(db.Options{Dir: "log", FS: db.NewMemFS(), Clock: clock})
 	require.NoError(t, err)
 	ps := openPartitions(t, s, 3)
 	require.NoError(t, ps[0].KeepRows(false), "as it is")
@@ -289,7 +290,7 @@ func TestRowsBuildWithConcurrentWrites(t *testing.T) {
 	for seed := range uint64(4) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		disk := faultdisk.NewMem()
-		o := Options{Dir: "log", FS: disk}
+		o := db.Options{Dir: "log", FS: disk}
 		s, err := Open(o)
 		require.NoError(t, err)
 		s.rows.piece = 1 << 10
@@ -358,7 +359,7 @@ func TestRowsBuildWithConcurrentWrites(t *testing.T) {
 
 // Deleting, trimming or disabling rows leaves nothing on disk.
 func TestObsoleteRowsAreRemoved(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p := tables(t, s, 2)[0]
 	compact := func(now int64) {
 		t.Helper()
@@ -397,7 +398,7 @@ func TestRowReadMarksCorruptRowsLost(t *testing.T) {
 		func(v *RowView, p *Partition) error { _, _, err := v.Row(p, []byte("a")); return err },
 		func(v *RowView, p *Partition) error { _, err := readRows(v, p, nil, nil); return err },
 	} {
-		s := openMem(t, NewMemFS())
+		s := openMem(t, db.NewMemFS())
 		p := tables(t, s, 2)[0]
 		put(t, p, "a", "1", "b", "1")
 		require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.AppendRow(nil, p.id, []byte("a")), []byte("damaged"), pebble.Sync))
@@ -416,7 +417,7 @@ func TestRowReadMarksCorruptRowsLost(t *testing.T) {
 
 // A partition with a corrupt batch stays usable, without rows.
 func TestKeepRowsWithCorruptBatch(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p := openPartitions(t, s, 1)[0]
 	put(t, p, "a", "1")
 	put(t, p, "a", "2")
@@ -434,7 +435,7 @@ func TestKeepRowsWithCorruptBatch(t *testing.T) {
 
 // Unreadable rows do not make a marker fail, and are rebuilt.
 func TestRowsLost(t *testing.T) {
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	p := tables(t, s, 2)[0]
 	put(t, p, "a", "1")
@@ -478,7 +479,7 @@ func checkFold(t *testing.T, p *Partition) {
 }
 
 func TestLargeRowsStayOutOfBlobFiles(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p := tables(t, s, 1)[0]
 	appendTo(t, p, put(t, p, "k", strings.Repeat("v", 1000)))
 	require.NoError(t, s.Flush())

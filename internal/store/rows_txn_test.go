@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -40,7 +41,7 @@ func endTransaction(t testing.TB, p *Partition, producer int64, ended base.Offse
 
 // Two transactions that end in the same commit each resolve only their own rows.
 func TestRowsOfTransactionsInOneCommit(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p := tables(t, s, 1)[0]
 	data := func(seq int32, ended base.Offset, kvs ...string) *storetype.Append {
 		a := keyed(t, recordbatch.FinishOptions{ProducerID: 7, BaseSequence: seq, Transactional: true}, 1, pairs(kvs)...)
@@ -67,7 +68,7 @@ func TestRowsOfTransactionsInOneCommit(t *testing.T) {
 
 // Neither a call nor a transaction can write more rows than a commit can hold.
 func TestRowsTooLarge(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	s.rows.bytesMax = 150
 	ps := tables(t, s, 2)
 	large := func(p *Partition, producer int64, seq int32) *storetype.Append {
@@ -98,7 +99,7 @@ func TestRowsTooLarge(t *testing.T) {
 // If a transaction ends while the rows of its records are being built, the records are read again.
 func TestRowsBuildRetriesWhenTransactionEnds(t *testing.T) {
 	for _, commit := range []bool{false, true} {
-		s := openMem(t, NewMemFS())
+		s := openMem(t, db.NewMemFS())
 		p := openPartitions(t, s, 1)[0]
 		put(t, p, "a", "1")
 		appendTo(t, p, withEnded(keyed(t, recordbatch.FinishOptions{ProducerID: 7, Transactional: true}, 1, pairs([]string{"a", "2", "b", "2"})...), -1))

@@ -19,6 +19,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 )
@@ -48,16 +49,16 @@ func BenchmarkSalvage(b *testing.B) {
 			for b.Loop() {
 				b.StopTimer()
 				dir := filepath.Join(filepath.Dir(intact), "damaged")
-				require.NoError(b, errors.Join(os.RemoveAll(dir), LinkDir(Disk(), intact, dir)))
+				require.NoError(b, errors.Join(os.RemoveAll(dir), db.LinkDir(db.Disk(), intact, dir)))
 				flipUnlinked(b, filepath.Join(dir, c.file))
-				require.NoError(b, integrity.NewRecord(Disk(), dir).Add(c.file))
+				require.NoError(b, integrity.NewRecord(db.Disk(), dir).Add(c.file))
 				stop := watchHeap(b)
 				b.StartTimer()
-				s, err := Open(Options{Dir: dir, Salvage: true})
+				s, err := Open(db.Options{Dir: dir, Salvage: true})
 				b.StopTimer()
 				stop()
 				require.NoError(b, err)
-				require.True(b, s.Damages()[0].salvaged)
+				require.True(b, s.Damages()[0].Salvaged)
 				require.NoError(b, s.Close())
 				b.StartTimer()
 			}
@@ -66,7 +67,7 @@ func BenchmarkSalvage(b *testing.B) {
 }
 
 func fillForSalvage(b *testing.B, dir string, bytes int64) [][]pebble.SSTableInfo {
-	s, err := Open(Options{Dir: dir})
+	s, err := Open(db.Options{Dir: dir})
 	require.NoError(b, err)
 	value := make([]byte, 4000)
 	for written := int64(0); written < bytes; {

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/salvage"
@@ -26,19 +27,19 @@ import (
 )
 
 // openSalvaging opens a store as a Log does.
-func openSalvaging(t *testing.T, o Options) *Store {
+func openSalvaging(t *testing.T, o db.Options) *Store {
 	t.Helper()
 	o.Salvage = true
 	s, err := Open(o)
-	if errors.Is(err, ErrSalvageDue) {
+	if errors.Is(err, db.ErrSalvageDue) {
 		s, err = Open(o)
 	}
 	require.NoError(t, err)
 	return s
 }
 
-func salvageOptions(fs FS) Options {
-	return Options{Dir: "log", FS: withWindowsRules(fs), Clock: new(fakeclock.Stopped), ApartBytes: 3000, HoldCompactions: func() bool { return true }}
+func salvageOptions(fs db.FS) db.Options {
+	return db.Options{Dir: "log", FS: withWindowsRules(fs), Clock: new(fakeclock.Stopped), ApartBytes: 3000, HoldCompactions: func() bool { return true }}
 }
 
 // tablesOfKind returns the sstables of a closed store that have keys of one of the kinds.
@@ -60,7 +61,7 @@ const treePartitions = 4
 // randomTree returns a closed store whose upper sstables overwrite and delete keys of the lower ones. Each of them has
 // several partitions.
 func randomTree(t *testing.T, r *rand.Rand) files {
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	var hold atomic.Bool
 	o := salvageOptions(fs)
 	o.HoldCompactions = hold.Load
@@ -99,7 +100,7 @@ func randomTree(t *testing.T, r *rand.Rand) files {
 		}
 		require.NoError(t, errors.Join(s.Set(fmt.Sprint("round ", round), nil), s.Flush()))
 		if round == 0 {
-			require.NoError(t, Inspect(s.DB).Compactions.Compact(t.Context(), s.KV(), []byte{0}, []byte{keys.Kinds}))
+			require.NoError(t, db.Inspect(s.DB).Compactions.Compact(t.Context(), s.KV(), []byte{0}, []byte{keys.Kinds}))
 			hold.Store(true)
 		}
 	}
@@ -181,7 +182,7 @@ func TestSalvageRestoresRandomTrees(t *testing.T) {
 }
 
 func TestSalvageRestoresDeferredRemovals(t *testing.T) {
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openSalvaging(t, salvageOptions(fs))
 	r := newReplica(t, s, 16)
 	r.create(7, 8)
@@ -219,7 +220,7 @@ func TestSalvageRestoresDeferredRemovals(t *testing.T) {
 }
 
 // checkSalvaged opens a store, compares it with the intact one, and returns the number of its unreadable batches.
-func checkSalvaged(t *testing.T, o Options, want map[base.PartitionID]partitionView, settings map[string][]byte) (holes int) {
+func checkSalvaged(t *testing.T, o db.Options, want map[base.PartitionID]partitionView, settings map[string][]byte) (holes int) {
 	s := openSalvaging(t, o)
 	for id, want := range want {
 		got, n := viewOf(t, s, id)
@@ -244,9 +245,9 @@ func checkSalvaged(t *testing.T, o Options, want map[base.PartitionID]partitionV
 }
 
 // checkAccepted accepts the loss of a store's holes, and checks that only their records are gone.
-func checkAccepted(t *testing.T, o Options, want map[base.PartitionID]partitionView, batches int) {
+func checkAccepted(t *testing.T, o db.Options, want map[base.PartitionID]partitionView, batches int) {
 	var holes []Hole
-	require.NoError(t, Salvage(t.Context(), o, false, Open, func(s *Store, _ []string, full bool) (keep bool, err error) {
+	require.NoError(t, db.Salvage(t.Context(), o, false, Open, func(s *Store, _ []string, full bool) (keep bool, err error) {
 		holes, err = s.Holes(t.Context(), full)
 		for _, h := range holes {
 			err = errors.Join(err, s.FillHole(h))
@@ -269,7 +270,7 @@ func checkAccepted(t *testing.T, o Options, want map[base.PartitionID]partitionV
 		}
 	}
 	require.Zero(t, batches, "the holes differ from the unreadable batches")
-	require.NoError(t, s.Purge(t.Context(), PurgeOptions{Report: func(string, int, int) {}}))
+	require.NoError(t, s.Purge(t.Context(), db.PurgeOptions{Report: func(string, int, int) {}}))
 	require.Empty(t, s.DiskAlerts())
 	kept, err := o.FS.List(o.FS.PathJoin(o.Dir, salvage.KeptDir))
 	require.NoError(t, errors.Join(err, s.Close()))

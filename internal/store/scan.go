@@ -16,10 +16,10 @@ import (
 // scanIndex calls fn for the index entries with base offsets in [lo, hi) until it returns false.
 // The entry is valid only during the call.
 func (p *Partition) scanIndex(lo, hi base.Offset, fn func(at base.Offset, e *layout.IndexEntry) bool) (err error) {
-	if err := p.store.beginRead(); err != nil {
+	if err := p.store.BeginRead(); err != nil {
 		return err
 	}
-	defer p.store.endRead()
+	defer p.store.EndRead()
 	defer p.recoverPanic(&err)
 	defer p.guardImport(&err)()
 	if err != nil {
@@ -74,15 +74,15 @@ func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool
 
 // scanStored is scanBatches, but also passes the batches in remote storage, which it does not download.
 func (p *Partition) scanStored(lo, hi base.Offset, fn func(b storedBatch) (bool, error)) (err error) {
-	if err := p.store.beginRead(); err != nil {
+	if err := p.store.BeginRead(); err != nil {
 		return err
 	}
-	defer p.store.endRead()
+	defer p.store.EndRead()
 	defer p.recoverPanic(&err)
 	if p.sh != nil {
 		return p.scanReplicated(lo, hi, fn)
 	}
-	data, err := p.store.newDataIter(p.store.KV(), p.bounds(keys.KindData, 0, hi))
+	data, err := p.store.NewDataIter(p.store.KV(), p.bounds(keys.KindData, 0, hi))
 	if err != nil {
 		return err
 	}
@@ -98,11 +98,11 @@ func (p *Partition) scanStored(lo, hi base.Offset, fn func(b storedBatch) (bool,
 	for seek := true; ok; ok = data.Next() {
 		at := keys.EntryOffset(data.Key())
 		b := storedBatch{at: at, entry: &e}
-		_, b.remote = data.remoteRef()
+		_, b.remote = data.RemoteRef()
 		if b.remote {
 			b.bytes = data.Value()
 		} else {
-			b.bytes, err = data.batch()
+			b.bytes, err = data.Batch()
 			b.header, err = p.verified(data, b.bytes, err)
 			if err != nil {
 				return err
@@ -150,10 +150,10 @@ func (p *Partition) bounds(kind byte, lo, hi base.Offset) *pebble.IterOptions {
 // high watermark if there is none. It reads only the index, so a reader can use it to skip a
 // corrupt batch.
 func (p *Partition) NextBatch(after base.Offset) (next base.Offset, err error) {
-	if err := p.store.beginRead(); err != nil {
+	if err := p.store.BeginRead(); err != nil {
 		return 0, err
 	}
-	defer p.store.endRead()
+	defer p.store.EndRead()
 	hw := p.HighWatermark()
 	if after >= hw {
 		return hw, nil
@@ -179,10 +179,10 @@ func (p *Partition) NextBatch(after base.Offset) (next base.Offset, err error) {
 // EpochAt returns the leader epoch of the batch that contains an offset or, if none does, of the
 // preceding batch. It returns -1 if there is no such batch.
 func (p *Partition) EpochAt(offset base.Offset) (epoch base.LeaderEpoch, err error) {
-	if err := p.store.beginRead(); err != nil {
+	if err := p.store.BeginRead(); err != nil {
 		return -1, err
 	}
-	defer p.store.endRead()
+	defer p.store.EndRead()
 	defer p.recoverPanic(&err)
 	it, err := p.store.KV().NewIter(&pebble.IterOptions{
 		LowerBound: keys.Entry(keys.KindIndex, p.id, 0),
@@ -209,10 +209,10 @@ func (p *Partition) EpochAt(offset base.Offset) (epoch base.LeaderEpoch, err err
 // continues, like Kafka's LeaderEpochFileCache.endOffsetFor. Returning -1 would signal data loss
 // and make the client skip unread records. For a negative (undefined) epoch it returns -1, -1.
 func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end base.Offset, err error) {
-	if err := p.store.beginRead(); err != nil {
+	if err := p.store.BeginRead(); err != nil {
 		return -1, -1, err
 	}
-	defer p.store.endRead()
+	defer p.store.EndRead()
 	defer p.recoverPanic(&err)
 	defer p.guardImport(&err)()
 	if err != nil {

@@ -17,18 +17,19 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // scrubFor opens a store, scrubs it for d, and returns the corruptions found and the bytes read.
-func scrubFor(t *testing.T, fs FS, readOnly bool, o ScrubOptions, d time.Duration) ([]Damage, int64) {
+func scrubFor(t *testing.T, fs db.FS, readOnly bool, o ScrubOptions, d time.Duration) ([]db.Damage, int64) {
 	t.Helper()
 	// ReadOnly keeps Pebble from reading anything by itself.
-	s, err := Open(Options{Dir: "log", FS: fs, ApartBytes: 2000, Clock: base.SystemClock{}, ReadOnly: readOnly})
+	s, err := Open(db.Options{Dir: "log", FS: fs, ApartBytes: 2000, Clock: base.SystemClock{}, ReadOnly: readOnly})
 	if readOnly && errors.Is(err, storetype.ErrCorrupt) { // the settings
-		return []Damage{{Err: err}}, 0
+		return []db.Damage{{Err: err}}, 0
 	}
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -74,8 +75,8 @@ func TestScrub(t *testing.T) {
 // configured rate, across process restarts.
 func TestScrubResumesAfterRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := NewMemFS()
-		s, err := Open(Options{Dir: "log", FS: fs, ApartBytes: 2000, Clock: base.SystemClock{}})
+		fs := db.NewMemFS()
+		s, err := Open(db.Options{Dir: "log", FS: fs, ApartBytes: 2000, Clock: base.SystemClock{}})
 		require.NoError(t, err)
 		for id := base.PartitionID(1); id <= 3; id++ {
 			p, err := s.Partition(id)
@@ -87,7 +88,7 @@ func TestScrubResumesAfterRestart(t *testing.T) {
 		require.NoError(t, s.Close())
 		const all = 3 * 30 * 100_000
 		state := func() (at scrubState) {
-			s, err := Open(Options{Dir: "log", FS: fs, Clock: base.SystemClock{}})
+			s, err := Open(db.Options{Dir: "log", FS: fs, Clock: base.SystemClock{}})
 			require.NoError(t, err)
 			v, ok, err := s.Get(scrubSetting)
 			require.NoError(t, err)
@@ -146,8 +147,8 @@ func scrubStateOf(t *testing.T, s *Store) (at scrubState) {
 
 func TestScrubCatchesUpAfterRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := NewMemFS()
-		s, p := openPartition(t, Options{FS: fs, ApartBytes: 2000})
+		fs := db.NewMemFS()
+		s, p := openPartition(t, db.Options{FS: fs, ApartBytes: 2000})
 		for range 32 {
 			appendTo(t, p, sealed(t, -1, -1, -1, 1, string(make([]byte, scrubChunkBytes/2))))
 		}
@@ -163,7 +164,7 @@ func TestScrubCatchesUpAfterRestart(t *testing.T) {
 
 func TestScrubEndsDespiteFasterProducer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, p := openPartition(t, Options{ApartBytes: 2000})
+		s, p := openPartition(t, db.Options{ApartBytes: 2000})
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() { s.Scrub(ctx, ScrubOptions{BytesPerSecond: scrubChunkBytes / 2, Delay: time.Second / 2}) })

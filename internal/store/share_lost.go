@@ -7,11 +7,12 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // errSharesLost is returned where the absence of a share group's state would otherwise look like a group without jobs.
-var errSharesLost = fmt.Errorf("%w: the state of queues was lost with a damaged file; %s", storetype.ErrCorrupt, salvageRemedy)
+var errSharesLost = fmt.Errorf("%w: the state of queues was lost with a damaged file; %s", storetype.ErrCorrupt, db.SalvageRemedy)
 
 // loadLostShares reads and reports the partitions in which a salvage has removed the state of share groups.
 func (s *Store) loadLostShares() error {

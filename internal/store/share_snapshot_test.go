@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -49,7 +50,7 @@ func shareContents(t testing.TB, s *Store, id base.PartitionID, group string) ma
 // Pages of any size carry the state as of the snapshot, and never much more than their size.
 func TestShareSnapshotPages(t *testing.T) {
 	t.Parallel()
-	from, to := openMem(t, NewMemFS()), openMem(t, NewMemFS())
+	from, to := openMem(t, db.NewMemFS()), openMem(t, db.NewMemFS())
 	resetShare(t, from, 1, "a", 7, 1, 300, 2, 50)
 	resetShare(t, from, 1, "b", 0)
 	resetShare(t, from, 2, "a", 0, 10)
@@ -90,7 +91,7 @@ func TestShareSnapshotPages(t *testing.T) {
 func TestShareSnapshotEnds(t *testing.T) {
 	t.Parallel()
 	clock := new(fakeclock.Shifted)
-	s, err := Open(Options{Dir: "log", FS: NewMemFS(), Clock: clock})
+	s, err := Open(db.Options{Dir: "log", FS: db.NewMemFS(), Clock: clock})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }() // Pebble reports a leaked snapshot
 	resetShare(t, s, 1, "g", 0)
@@ -125,7 +126,7 @@ func TestShareSnapshotEnds(t *testing.T) {
 
 // Two pages are rejected, or store every share partition with its head.
 func FuzzShareCopier(f *testing.F) {
-	s, err := Open(Options{Dir: "log", FS: NewMemFS()})
+	s, err := Open(db.Options{Dir: "log", FS: db.NewMemFS()})
 	require.NoError(f, err)
 	f.Cleanup(func() { require.NoError(f, s.Close()) })
 	require.NoError(f, s.EnableShares())
@@ -145,7 +146,7 @@ func FuzzShareCopier(f *testing.F) {
 			return
 		}
 		for _, group := range []string{"a", "b"} {
-			_, ok, err := s.get(append(keys.Share(id, group), queue.HeadKey()...))
+			_, ok, err := s.GetKey(append(keys.Share(id, group), queue.HeadKey()...))
 			require.NoError(t, err)
 			require.True(t, ok, group)
 		}

@@ -9,30 +9,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/db"
 )
-
-func TestBulkSharesSeparateCopies(t *testing.T) {
-	var db DB
-	b := &db.bulkShares
-	for id := range base.PartitionID(bulkSharesMax + 1) {
-		db.SeparateCopies(keys.Share(id, "g"))
-		db.SeparateCopies(keys.Share(id, "g"))
-	}
-	from, to := queue.CopyKeys()
-	key := func(id base.PartitionID, k []byte) []byte { return slices.Concat(keys.Share(id, "g"), k) }
-	end := []byte{keys.KindShare + 1}
-	require.Equal(t, key(1, from), b.spanEnd(key(0, queue.HeadKey()), end), "the oldest is forgotten")
-	require.Equal(t, key(1, to), b.spanEnd(key(1, from), end))
-	require.Equal(t, end, b.spanEnd(key(bulkSharesMax, to), end))
-	require.Equal(t, []byte{keys.KindShare}, b.spanEnd([]byte{keys.KindRows}, []byte{keys.KindShare}))
-}
 
 // Similar records compress only together, as they did in their batch.
 func TestCopiesAreCompressed(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p, err := s.Partition(1)
 	require.NoError(t, err)
 	const copies, size = 2000, 500

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
@@ -14,7 +15,7 @@ import (
 // Range deletions would make creating or deleting many share partitions quadratic.
 func TestClearingEmptyShareDeletesNoRange(t *testing.T) {
 	for _, replicated := range []bool{false, true} {
-		s := openMem(t, NewMemFS())
+		s := openMem(t, db.NewMemFS())
 		var r *replica
 		if replicated {
 			r = newReplica(t, s, 16)

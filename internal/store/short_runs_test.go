@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
@@ -36,8 +37,8 @@ func appendMixed(t *testing.T, p *Partition, round int) {
 func TestCompactContinuesAnInterruptedRun(t *testing.T) {
 	closed := errors.New("the run has ended")
 	for _, pauses := range []int{1, 4, 9} {
-		whole, want := openPartition(t, Options{})
-		s, p := openPartition(t, Options{})
+		whole, want := openPartition(t, db.Options{})
+		s, p := openPartition(t, db.Options{})
 		for round := range 5 {
 			if round < 2 {
 				appendMixed(t, want, round)
@@ -72,10 +73,10 @@ func TestCompactContinuesAnInterruptedRun(t *testing.T) {
 
 // openWithLargeKeys returns a store whose sstables have about 20 MB of one key kind.
 func openWithLargeKeys(t *testing.T) *Store {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	appendTo(t, p, keyed(t, nobody, 10, keyValue{key: "k", value: "v"}))
 	random := rand.NewChaCha8([32]byte{})
-	require.NoError(t, s.writeDirectly(false, func(b *kv.Batch) (err error) {
+	require.NoError(t, s.WriteDirectly(false, func(b *kv.Batch) (err error) {
 		for range 1000 {
 			key := make([]byte, 20_000)
 			_, _ = random.Read(key) // never fails
@@ -97,7 +98,7 @@ func TestSweepMeasuresALargeKindInShortRuns(t *testing.T) {
 			time.Sleep(run.downtime)
 			s, _ = reopen(t, s, 1)
 			require.NoError(t, s.Sweep(t.Context()))
-			require.Equal(t, run.measures, Inspect(s.DB).CensusKeys.Load() >= 1000, run)
+			require.Equal(t, run.measures, db.Inspect(s.DB).CensusKeys.Load() >= 1000, run)
 		}
 		require.NoError(t, s.Close())
 	})

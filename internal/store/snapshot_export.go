@@ -50,13 +50,13 @@ func (v *View) read(fn func() error) (err error) {
 	if err := v.begin(); err != nil {
 		return err
 	}
-	defer v.s.endRead()
+	defer v.s.EndRead()
 	defer func() {
 		if errors.Is(err, storetype.ErrCorrupt) || pebble.IsCorruptionError(err) {
-			v.s.shardDamaged(v.sh.id, err)
+			v.s.ShardDamaged(v.sh.id, err)
 		}
 	}()
-	defer v.s.recoverPanic("reading a shard for a transfer", &err)
+	defer v.s.RecoverPanic("reading a shard for a transfer", &err)
 	return fn()
 }
 
@@ -72,12 +72,12 @@ type exporter struct {
 // export writes a stream that begins with a frame of kind head, followed by the output of body.
 func (v *View) export(f *frameWriter, head byte, body func(e *exporter) error) error {
 	version := byte(streamVersion)
-	if _, transacts, err := v.s.getFrom(v.snapshot, keys.ShardSetting(v.sh.id, transactionsSetting)); err != nil {
+	if _, transacts, err := v.s.GetKeyFrom(v.snapshot, keys.ShardSetting(v.sh.id, transactionsSetting)); err != nil {
 		return err
 	} else if transacts {
 		version = streamVersionTransactions
 	}
-	if _, shares, err := v.s.getFrom(v.snapshot, keys.ShardSetting(v.sh.id, sharesSetting)); err != nil {
+	if _, shares, err := v.s.GetKeyFrom(v.snapshot, keys.ShardSetting(v.sh.id, sharesSetting)); err != nil {
 		return err
 	} else if shares {
 		version = streamVersionShares
@@ -133,11 +133,11 @@ func (e *exporter) rest(id base.PartitionID, h holding) error {
 		state, producers = p.app.Encode(), p.app.producers.Encode(p.app.Next)
 	} else {
 		h = noHolding()
-		state, _, err = e.v.s.getFrom(e.v.snapshot, keys.Partition(keys.KindState, id))
+		state, _, err = e.v.s.GetKeyFrom(e.v.snapshot, keys.Partition(keys.KindState, id))
 		if err != nil {
 			return err
 		}
-		producers, _, err = e.v.s.getFrom(e.v.snapshot, keys.Partition(keys.KindProducers, id))
+		producers, _, err = e.v.s.GetKeyFrom(e.v.snapshot, keys.Partition(keys.KindProducers, id))
 		if err != nil {
 			return err
 		}
@@ -289,13 +289,13 @@ func (v *View) eachRow(p *Partition, span rowSpan, fn func(key, value []byte) er
 func (v *View) eachKey(what string, from, to []byte, fn func(key, value []byte) error) (err error) {
 	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
-		return v.s.readError(what, err)
+		return v.s.ReadError(what, err)
 	}
-	defer func() { err = errors.Join(err, v.s.readError(what, it.Close())) }()
+	defer func() { err = errors.Join(err, v.s.ReadError(what, it.Close())) }()
 	for ok := it.First(); ok; ok = it.Next() {
 		value, err := it.ValueAndErr()
 		if err != nil {
-			return v.s.readError(what, err)
+			return v.s.ReadError(what, err)
 		}
 		if err := fn(it.Key()[keys.PartitionLen:], value); errors.Is(err, errEnough) {
 			break
@@ -323,13 +323,13 @@ func (v *View) eachAborted(p *Partition, lo, hi base.Offset, fn func(marker base
 	}
 	it, err := v.snapshot.NewIter(p.bounds(keys.KindAborted, lo, hi))
 	if err != nil {
-		return v.s.readError("aborted transactions", err)
+		return v.s.ReadError("aborted transactions", err)
 	}
-	defer func() { err = errors.Join(err, v.s.readError("aborted transactions", it.Close())) }()
+	defer func() { err = errors.Join(err, v.s.ReadError("aborted transactions", it.Close())) }()
 	for ok := it.First(); ok; ok = it.Next() {
 		record, err := it.ValueAndErr()
 		if err != nil {
-			return v.s.readError("aborted transactions", err)
+			return v.s.ReadError("aborted transactions", err)
 		}
 		if err := fn(keys.EntryOffset(it.Key()), record); err != nil {
 			return err

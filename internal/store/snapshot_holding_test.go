@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 )
@@ -26,11 +27,11 @@ func TestTransferAfterExpiry(t *testing.T) {
 	for name, change := range changes {
 		for _, installed := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, " ", installed), func(t *testing.T) {
-				r := newReplica(t, openMem(t, NewMemFS()), 16)
+				r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 				r.create(7)
 				r.mustTransact(7, inTransaction(t, r.partition(7), 1, 0, 0, keyValue{"t", "in a transaction", 0}))
 				r.fill(7, 0, 20)
-				x := newTransfer(t, r.s, openMem(t, NewMemFS()), 4<<10)
+				x := newTransfer(t, r.s, openMem(t, db.NewMemFS()), 4<<10)
 				if installed {
 					x.complete(t, false)
 				} else {
@@ -53,10 +54,10 @@ func TestTransferAfterExpiryInEarlierVersion(t *testing.T) {
 	t.Parallel()
 	for _, records := range [][]string{{"key0001", "-"}, {"key0001", "-", "other", "v"}} {
 		for _, compactedAgain := range []bool{false, true} {
-			r := newReplica(t, openMem(t, NewMemFS()), 16)
+			r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 			r.create(7)
 			r.fill(7, 0, 5)
-			x := newTransfer(t, r.s, openMem(t, NewMemFS()), 1<<30)
+			x := newTransfer(t, r.s, openMem(t, db.NewMemFS()), 1<<30)
 			x.complete(t, false)
 			r.put(7, records...)
 			r.fill(7, 5, 7)
@@ -77,12 +78,12 @@ func TestTransferAfterExpiryInEarlierVersion(t *testing.T) {
 // A sender with such a removal continues its own segments, but not those of another sender.
 func TestSegmentsAfterExpiryInEarlierVersion(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.create(7)
 	r.fill(7, 0, 20)
-	other := openMem(t, NewMemFS())
+	other := openMem(t, db.NewMemFS())
 	newTransfer(t, r.s, other, 1<<30).complete(t, false)
-	x := newTransfer(t, other, openMem(t, NewMemFS()), 4<<10)
+	x := newTransfer(t, other, openMem(t, db.NewMemFS()), 4<<10)
 	x.interrupt(t, 3)
 	r.put(7, "key0001", "-")
 	r.fill(7, 20, 22)
@@ -102,10 +103,10 @@ func TestSegmentsAfterExpiryInEarlierVersion(t *testing.T) {
 // The receiver has a tombstone, but not yet the deleted row, which the sender has removed since.
 func TestTransferAfterExpiryOfRow(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.createTable(7)
 	r.fill(7, 0, 3)
-	x := newTransfer(t, r.s, openMem(t, NewMemFS()), 4<<10)
+	x := newTransfer(t, r.s, openMem(t, db.NewMemFS()), 4<<10)
 	x.complete(t, false)
 	r.put(7, "key0001", "-")
 	r.fill(7, 3, 12)
@@ -127,7 +128,7 @@ func TestTransferFromReplicaWithoutDeletedRow(t *testing.T) {
 			require.EqualValues(t, 1, r.compact(7))
 		},
 		"another sender has the tombstone": func(t *testing.T, r *replica, x *shardTransfer) {
-			other := newTransfer(t, r.s, openMem(t, NewMemFS()), 1<<30)
+			other := newTransfer(t, r.s, openMem(t, db.NewMemFS()), 1<<30)
 			other.complete(t, false)
 			r.partition(7).sh.expiryHeldTo.Store(0)
 			require.EqualValues(t, 1, r.compact(7))
@@ -140,14 +141,14 @@ func TestTransferFromReplicaWithoutDeletedRow(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newReplica(t, openMem(t, NewMemFS()), 16)
+			r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 			r.createTable(7)
 			r.fill(7, 0, 13)
-			lagging := newTransfer(t, r.s, openMem(t, NewMemFS()), 1<<30)
+			lagging := newTransfer(t, r.s, openMem(t, db.NewMemFS()), 1<<30)
 			lagging.complete(t, false)
 			r.put(7, "key0001", "-")
 			r.put(7, "last", "v")
-			x := newTransfer(t, r.s, openMem(t, NewMemFS()), 4<<10) // four batches per segment
+			x := newTransfer(t, r.s, openMem(t, db.NewMemFS()), 4<<10) // four batches per segment
 			build(t, r, x)
 			x.complete(t, true)
 			lagging.from = x.to
@@ -160,7 +161,7 @@ func TestTransferFromReplicaWithoutDeletedRow(t *testing.T) {
 func TestTransferLeavesNoTransactionWithoutMarker(t *testing.T) {
 	t.Parallel()
 	for value, kept := range map[string]bool{"v": true, "-": false} {
-		r := newReplica(t, openMem(t, NewMemFS()), 16)
+		r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 		r.create(7)
 		r.mustTransact(7, inTransaction(t, r.partition(7), 1, 0, 0, pairs([]string{"t", value})...))
 		r.fill(7, 0, 20)
@@ -170,7 +171,7 @@ func TestTransferLeavesNoTransactionWithoutMarker(t *testing.T) {
 		require.NoError(t, r.s.RemoveLogTo(16, 1, math.MaxUint64))
 		_, err := r.partition(7).Compact(t.Context(), CompactOptions{Now: r.now, DeleteRetention: time.Millisecond})
 		require.NoError(t, err)
-		x := newTransfer(t, r.s, openMem(t, NewMemFS()), 4<<10)
+		x := newTransfer(t, r.s, openMem(t, db.NewMemFS()), 4<<10)
 		x.interrupt(t, 3)
 		r.partition(7).sh.expiryHeldTo.Store(0)
 		require.NotZero(t, r.compact(7)) // does not advance CompactedTo
@@ -190,12 +191,12 @@ func TestTransferLeavesNoTransactionWithoutMarker(t *testing.T) {
 // Compaction on the sender does not make a transfer start over.
 func TestTransferDelaysExpiry(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.create(7)
 	r.fill(7, 0, 40)
 	r.put(7, "key0039", "-")
 	require.EqualValues(t, 1, r.compact(7))
-	x := newTransfer(t, r.s, openMem(t, NewMemFS()), 8<<10)
+	x := newTransfer(t, r.s, openMem(t, db.NewMemFS()), 8<<10)
 	deleted := 0
 	x.before = func(*bytes.Buffer) {
 		if deleted < 3 {
@@ -217,7 +218,7 @@ func TestTransferDelaysExpiry(t *testing.T) {
 // A receiver that rejects the transfer does not delay expiry, even if a small segment seemed to be sent.
 func TestRejectedTransferDelaysNoExpiry(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.create(7, 8)
 	r.fill(7, 0, 1)
 	r.fill(8, 0, 10)
@@ -261,21 +262,21 @@ func TestTransferReplacesForeignPrefix(t *testing.T) {
 			return r
 		},
 		"another Raft log": func(r, _ *replica) *replica {
-			r = newReplicaAt(t, openMem(t, NewMemFS()), r.now+1)
+			r = newReplicaAt(t, openMem(t, db.NewMemFS()), r.now+1)
 			r.create(7)
 			r.fill(7, 100, 120)
 			return r
 		},
 		"corrupt": func(r, receiver *replica) *replica {
-			receiver.s.shardDamaged(16, storetype.ErrCorrupt)
+			receiver.s.ShardDamaged(16, storetype.ErrCorrupt)
 			r.fill(7, 10, 20)
 			return r
 		},
 	} {
-		r := newReplica(t, openMem(t, NewMemFS()), 16)
+		r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 		r.create(7)
 		r.fill(7, 0, 10)
-		x := newTransfer(t, r.s, openMem(t, NewMemFS()), 8<<10)
+		x := newTransfer(t, r.s, openMem(t, db.NewMemFS()), 8<<10)
 		x.complete(t, false)
 		x.from, x.sent = change(r, newReplica(t, x.to, 16)).s, 0
 		x.complete(t, false)

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/alloctest"
@@ -117,7 +118,7 @@ func filledShard(t testing.TB, s *Store) *replica {
 
 func TestExportImport(t *testing.T) {
 	t.Parallel()
-	source := openMem(t, NewMemFS())
+	source := openMem(t, db.NewMemFS())
 	r := filledShard(t, source)
 	var progress []int64
 	v, err := source.View(16)
@@ -227,7 +228,7 @@ func (w failingWriter) Write([]byte) (int, error) { return 0, w.err }
 // stagedNames lists the staging directory.
 func stagedNames(t testing.TB, s *Store) []string {
 	t.Helper()
-	names, err := s.fs.List(s.fs.PathJoin(s.opts.Dir, stagedRoot))
+	names, err := s.fs.List(s.fs.PathJoin(s.opts.Dir, db.StagedRoot))
 	if !errors.Is(err, os.ErrNotExist) {
 		require.NoError(t, err)
 	}
@@ -239,7 +240,7 @@ func stagedNames(t testing.TB, s *Store) []string {
 func TestInterruptedStaging(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
-	source := openMem(t, NewMemFS())
+	source := openMem(t, db.NewMemFS())
 	r := filledShard(t, source)
 	stream := export(t, source, 16)
 	want := contentKeys(t, source)
@@ -299,7 +300,7 @@ func TestInterruptedStaging(t *testing.T) {
 func TestInterruptedInstall(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
-	source := openMem(t, NewMemFS())
+	source := openMem(t, db.NewMemFS())
 	r := filledShard(t, source)
 	stream := export(t, source, 16)
 	want := contentKeys(t, source)
@@ -308,7 +309,7 @@ func TestInterruptedInstall(t *testing.T) {
 	for n := range 40 {
 		disk := faultdisk.NewMem()
 		var f faults
-		s, err := Open(Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable})
+		s, err := Open(db.Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable})
 		require.NoError(t, err)
 		old := newReplica(t, s, 16)
 		old.create(7, 30)
@@ -384,12 +385,12 @@ func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 // Every flipped bit is detected, without a panic.
 func TestImportDetectsCorruption(t *testing.T) {
 	t.Parallel()
-	source := openMem(t, NewMemFS())
+	source := openMem(t, db.NewMemFS())
 	r := newReplica(t, source, 16)
 	r.create(7)
 	r.mustAppend(7, "a")
 	stream := export(t, source, 16)
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	for i := range stream {
 		bad := bytes.Clone(stream)
 		bad[i] ^= 1 << (i % 8)
@@ -410,7 +411,7 @@ func TestImportDetectsCorruption(t *testing.T) {
 			appendTo(t, p, sealed(t, -1, -1, -1, 1, "alone"))
 		},
 	} {
-		s := openMem(t, NewMemFS())
+		s := openMem(t, db.NewMemFS())
 		use(s)
 		before := keysOf(t, s, 7)
 		_, err := importShard(s, 16, bytes.NewReader(stream), nil, nil)
@@ -436,7 +437,7 @@ func keysOf(t testing.TB, s *Store, id base.PartitionID) (out []string) {
 // A stream exported by one version must be importable by the next.
 func TestGoldenStream(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	r := newReplica(t, s, 16)
 	r.now = 1_700_000_000_000
 	r.create(7, 8)
@@ -448,7 +449,7 @@ func TestGoldenStream(t *testing.T) {
 	r.apply(func(a *Apply) { require.NoError(t, a.Set("k", []byte("v"))) })
 	stream := export(t, s, 16)
 	golden.Hex(t, "shard-stream", stream)
-	to := openMem(t, NewMemFS())
+	to := openMem(t, db.NewMemFS())
 	_, err = importShard(to, 16, bytes.NewReader(stream), nil, nil)
 	require.NoError(t, err)
 	require.Equal(t, contentKeys(t, s), contentKeys(t, to))
@@ -457,7 +458,7 @@ func TestGoldenStream(t *testing.T) {
 // FuzzImport checks that no stream causes a panic, or an allocation based only on a declared
 // length.
 func FuzzImport(f *testing.F) {
-	source, err := Open(Options{Dir: "log", FS: withWindowsRules(NewMemFS())})
+	source, err := Open(db.Options{Dir: "log", FS: withWindowsRules(db.NewMemFS())})
 	require.NoError(f, err)
 	r := newReplica(f, source, 16)
 	r.create(7, 8)
@@ -478,7 +479,7 @@ func FuzzImport(f *testing.F) {
 	f.Add(bodies)
 	f.Add([]byte{1, 0xff, 0xff, 1, 2})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		s := openMem(t, NewMemFS())
+		s := openMem(t, db.NewMemFS())
 		in := append([]byte(nil), b...)
 		if !bytes.HasPrefix(b, []byte(streamMagic)) {
 			in = append([]byte(streamMagic), streamVersion)
@@ -515,7 +516,7 @@ func FuzzImport(f *testing.F) {
 // differently have equal hashes.
 func TestReplicatedCompaction(t *testing.T) {
 	t.Parallel()
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	r := newReplica(t, s, 16)
 	r.create(7)
@@ -565,7 +566,7 @@ func TestReplicatedCompaction(t *testing.T) {
 	s = openMem(t, fs)
 	require.NoError(t, newReplica(t, s, 16).partition(7).valid())
 	require.Equal(t, latest, hashOf(t, s, 16, compacted))
-	other := openMem(t, NewMemFS())
+	other := openMem(t, db.NewMemFS())
 	_, err = importShard(other, 16, bytes.NewReader(stream), nil, nil)
 	require.NoError(t, err)
 	require.NoError(t, newReplica(t, other, 16).partition(7).valid())
@@ -576,13 +577,13 @@ func TestReplicatedCompaction(t *testing.T) {
 // The Raft log already has a payload for a partition that arrives with the snapshot, and Reclaim
 // opens that partition before it is installed.
 func TestReclaimWhileAShardIsInstalled(t *testing.T) {
-	source := newReplica(t, openMem(t, NewMemFS()), 16)
+	source := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	source.create(7)
 	source.mustAppend(7, "value")
 	stream := export(t, source.s, 16)
 
 	var f faults
-	s, err := Open(Options{Dir: "log", FS: f.wrap(NewMemFS()), ApartBytes: 1})
+	s, err := Open(db.Options{Dir: "log", FS: f.wrap(db.NewMemFS()), ApartBytes: 1})
 	require.NoError(t, err)
 	next := sealed(t, -1, -1, -1, source.now, "next")
 	saveLog(t, s, LogUpdate{Shard: 16, Replica: 1, Snapshot: []byte("s"), SnapshotIndex: source.last, SnapshotInstalled: true,

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
@@ -62,7 +63,7 @@ func TestInstallOverCorruptIndex(t *testing.T) {
 		"last batch, unopened":           {id: 8, at: 1, unopened: true, unreadable: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, lagging := newReplica(t, openMem(t, NewMemFS()), 16), newReplica(t, openMem(t, NewMemFS()), 16)
+			r, lagging := newReplica(t, openMem(t, db.NewMemFS()), 16), newReplica(t, openMem(t, db.NewMemFS()), 16)
 			for _, r := range []*replica{r, lagging} {
 				r.create(7, 8)
 				r.fill(8, 0, 2)
@@ -112,7 +113,7 @@ func flipByte(t *testing.T, fs vfs.FS, name string, at int) {
 // A node stops in the middle of an install, because an sstable of the old index is corrupt.
 func TestSalvageMarksReplicaWithInterruptedInstall(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.create(7)
 	r.fill(7, 0, 10)
 	disk := faultdisk.NewMem()
@@ -139,7 +140,7 @@ func TestSalvageMarksReplicaWithInterruptedInstall(t *testing.T) {
 		}
 	}
 
-	s := openSalvaging(t, Options{Dir: "log", FS: disk, Clustered: true})
+	s := openSalvaging(t, db.Options{Dir: "log", FS: disk, Clustered: true})
 	require.ErrorIs(t, s.CheckReplica(16, 1), ErrReplicaLost)
 	require.ErrorIs(t, s.InstallShard(16, r.last), ErrReplicaLost)
 	require.NoError(t, errors.Join(s.RemoveReplica(16, 1), s.RemoveShard(16)))
@@ -154,7 +155,7 @@ func TestSalvageMarksReplicaWithInterruptedInstall(t *testing.T) {
 func TestInstallMarksCorruptReplicaDurably(t *testing.T) {
 	t.Parallel()
 	disk := faultdisk.NewMem()
-	r, lagging := newReplica(t, openMem(t, NewMemFS()), 16), newReplica(t, openMem(t, disk), 16)
+	r, lagging := newReplica(t, openMem(t, db.NewMemFS()), 16), newReplica(t, openMem(t, disk), 16)
 	for _, r := range []*replica{r, lagging} {
 		r.create(7)
 		r.fill(7, 0, 10)
@@ -186,7 +187,7 @@ func TestInstallMarksCorruptReplicaDurably(t *testing.T) {
 // laggingTable returns a shard with a table and a plain partition, and a replica that lacks its latest
 // appends, trim and partition.
 func laggingTable(t *testing.T) (*replica, *faultdisk.Mem) {
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.createTable(7)
 	r.fill(7, 0, 6)
 	r.mustTransact(7, inTransaction(t, r.partition(7), 1, 0, 0, keyValue{"key0004", "aborted later", 0}))
@@ -211,7 +212,7 @@ func TestTransferSurvivesCrashAtEveryWrite(t *testing.T) {
 	for n, done := 0, false; !done; n += 1 + rnd.IntN(testenv.Size(24, 1)) {
 		disk := lagging.CrashClone(vfs.CrashCloneCfg{})
 		var f faults
-		s, err := Open(Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable})
+		s, err := Open(db.Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable})
 		require.NoError(t, err)
 		x := newTransfer(t, r.s, s, 4<<10)
 		var writes atomic.Int64
@@ -265,10 +266,10 @@ func TestInstallCompletesInterruptedInstallFirst(t *testing.T) {
 	require.ErrorIs(t, err, ErrShardStaging)
 
 	disk = disk.CrashClone(vfs.CrashCloneCfg{})
-	s, err = Open(Options{Dir: "log", FS: f.wrap(disk)})
+	s, err = Open(db.Options{Dir: "log", FS: f.wrap(disk)})
 	require.NoError(t, err)
 	f.set(func(op errorfs.Op) error {
-		if strings.Contains(op.Path, stagedRoot) && strings.HasSuffix(op.Path, ".sst") {
+		if strings.Contains(op.Path, db.StagedRoot) && strings.HasSuffix(op.Path, ".sst") {
 			return syscall.EIO
 		}
 		return nil

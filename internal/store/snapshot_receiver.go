@@ -50,7 +50,7 @@ func (s *Store) StageShard(id base.ShardID, in io.Reader, progress func(bytes in
 }
 
 func (s *Store) newReceiver(id base.ShardID) (*ShardReceiver, error) {
-	if err := s.beginRead(); err != nil {
+	if err := s.BeginRead(); err != nil {
 		return nil, err
 	}
 	sh, err := s.shard(id)
@@ -61,7 +61,7 @@ func (s *Store) newReceiver(id base.ShardID) (*ShardReceiver, error) {
 		err = fmt.Errorf("%w: shard %d", ErrShardStaging, id)
 	}
 	if err != nil {
-		s.endRead()
+		s.EndRead()
 		return nil, err
 	}
 	return &ShardReceiver{s: s, sh: sh, imports: sh.imports.Load()}, nil
@@ -69,7 +69,7 @@ func (s *Store) newReceiver(id base.ShardID) (*ShardReceiver, error) {
 
 func (r *ShardReceiver) release() {
 	r.sh.staging.Unlock()
-	r.s.endRead()
+	r.s.EndRead()
 }
 
 // ReceiveShard returns a ShardReceiver for a local replica. It returns ErrShardStaging while the shard
@@ -165,9 +165,9 @@ func (r *ShardReceiver) addInstalled(v *View, id base.PartitionID) (err error) {
 	}
 	it, err := v.snapshot.NewIter(p.bounds(keys.KindIndex, 0, p.HighWatermark()))
 	if err != nil {
-		return r.s.readError("the index", err)
+		return r.s.ReadError("the index", err)
 	}
-	defer func() { err = errors.Join(err, r.s.readError("the index", it.Close())) }()
+	defer func() { err = errors.Join(err, r.s.ReadError("the index", it.Close())) }()
 	if !it.Last() {
 		return nil
 	}
@@ -216,7 +216,7 @@ func (r *ShardReceiver) checkHeld() error {
 
 // Close releases the shard for other receivers. It must be called once.
 func (r *ShardReceiver) Close() error {
-	defer r.s.endRead()
+	defer r.s.EndRead()
 	err := r.segments.close()
 	r.sh.staging.Unlock()
 	if r.checkHeld() != nil {

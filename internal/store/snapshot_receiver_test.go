@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base/binfmt"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // Compaction can grow batches, which changes the cumulative bytes in a replica's later index entries.
@@ -20,7 +21,7 @@ func TestTransferKeepsIndexTotalsAscending(t *testing.T) {
 	for i := range 100 {
 		tombstones = append(tombstones, fmt.Sprint(i), "-")
 	}
-	r, lagging := newReplica(t, openMem(t, NewMemFS()), 16), newReplica(t, openMem(t, NewMemFS()), 16)
+	r, lagging := newReplica(t, openMem(t, db.NewMemFS()), 16), newReplica(t, openMem(t, db.NewMemFS()), 16)
 	for _, r := range []*replica{r, lagging} {
 		r.create(7)
 		r.put(7, tombstones...)
@@ -37,7 +38,7 @@ func TestTransferKeepsIndexTotalsAscending(t *testing.T) {
 
 // FuzzTransfer checks that neither side panics on any input from the other.
 func FuzzTransfer(f *testing.F) {
-	source, err := Open(Options{Dir: "log", FS: withWindowsRules(NewMemFS())})
+	source, err := Open(db.Options{Dir: "log", FS: withWindowsRules(db.NewMemFS())})
 	require.NoError(f, err)
 	f.Cleanup(func() { require.NoError(f, source.Close()) })
 	r := newReplica(f, source, 16)
@@ -47,7 +48,7 @@ func FuzzTransfer(f *testing.F) {
 	r.put(7, "b", "2")
 	require.NoError(f, source.Flush())
 	receiver := func(t testing.TB) *Store {
-		s, err := Open(Options{Dir: "log", FS: withWindowsRules(NewMemFS())})
+		s, err := Open(db.Options{Dir: "log", FS: withWindowsRules(db.NewMemFS())})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, s.Close()) })
 		_, err = importShard(s, 16, bytes.NewReader(first), nil, nil)

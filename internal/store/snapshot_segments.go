@@ -20,11 +20,12 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/binfmt"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/volume"
 )
 
-// A ShardReceiver keeps a shard's segments in the directory stagedRoot/shard.segments. Each segment
+// A ShardReceiver keeps a shard's segments in the directory StagedRoot/shard.segments. Each segment
 // is a numbered subdirectory of sstables, and counts once the file segmentsJournal lists it. Earlier
 // versions delete the directory when they open the store.
 //
@@ -98,7 +99,7 @@ type segments struct {
 }
 
 func (s *Store) newSegments(id base.ShardID, replica base.ReplicaID) *segments {
-	dir := s.fs.PathJoin(s.opts.Dir, stagedRoot, fmt.Sprint(uint64(id), segmentsSuffix))
+	dir := s.fs.PathJoin(s.opts.Dir, db.StagedRoot, fmt.Sprint(uint64(id), segmentsSuffix))
 	return &segments{s: s, dir: dir, replica: replica, live: make(map[base.PartitionID][]segment)}
 }
 
@@ -235,10 +236,10 @@ func (all *segments) open() error {
 		return err
 	}
 	name := fs.PathJoin(all.dir, segmentsJournal)
-	if err := all.s.writeStagedFile(name+unfinishedSuffix, out.Bytes()); err != nil {
+	if err := all.s.writeStagedFile(name+db.UnfinishedSuffix, out.Bytes()); err != nil {
 		return err
 	}
-	if err := fs.Rename(name+unfinishedSuffix, name); err != nil {
+	if err := fs.Rename(name+db.UnfinishedSuffix, name); err != nil {
 		return err
 	}
 	if err := diskfs.SyncDir(fs, all.dir); err != nil {
@@ -300,7 +301,7 @@ func (all *segments) wanted(sh *shard) (bool, error) {
 	if len(all.live) == 0 || base.RaftIndex(sh.applied.Load()) >= all.applied {
 		return false, nil
 	}
-	replicas, err := all.s.replicasOf(sh.id)
+	replicas, err := all.s.ReplicasOf(sh.id)
 	return slices.Contains(replicas, storetype.LogReplica{Shard: sh.id, Replica: all.replica}), err
 }
 

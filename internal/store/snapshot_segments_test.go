@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -86,10 +87,10 @@ func TestUnwantedSegmentsAreDeleted(t *testing.T) {
 			require.NoError(t, x.to.ReclaimDue(t.Context()))
 		}, 0},
 	} {
-		r := newReplica(t, openMem(t, NewMemFS()), 16)
+		r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 		r.create(7)
 		r.fill(7, 0, 30)
-		x := newTransfer(t, r.s, openMem(t, NewMemFS()), 4<<10) // four batches per segment
+		x := newTransfer(t, r.s, openMem(t, db.NewMemFS()), 4<<10) // four batches per segment
 		x.interrupt(t, 5)
 		// Earlier versions delete the directories that they do not recognize as finished.
 		require.NoError(t, x.to.eachStaged(func(dir string, _ base.ShardID, _ base.RaftIndex, finished bool) error {
@@ -106,11 +107,11 @@ func TestCorruptSegmentIsReceivedAgain(t *testing.T) {
 	t.Parallel()
 	for name, at := range map[string]int{"first block": 10, "last block": -1500, "footer": -1} {
 		t.Run(name, func(t *testing.T) {
-			r := newReplica(t, openMem(t, NewMemFS()), 16)
+			r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 			r.create(7, 8)
 			r.fill(7, 0, 80)
 			r.fill(8, 0, 200)
-			x := newTransfer(t, r.s, openMem(t, NewMemFS()), 100<<10)
+			x := newTransfer(t, r.s, openMem(t, db.NewMemFS()), 100<<10)
 			x.interrupt(t, 3)
 			flipByte(t, x.to.fs, x.to.fs.PathJoin(x.to.newSegments(16, 1).dirOf(1), tableName(keys.KindData, 0)), at)
 			x.sent = 0

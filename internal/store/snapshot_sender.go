@@ -196,9 +196,9 @@ func (v *View) bytesFrom(p *Partition, from base.Offset) (sum int64, err error) 
 	}
 	it, err := v.snapshot.NewIter(p.bounds(keys.KindIndex, from, p.HighWatermark()))
 	if err != nil {
-		return 0, v.s.readError("the index", err)
+		return 0, v.s.ReadError("the index", err)
 	}
-	defer func() { err = errors.Join(err, v.s.readError("the index", it.Close())) }()
+	defer func() { err = errors.Join(err, v.s.ReadError("the index", it.Close())) }()
 	var e, last layout.IndexEntry
 	for ok := it.First(); ok; ok = it.Next() {
 		if err := p.decodeIndex(it, &e); err != nil {
@@ -221,7 +221,7 @@ func (v *View) rowBytes(p *Partition, r *rowProgress) (int64, error) {
 	}
 	stored, err := v.s.KV().EstimateDiskUsage(rowSpan{from: r.cursor}.keys(p.id))
 	if err != nil || r.to == 0 {
-		return int64(stored), v.s.readError("the size of rows", err)
+		return int64(stored), v.s.ReadError("the size of rows", err)
 	}
 	changed, err := v.bytesFrom(p, r.to)
 	return min(int64(stored), changed), err

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -141,7 +142,7 @@ func (r *replica) compact(id base.PartitionID) (tombstones int64) {
 
 func TestTransferSendsOnlyWhatIsMissing(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.create(7, 9)
 	r.createTable(8)
 	for id := range base.PartitionID(3) {
@@ -149,7 +150,7 @@ func TestTransferSendsOnlyWhatIsMissing(t *testing.T) {
 	}
 	r.mustTransact(8, inTransaction(t, r.partition(8), 1, 0, 0, keyValue{"key0001", "committed later", 0}))
 	r.mustTransact(8, inTransaction(t, r.partition(8), 2, 0, 0, keyValue{"key0002", "aborted later", 0}))
-	x := newTransfer(t, r.s, openMem(t, NewMemFS()), 1<<30)
+	x := newTransfer(t, r.s, openMem(t, db.NewMemFS()), 1<<30)
 	x.complete(t, false)
 	require.Greater(t, x.sent, 400_000)
 
@@ -169,13 +170,13 @@ func TestTransferSendsOnlyWhatIsMissing(t *testing.T) {
 func TestTransferResumes(t *testing.T) {
 	t.Parallel()
 	const segment = 16 << 10
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.create(7)
 	r.createTable(8)
 	r.fill(7, 0, 100)
 	r.fill(8, 0, 100)
 	r.compact(8)
-	other := openMem(t, NewMemFS())
+	other := openMem(t, db.NewMemFS())
 	newTransfer(t, r.s, other, 1<<30).complete(t, false)
 	// The size of rows is estimated from sstables, and ingested ones may count only after a flush.
 	require.NoError(t, errors.Join(r.s.Flush(), other.Flush()))
@@ -199,7 +200,7 @@ func TestTransferResumes(t *testing.T) {
 func TestTransferOfGrowingShard(t *testing.T) {
 	t.Parallel()
 	const segment = 16 << 10
-	s, err := Open(Options{Dir: "log", FS: withWindowsRules(NewMemFS()), ApartBytes: 1})
+	s, err := Open(db.Options{Dir: "log", FS: withWindowsRules(db.NewMemFS()), ApartBytes: 1})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	neighbor := newReplica(t, s, 17)
@@ -209,7 +210,7 @@ func TestTransferOfGrowingShard(t *testing.T) {
 	r := newReplica(t, s, 16)
 	r.createTable(7)
 	r.fill(7, 0, 100)
-	x := newTransfer(t, s, openMem(t, NewMemFS()), segment)
+	x := newTransfer(t, s, openMem(t, db.NewMemFS()), segment)
 	keys, streams := 100, 0
 	x.before = func(stream *bytes.Buffer) {
 		switch streams++; streams {
@@ -236,11 +237,11 @@ func TestTransferOfGrowingShard(t *testing.T) {
 // to the others.
 func TestTransferCompletesPassOverRows(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.createTable(7)
 	r.fill(7, 0, 12)
 	require.NoError(t, r.s.Flush())
-	x := newTransfer(t, r.s, openMem(t, NewMemFS()), 4<<10)
+	x := newTransfer(t, r.s, openMem(t, db.NewMemFS()), 4<<10)
 	x.interrupt(t, 6) // three segments of batches, and two of rows
 	r.fill(7, 0, 1)
 	x.segmentBytes = 1 << 30
@@ -250,13 +251,13 @@ func TestTransferCompletesPassOverRows(t *testing.T) {
 
 func TestTransferWaitsForSenderThatIsBehind(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 	r.create(7)
 	r.fill(7, 0, 20)
-	behind := openMem(t, NewMemFS())
+	behind := openMem(t, db.NewMemFS())
 	newTransfer(t, r.s, behind, 1<<30).complete(t, false)
 	r.fill(7, 0, 1)
-	x := newTransfer(t, r.s, openMem(t, NewMemFS()), 4<<10)
+	x := newTransfer(t, r.s, openMem(t, db.NewMemFS()), 4<<10)
 	x.interrupt(t, 3)
 	x.from = behind
 	_, err := x.stage()

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/binfmt"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -58,7 +59,7 @@ func (g *stager) run() (err error) {
 	seal := g.sealSnapshot
 	// A snapshot is staged under a temporary name, and gets its final name only when it is complete. After a crash, a
 	// partial snapshot therefore cannot be installed.
-	g.dir = g.s.stagedDir(sh.id, g.rec.applied) + unfinishedSuffix
+	g.dir = g.s.stagedDir(sh.id, g.rec.applied) + db.UnfinishedSuffix
 	if g.isSegment {
 		if err := g.r.segments.open(); err != nil {
 			return err
@@ -332,7 +333,7 @@ func (g *stager) partition(p *streamPartition) error {
 	// An earlier version must not install a state that tracks the last record. The format is therefore raised before
 	// the staged snapshot is complete, and that version no longer opens the directory.
 	if g.state.TracksLast {
-		if err := g.s.raiseFormat(formatLastRecords); err != nil {
+		if err := g.s.RaiseFormat(db.FormatLastRecords); err != nil {
 			return err
 		}
 	}
@@ -452,7 +453,7 @@ func (g *stager) batch(x *streamBatch) error {
 	ref, remote := layout.DecodeRemoteRef(x.data)
 	matches := int64(e.Size) == int64(ref.Size) && ref.Segment.End > e.LastOffset(x.at)
 	if remote {
-		if err := g.s.raiseFormat(formatRemote); err != nil {
+		if err := g.s.RaiseFormat(db.FormatRemote); err != nil {
 			return err
 		}
 	} else if h, err := recordbatch.Verify(x.data); err != nil {

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 func TestOpenRemovesOnlyItsOwnStagedFiles(t *testing.T) {
@@ -15,13 +17,13 @@ func TestOpenRemovesOnlyItsOwnStagedFiles(t *testing.T) {
 		"16-9/" + tableName(stagedKinds[0], 0): false, "16-10.unfinished/" + layerTableName(1, 2): false,
 		"keys-1-2": false, "16-7": false, "16-8.unfinished": false, copyDir: false}
 	for name := range kept {
-		require.NoError(t, os.MkdirAll(filepath.Join(dir, stagedRoot, name), 0o700))
+		require.NoError(t, os.MkdirAll(filepath.Join(dir, db.StagedRoot, name), 0o700))
 	}
-	s, err := Open(Options{Dir: dir})
+	s, err := Open(db.Options{Dir: dir})
 	require.NoError(t, err)
 	require.NoError(t, s.Close())
 	for name, want := range kept {
-		_, err := os.Stat(filepath.Join(dir, stagedRoot, name))
+		_, err := os.Stat(filepath.Join(dir, db.StagedRoot, name))
 		require.Equal(t, want, err == nil, name)
 	}
 }

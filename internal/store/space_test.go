@@ -12,12 +12,13 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/volume"
 )
 
 func tableWithSpace(t *testing.T, disk *faultdisk.Disk) (*Store, *Partition) {
 	t.Helper()
-	s, p := openPartition(t, Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
+	s, p := openPartition(t, db.Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	require.NoError(t, p.KeepRows(true))
 	synctest.Wait()
@@ -124,7 +125,7 @@ func TestSpaceCoversCommitAndFlush(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				disk := quotaDisk(24 << 20)
-				s, p := openPartition(t, Options{FS: disk.FS(), GuardSpace: true})
+				s, p := openPartition(t, db.Options{FS: disk.FS(), GuardSpace: true})
 				require.NoError(t, p.KeepRows(true))
 				loadTransaction(t, p, c.keyBytes, c.valueBytes, func() {
 					synctest.Wait()
@@ -136,15 +137,15 @@ func TestSpaceCoversCommitAndFlush(t *testing.T) {
 				if c.crash {
 					disk.Crash(0)
 					require.NoError(t, s.Close())
-					s, p = openPartition(t, Options{FS: disk.FS(), GuardSpace: true})
+					s, p = openPartition(t, db.Options{FS: disk.FS(), GuardSpace: true})
 					require.Equal(t, held, s.held.of(p.id, 7))
 				}
 				synctest.Wait()
 				disk.Occupy()
 
-				before := Inspect(s.DB).WAL.Written()
+				before := db.Inspect(s.DB).WAL.Written()
 				require.NoError(t, endTransaction(t, p, 7, -1, true).Err)
-				require.Less(t, Inspect(s.DB).WAL.Written()-before, int64(held.commit+held.commit/100), "only the framing of the log is not held")
+				require.Less(t, db.Inspect(s.DB).WAL.Written()-before, int64(held.commit+held.commit/100), "only the framing of the log is not held")
 				require.NoError(t, s.Flush())
 				require.Empty(t, s.held.byTxn)
 				require.Empty(t, s.held.byProducer)

@@ -9,12 +9,13 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
 
-func openMem(t *testing.T, fs FS) *Store {
+func openMem(t *testing.T, fs db.FS) *Store {
 	t.Helper()
-	s, err := Open(Options{Dir: "log", FS: withWindowsRules(fs)})
+	s, err := Open(db.Options{Dir: "log", FS: withWindowsRules(fs)})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	return s
@@ -69,8 +70,8 @@ func values(t testing.TB, p *Partition, from base.Offset) []string {
 }
 
 func TestAppendReadReopen(t *testing.T) {
-	fs := NewMemFS()
-	s, err := Open(Options{Dir: "log", FS: fs})
+	fs := db.NewMemFS()
+	s, err := Open(db.Options{Dir: "log", FS: fs})
 	require.NoError(t, err)
 	p, err := s.Partition(7)
 	require.NoError(t, err)
@@ -102,7 +103,7 @@ func TestAppendReadReopen(t *testing.T) {
 }
 
 func TestTrimMovesTheLogStartAndKeepsOffsets(t *testing.T) {
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	p, err := s.Partition(1)
 	require.NoError(t, err)
@@ -130,7 +131,7 @@ func TestTrimMovesTheLogStartAndKeepsOffsets(t *testing.T) {
 }
 
 func TestIdempotence(t *testing.T) {
-	fs := NewMemFS()
+	fs := db.NewMemFS()
 	s := openMem(t, fs)
 	p, err := s.Partition(1)
 	require.NoError(t, err)
@@ -169,7 +170,7 @@ func TestIdempotence(t *testing.T) {
 // record timestamps, which may be old in imported data.
 func TestProducerExpiryIgnoresRecordTimestamps(t *testing.T) {
 	t.Parallel()
-	s, p := openPartition(t, Options{FS: NewMemFS()})
+	s, p := openPartition(t, db.Options{FS: db.NewMemFS()})
 	remembered := func(producer int64, seq int32) {
 		t.Helper()
 		again := sealed(t, producer, 0, seq, 1, "v")
@@ -192,7 +193,7 @@ func TestProducerExpiryIgnoresRecordTimestamps(t *testing.T) {
 }
 
 func TestUpdateIsAtomic(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	p, err := s.Partition(3)
 	require.NoError(t, err)
 	appendTo(t, p, sealed(t, -1, -1, -1, 0, "a"))

@@ -9,13 +9,14 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // TestTailSharesProposalBuffer reads a replicated partition from the tail cache. A large batch is
 // cached in its proposal buffer, and readers share one copy stamped with its offset.
 func TestTailSharesProposalBuffer(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	r := newReplica(t, s, 16)
 	r.create(7)
 	p := r.partition(7)

@@ -15,13 +15,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
-func openTapped(t testing.TB, o TapOptions) (*Store, *Tap) {
-	s, err := Open(Options{Dir: "tapped", FS: NewMemFS()})
+func openTapped(t testing.TB, o db.TapOptions) (*Store, *db.Tap) {
+	s, err := Open(db.Options{Dir: "tapped", FS: db.NewMemFS()})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	tap := s.NewTap(o)
@@ -37,12 +38,12 @@ func TestTapPausesForWhatItCannotReplay(t *testing.T) {
 	for name, change := range map[string]func(s *Store) error{
 		"ingestion": func(s *Store) error { return s.Ingest(nil) },
 		"merge": func(s *Store) error {
-			return s.writeDirectly(true, func(b *kv.Batch) error { return kv.PebbleBatch(b).Merge(keys.Meta("x"), nil, nil) })
+			return s.WriteDirectly(true, func(b *kv.Batch) error { return kv.PebbleBatch(b).Merge(keys.Meta("x"), nil, nil) })
 		},
 		"overflow": func(s *Store) error { return s.Update(func(tx *Tx) error { return tx.Set("x", make([]byte, 1<<20)) }) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, tap := openTapped(t, TapOptions{BufferBytes: 1 << 20, FullBytes: 1 << 20})
+			s, tap := openTapped(t, db.TapOptions{BufferBytes: 1 << 20, FullBytes: 1 << 20})
 			setBytes(t, s, 1)
 			before := tap.State()
 			require.NoError(t, before.Paused)
@@ -57,28 +58,28 @@ func TestTapPausesForWhatItCannotReplay(t *testing.T) {
 }
 
 func TestSmallTapKeepsOneLargeCommit(t *testing.T) {
-	s, tap := openTapped(t, TapOptions{BufferBytes: 10_000, BufferBytesMax: 100_000, FullBytes: 10_000})
+	s, tap := openTapped(t, db.TapOptions{BufferBytes: 10_000, BufferBytesMax: 100_000, FullBytes: 10_000})
 	for _, size := range []int{1, 30_000, 1} {
 		setBytes(t, s, size)
 		require.NoError(t, tap.State().Paused)
 	}
 	setBytes(t, s, 30_000)
-	require.ErrorIs(t, tap.State().Paused, errTapOverflow)
+	require.ErrorIs(t, tap.State().Paused, db.ErrTapOverflow)
 }
 
 func TestBackgroundWorkWaitsForTheTap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, tap := openTapped(t, TapOptions{BufferBytes: 10_000, FullBytes: 10_000})
+		s, tap := openTapped(t, db.TapOptions{BufferBytes: 10_000, FullBytes: 10_000})
 		waited := func() time.Duration {
 			began := time.Now()
-			require.NoError(t, s.awaitTap(t.Context()))
+			require.NoError(t, s.AwaitTap(t.Context()))
 			return time.Since(began)
 		}
 		setBytes(t, s, 3000)
 		time.AfterFunc(time.Second, func() { _, _, _ = tap.Take(nil, tap.End(), 1) })
 		require.Equal(t, time.Second, waited())
 		setBytes(t, s, 3000)
-		require.Equal(t, tapStall, waited())
+		require.Equal(t, db.TapStall, waited())
 		require.Zero(t, waited(), "the reader has stalled")
 	})
 }
@@ -89,26 +90,26 @@ func replayBatch(r *Replayer, repr []byte) error {
 }
 
 func TestReplayerRejectsMalformedBatches(t *testing.T) {
-	r, err := OpenReplayer(Options{Dir: "replayed", FS: NewMemFS()})
+	r, err := OpenReplayer(db.Options{Dir: "replayed", FS: db.NewMemFS()})
 	require.NoError(t, err)
-	s, _ := openTapped(t, TapOptions{})
+	s, _ := openTapped(t, db.TapOptions{})
 	b := s.KV().NewBatch()
 	long := bytes.Repeat([]byte{0xfe}, 200) // its length takes two bytes
 	require.NoError(t, errors.Join(b.Set(long, long), b.LogData(long), b.Delete(long)))
 	whole := b.Repr()
 	for n := range len(whole) { // a cut between operations leaves the count too high
-		require.ErrorIs(t, replayBatch(r, whole[:n]), ErrBadCommit, "the first %d bytes", n)
+		require.ErrorIs(t, replayBatch(r, whole[:n]), db.ErrBadCommit, "the first %d bytes", n)
 	}
 	uncounted := append(bytes.Clone(whole), byte(pebble.InternalKeyKindDelete), 1, 0xfe)
-	require.ErrorIs(t, replayBatch(r, uncounted), ErrBadCommit)
+	require.ErrorIs(t, replayBatch(r, uncounted), db.ErrBadCommit)
 	endless := append(bytes.Clone(whole), byte(pebble.InternalKeyKindDelete))
 	for range 2 * binary.MaxVarintLen64 {
 		endless = append(endless, 0x80) // the length continues
-		require.ErrorIs(t, replayBatch(r, endless), ErrBadCommit)
+		require.ErrorIs(t, replayBatch(r, endless), db.ErrBadCommit)
 	}
 	keyless := r.s.KV().NewBatch()
 	require.NoError(t, keyless.RangeKeyDelete(nil, long))
-	require.ErrorIs(t, replayBatch(r, keyless.Repr()), ErrBadCommit)
+	require.ErrorIs(t, replayBatch(r, keyless.Repr()), db.ErrBadCommit)
 	require.NoError(t, replayBatch(r, whole))
 	require.NoError(t, r.Close())
 }
@@ -120,7 +121,7 @@ func TestOpenSurvivesMalformedKeys(t *testing.T) {
 			for _, fill := range []byte{0, 0xff} {
 				key := append([]byte{kind}, bytes.Repeat([]byte{fill}, n)...)
 				t.Run(hex.EncodeToString(key), func(t *testing.T) {
-					o := Options{Dir: "replayed", FS: NewMemFS(), MemTableBytes: 1 << 20}
+					o := db.Options{Dir: "replayed", FS: db.NewMemFS(), MemTableBytes: 1 << 20}
 					r, err := OpenReplayer(o)
 					require.NoError(t, err)
 					b := r.s.KV().NewBatch()
@@ -138,7 +139,7 @@ func TestOpenSurvivesMalformedKeys(t *testing.T) {
 func TestHighValueFileNumbersOverwriteNothing(t *testing.T) {
 	large := func(c string) string { return strings.Repeat(c, 2*minValueLogCommit) }
 	for _, n := range []uint64{math.MaxUint64, math.MaxUint64 - 1} {
-		o := Options{Dir: "log", FS: NewMemFS()}
+		o := db.Options{Dir: "log", FS: db.NewMemFS()}
 		s, p := openPartition(t, o)
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, large("a")))
 		require.NoError(t, s.Close())
@@ -164,14 +165,14 @@ func TestHighValueFileNumbersOverwriteNothing(t *testing.T) {
 }
 
 func FuzzReplayer(f *testing.F) {
-	s, tap := openTapped(f, TapOptions{BufferBytes: 1 << 20, FullBytes: 1 << 20})
+	s, tap := openTapped(f, db.TapOptions{BufferBytes: 1 << 20, FullBytes: 1 << 20})
 	setBytes(f, s, 10)
 	commits, _, err := tap.Take(nil, tap.End(), 1<<20)
 	require.NoError(f, err)
 	f.Add(commits)
 	f.Add(commits[:len(commits)-1])
 	f.Fuzz(func(t *testing.T, commits []byte) {
-		o := Options{Dir: "replayed", FS: NewMemFS()}
+		o := db.Options{Dir: "replayed", FS: db.NewMemFS()}
 		r, err := OpenReplayer(o)
 		require.NoError(t, err)
 		rest, err := r.Apply(commits)
@@ -197,15 +198,4 @@ func FuzzRemoteRef(f *testing.F) {
 			require.Equal(t, v, m.Encode())
 		}
 	})
-}
-
-// Reclaiming space deletes range keys, to make Pebble compact a range.
-func TestOperationsOfTheStoreCanBeReplayed(t *testing.T) {
-	b := new(pebble.Batch)
-	from, to := []byte{1}, []byte{2}
-	require.NoError(t, errors.Join(b.Set(from, nil, nil), b.Delete(from, nil), b.DeleteRange(from, to, nil),
-		b.RangeKeyDelete(from, to, nil), b.LogData(nil, nil)))
-	require.NoError(t, eachValueRef(b.Repr(), nil))
-	require.NoError(t, b.Merge(from, to, nil))
-	require.ErrorContains(t, eachValueRef(b.Repr(), nil), "cannot be replayed")
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/batchtest"
@@ -82,7 +83,7 @@ func TestTimestampQueriesMatchStoredBatches(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 8))
-			s, p := openPartition(t, Options{})
+			s, p := openPartition(t, db.Options{})
 			now, highest := int64(1_000_000), int64(-1)
 			check := func() {
 				t.Helper()
@@ -157,7 +158,7 @@ func TestTimestampQueriesMatchStoredBatches(t *testing.T) {
 
 // Negative timestamps are handled like any others.
 func TestTimesBefore1970(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	for i, ms := range []int64{-5000, -3000, -4000} {
 		appendTo(t, p, keyed(t, nobody, ms, keyValue{"a", "1", 0}))
 		require.Equal(t, []int64{-5000, -3000, -3000}[i], p.MaxTimestamp())
@@ -180,7 +181,7 @@ func TestTimesBefore1970(t *testing.T) {
 // A record with a future timestamp, present or removed, does not block the compaction of earlier
 // records.
 func TestCompactWithFutureTimestamps(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", "1", 0}))
 	appendTo(t, p, keyed(t, nobody, future, keyValue{"b", "1", 0}))
 	appendTo(t, p, keyed(t, nobody, 20, keyValue{"a", "2", 0}))
@@ -198,7 +199,7 @@ func TestCompactWithFutureTimestamps(t *testing.T) {
 }
 
 func TestTimeScanFindsABatchThatIsTrimmedMeanwhile(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	defer func() { require.NoError(t, s.Close()) }()
 	for _, ms := range []int64{10, 20} {
 		appendTo(t, p, keyed(t, nobody, ms, keyValue{"a", "1", 0}))

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -23,7 +24,7 @@ import (
 // Range deletions slow down every iterator until they are flushed, so a trim uses them only for
 // many batches.
 func TestTrimLeavesNoRangeForFewBatches(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	for _, tt := range []struct{ batches, ranges, points int }{{0, 0, 0}, {3, 0, 6}, {trimKeysMax, 0, 2 * trimKeysMax}, {trimKeysMax + 1, 2, 0}} {
 		below := make([]base.Offset, tt.batches)
 		for i := range below {
@@ -102,7 +103,7 @@ func (r *replica) appendMany(p base.PartitionID, n int, then func(a *Apply)) {
 }
 
 func TestTrimByTotalsMatchesScan(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	r := newReplica(t, s, 16)
 	r.create(7)
 	r.appendMany(7, 1500, func(*Apply) {})
@@ -137,7 +138,7 @@ func TestTrimByTotalsMatchesScan(t *testing.T) {
 
 func TestTrimReadsFewIndexEntries(t *testing.T) {
 	for _, n := range []int{600, testenv.Size(6000, 300_000)} {
-		s := openMem(t, NewMemFS())
+		s := openMem(t, db.NewMemFS())
 		r := newReplica(t, s, 16)
 		r.create(7)
 		r.appendMany(7, n, func(*Apply) {})
@@ -152,7 +153,7 @@ func TestTrimReadsFewIndexEntries(t *testing.T) {
 }
 
 func TestTrimInStepsBoundsEachApply(t *testing.T) {
-	s := openMem(t, NewMemFS())
+	s := openMem(t, db.NewMemFS())
 	r := newReplica(t, s, 16)
 	r.create(7)
 	r.appendMany(7, 600, func(*Apply) {}) // three batches take six offsets
@@ -196,7 +197,7 @@ func TestTrimInStepsBoundsEachApply(t *testing.T) {
 // although the compaction has not advanced the compacted offset.
 func TestTrimAfterIncompleteCompaction(t *testing.T) {
 	for _, value := range []string{"", strings.Repeat("grown", 10)} {
-		s, p := openPartition(t, Options{})
+		s, p := openPartition(t, db.Options{})
 		all := make([]*storetype.Append, 2*trimKeysMax)
 		for i := range all {
 			all[i] = sealed(t, -1, -1, -1, 1, "value")
@@ -227,7 +228,7 @@ func BenchmarkTrimOfManyPartitions(b *testing.B) {
 	const n = 10_000
 	for b.Loop() {
 		b.StopTimer()
-		s, err := Open(Options{Dir: "/leat", FS: NewMemFS()})
+		s, err := Open(db.Options{Dir: "/leat", FS: db.NewMemFS()})
 		require.NoError(b, err)
 		all := make([]*storetype.Append, n)
 		for i := range all {
@@ -249,7 +250,7 @@ func BenchmarkTrimOfManyPartitions(b *testing.B) {
 
 func TestTrimExpiresIdleProducers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, p := openPartition(t, Options{})
+		s, p := openPartition(t, db.Options{})
 		appendTo(t, p, sealed(t, 1, 0, 0, 1, "idle"))
 		time.Sleep(25 * time.Hour)
 		appendTo(t, p, sealed(t, 2, 0, 0, 1, "active"))

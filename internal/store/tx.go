@@ -6,6 +6,7 @@ import (
 	"runtime/debug"
 
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
@@ -68,10 +69,10 @@ func (tx *Tx) run(fn func(tx *Tx) error) (err error) {
 func (tx *Tx) Get(name string) (value []byte, ok bool, err error) { return tx.s.Get(name) }
 
 // Set writes a setting.
-func (tx *Tx) Set(name string, value []byte) error { return setMeta(tx.b, name, value) }
+func (tx *Tx) Set(name string, value []byte) error { return db.SetSetting(tx.b, name, value) }
 
 // Delete removes a setting.
-func (tx *Tx) Delete(name string) error { return deleteMeta(tx.b, name) }
+func (tx *Tx) Delete(name string) error { return db.DeleteSetting(tx.b, name) }
 
 // OnDurable runs fn once the change is durable, before Update returns and
 // before any later change is durable.

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // TestReadCommittedDuringCompaction checks that readers see each committed record once, in order,
@@ -21,7 +22,7 @@ func TestReadCommittedDuringCompaction(t *testing.T) {
 	const producers, transactions, readers = 3, 80, 2
 	for _, tail := range []int64{1 << 10, 1 << 20} {
 		t.Run(fmt.Sprint("tail=", tail), func(t *testing.T) {
-			s, p := openPartition(t, Options{TailCacheBytes: tail, MemTableBytes: 64 << 10})
+			s, p := openPartition(t, db.Options{TailCacheBytes: tail, MemTableBytes: 64 << 10})
 			want := make([][]keyValue, producers)
 			var writing, working sync.WaitGroup
 			for i := range want {
@@ -103,7 +104,7 @@ func TestReadCommittedDuringCompaction(t *testing.T) {
 // compaction removed their marker are not returned without their aborted transaction.
 func TestTailReadDetectsRemovedMarkers(t *testing.T) {
 	for compactions, same := range []bool{true, true, true, false} {
-		s, p := openPartition(t, Options{})
+		s, p := openPartition(t, db.Options{})
 		appendTo(t, p, inTransaction(t, p, 1, 0, 0, keyValue{"a", "aborted", 0}))
 		appendTo(t, p, marker(t, p, 1, 0, aborts))
 		appendTo(t, p, keyed(t, nobody, 10, keyValue{"b", "plain", 0}))

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/producers"
 )
@@ -248,7 +249,7 @@ type txnRun struct {
 	t         *testing.T
 	r         *rand.Rand
 	disk      *faultdisk.Mem
-	opts      Options
+	opts      db.Options
 	s         *Store
 	p         *Partition
 	m         txnModel
@@ -268,7 +269,7 @@ func TestTransactionsMetamorphic(t *testing.T) {
 	forSeeds(t, func(t *testing.T, seed uint64) {
 		x := &txnRun{t: t, r: rand.New(rand.NewPCG(seed, 2)), disk: faultdisk.NewMem(), now: time.UnixMilli(1_700_000_000_000)}
 		x.m.producers = map[int64]*txnModelProducer{}
-		x.opts = Options{
+		x.opts = db.Options{
 			Dir: "log", Clock: fakeclock.StoppedAt(x.now), CacheBytes: 1 << 20, MemTableBytes: 64 << 10,
 			TailCacheBytes: []int64{1, 1 << 10, 1 << 20}[x.r.IntN(3)], ApartBytes: []int{0, 200}[x.r.IntN(2)],
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/producers"
@@ -81,15 +82,15 @@ func readCommitted(p *Partition, from base.Offset, maxBytes int) (out []keyValue
 }
 
 func TestTransactionsMoveTheLastStableOffset(t *testing.T) {
-	s, p := openPartition(t, Options{TailCacheBytes: 1})
+	s, p := openPartition(t, db.Options{TailCacheBytes: 1})
 	require.Equal(t, base.Offset(0), p.LastStable())
 	appendTo(t, p, keyed(t, nobody, 10, keyValue{"a", "plain", 0}))
 	require.Equal(t, base.Offset(1), p.LastStable())
 	version := s.Format()
-	require.Less(t, version, byte(formatTransactions), "without transactions older versions can open it")
+	require.Less(t, version, byte(db.FormatTransactions), "without transactions older versions can open it")
 
 	appendTo(t, p, inTransaction(t, p, 1, 0, 0, keyValue{"b", "aborted", 0}))
-	require.Equal(t, byte(formatTransactions), s.Format())
+	require.Equal(t, byte(db.FormatTransactions), s.Format())
 	appendTo(t, p, inTransaction(t, p, 2, 0, 0, keyValue{"c", "committed", 0}))
 	appendTo(t, p, keyed(t, nobody, 10, keyValue{"d", "between", 0}))
 	for range 2 {
@@ -122,7 +123,7 @@ func TestTransactionsMoveTheLastStableOffset(t *testing.T) {
 }
 
 func TestTransactionRejections(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	try := func(a *storetype.Append) error {
 		t.Helper()
 		a.Partition = p
@@ -185,7 +186,7 @@ func TestTransactionRejections(t *testing.T) {
 
 // TestRetentionPassesAnOpenTransaction checks that the transaction stays open and ends normally.
 func TestRetentionPassesAnOpenTransaction(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	appendTo(t, p, inTransaction(t, p, 1, 0, 0, keyValue{"a", "1", 0}, keyValue{"b", "1", 0}))
 	for i := range int32(4) {
 		appendTo(t, p, inTransaction(t, p, 1, 0, 2+i, keyValue{"c", "1", 0}))
@@ -228,7 +229,7 @@ func abortedKeys(t testing.TB, s *Store) (n int) {
 // TestCompactRemovesTransactions checks that aborted records are removed immediately, and a marker
 // once its data is gone and delete.retention.ms has passed.
 func TestCompactRemovesTransactions(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	appendTo(t, p, inTransaction(t, p, 1, 0, 0, keyValue{"a", "aborted", 0}))
 	appendTo(t, p, inTransaction(t, p, 2, 0, 0, keyValue{"a", "committed", 0}, keyValue{"b", "committed", 0}))
 	appendTo(t, p, marker(t, p, 2, 0, commits)) // 3
@@ -272,7 +273,7 @@ func TestCompactRemovesTransactions(t *testing.T) {
 // TestReadCommittedWithCorruptAbortedEntry checks that read_committed readers get an error, never
 // aborted records, and that other readers are unaffected.
 func TestReadCommittedWithCorruptAbortedEntry(t *testing.T) {
-	s, p := openPartition(t, Options{})
+	s, p := openPartition(t, db.Options{})
 	appendTo(t, p, inTransaction(t, p, 1, 0, 0, keyValue{"a", "aborted", 0}))
 	at := appendTo(t, p, marker(t, p, 1, 0, aborts))
 	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Entry(keys.KindAborted, 1, at), []byte("nonsense"), nil))
@@ -289,10 +290,4 @@ func TestReadCommittedWithCorruptAbortedEntry(t *testing.T) {
 	require.NoError(t, s.Update(func(tx *Tx) error { return tx.DropPartition(p) }))
 	require.Zero(t, abortedKeys(t, s), "aborted transaction entries are removed with their partition")
 	require.NoError(t, s.Close())
-}
-
-func TestDamageOfAbortedTransactionsTouchesItsPartition(t *testing.T) {
-	damaged := Damage{spans: []keySpan{{keys.Entry(keys.KindAborted, 1, 0), keys.Entry(keys.KindAborted, 1, 9)}}}
-	require.True(t, damaged.Touches(1))
-	require.False(t, damaged.Touches(2))
 }

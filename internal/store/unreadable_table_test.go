@@ -18,6 +18,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 )
@@ -74,7 +75,7 @@ func compactWithBadBlock(t *testing.T, n int64, fault func([]byte) error) bool {
 	var armed atomic.Bool
 	var reads atomic.Int64
 	var bad atomic.Value
-	opts := Options{Dir: "log", FS: &readHookFS{vfs.NewMem(), func(name string, at int64, p []byte) error {
+	opts := db.Options{Dir: "log", FS: &readHookFS{vfs.NewMem(), func(name string, at int64, p []byte) error {
 		if armed.Load() && (reads.Add(1) == n || bad.Load() == block{name, at}) {
 			bad.Store(block{name, at})
 			return fault(p)
@@ -89,19 +90,19 @@ func compactWithBadBlock(t *testing.T, n int64, fault func([]byte) error) bool {
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, "v"))
 	}
 	from, to := keys.Partition(keys.KindData, 1), keys.PartitionEnd(keys.KindData, 1)
-	require.NoError(t, Inspect(s.DB).Compactions.Compact(t.Context(), s.KV(), from, to))
-	require.NoError(t, errors.Join(p.TrimTo(5), Inspect(s.DB).Overlap(from, to)))
+	require.NoError(t, db.Inspect(s.DB).Compactions.Compact(t.Context(), s.KV(), from, to))
+	require.NoError(t, errors.Join(p.TrimTo(5), db.Inspect(s.DB).Overlap(from, to)))
 	synctest.Wait()
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
 	armed.Store(true)
-	err = Inspect(s.DB).Compactions.Compact(ctx, s.KV(), from, to)
+	err = db.Inspect(s.DB).Compactions.Compact(ctx, s.KV(), from, to)
 	synctest.Wait()
 	armed.Store(false)
 	if reads.Load() >= n {
 		require.ErrorIs(t, s.Failure(), storetype.ErrCorrupt, "read %d", n)
-		require.Equal(t, []string{path.Base(bad.Load().(block).file)}, Inspect(s.DB).Record.Names(), "read %d", n)
+		require.Equal(t, []string{path.Base(bad.Load().(block).file)}, db.Inspect(s.DB).Record.Names(), "read %d", n)
 	}
 	// Reads continue if Pebble's collector of statistics has stopped the store before the compaction began.
 	if failed := p.Read(new(storetype.Fetch), 5, 1); failed == nil {
@@ -114,7 +115,7 @@ func compactWithBadBlock(t *testing.T, n int64, fault func([]byte) error) bool {
 	s = openSalvaging(t, opts)
 	defer func() { require.NoError(t, s.Close()) }()
 	require.Empty(t, s.Damages(), "the file is readable again")
-	require.Empty(t, Inspect(s.DB).Record.Names())
+	require.Empty(t, db.Inspect(s.DB).Record.Names())
 	require.Equal(t, 15, storedBatchKeys(t, s, 1), "after a fault in read %d", n)
 	return reads.Load() >= n
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/vlog"
@@ -92,7 +93,7 @@ func (p *Partition) valid() error {
 // validGarbage checks, for a store without concurrent writes, that no value log file has more
 // garbage than was counted.
 func (s *Store) validGarbage() error {
-	if err := Inspect(s.DB).AwaitRemovals(context.Background()); err != nil {
+	if err := db.Inspect(s.DB).AwaitRemovals(context.Background()); err != nil {
 		return err
 	}
 	it, err := s.KV().NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindData}, UpperBound: []byte{keys.KindData + 1}})
@@ -107,7 +108,7 @@ func (s *Store) validGarbage() error {
 	}
 	err = it.Close()
 	for _, n := range s.Values().Files.UpTo(math.MaxUint64) {
-		counted, unknown := Inspect(s.DB).FileGarbage(n)
+		counted, unknown := db.Inspect(s.DB).FileGarbage(n)
 		if garbage := s.Values().Files.Size(n) - live[n]; !unknown && counted < garbage {
 			err = errors.Join(err, fmt.Errorf("value log file %d has %d bytes of garbage, but %d are counted", n, garbage, counted))
 		}

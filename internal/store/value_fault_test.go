@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -32,18 +33,18 @@ func isValues(op errorfs.Op) bool { return strings.HasSuffix(op.Path, vlog.Suffi
 // TestOpenDoesNotModifyNewerFormat checks that Open removes nothing from a directory of an unknown
 // format, where it cannot determine what is live.
 func TestOpenDoesNotModifyNewerFormat(t *testing.T) {
-	fsys := NewMemFS()
-	s, p := openPartition(t, Options{FS: fsys, ApartBytes: 1})
+	fsys := db.NewMemFS()
+	s, p := openPartition(t, db.Options{FS: fsys, ApartBytes: 1})
 	appendTo(t, p, sealed(t, -1, -1, -1, 1, "v"))
 	files := valueFilesOf(t, fsys)
 	require.Len(t, files, 1)
 	require.NoError(t, s.Update(func(tx *Tx) error {
 		// Simulate a newer version that indexes the value log differently.
 		from, to := []byte{keys.KindValue}, []byte{keys.KindValue + 1}
-		return errors.Join(tx.b.DeleteRange(from, to), tx.Set(formatKey, []byte{formatNewest + 1}))
+		return errors.Join(tx.b.DeleteRange(from, to), tx.Set(db.FormatKey, []byte{db.FormatNewest + 1}))
 	}))
 	require.NoError(t, s.Close())
-	_, err := Open(Options{Dir: "log", FS: fsys})
+	_, err := Open(db.Options{Dir: "log", FS: fsys})
 	require.ErrorIs(t, err, storetype.ErrNewerFormat)
 	require.Equal(t, files, valueFilesOf(t, fsys))
 }
@@ -52,8 +53,8 @@ func TestOpenDoesNotModifyNewerFormat(t *testing.T) {
 // checkpoint links the files. The checkpoint does not reference that file.
 func TestCheckpointDuringValueFileRemoval(t *testing.T) {
 	var f faults
-	fsys := f.wrap(NewMemFS())
-	s, a := openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
+	fsys := f.wrap(db.NewMemFS())
+	s, a := openPartition(t, db.Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
 	b, err := s.Partition(2)
 	require.NoError(t, err)
 	fillValues(t, a, b)
@@ -74,7 +75,7 @@ func TestCheckpointDuringValueFileRemoval(t *testing.T) {
 	require.NoError(t, s.Checkpoint("copy"))
 	require.True(t, once.Load())
 	require.NoError(t, s.Close())
-	s, err = Open(Options{Dir: "copy", FS: fsys})
+	s, err = Open(db.Options{Dir: "copy", FS: fsys})
 	require.NoError(t, err)
 	b, err = s.Partition(2)
 	require.NoError(t, err)
@@ -85,15 +86,15 @@ func TestCheckpointDuringValueFileRemoval(t *testing.T) {
 // TestReclaimCanceledRescansValueLog checks that an interrupted Reclaim does not count as a scan of
 // the value log.
 func TestReclaimCanceledRescansValueLog(t *testing.T) {
-	fsys := NewMemFS()
-	s, a := openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
+	fsys := db.NewMemFS()
+	s, a := openPartition(t, db.Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
 	b, err := s.Partition(2)
 	require.NoError(t, err)
 	fillValues(t, a, b)
 	require.NoError(t, a.TrimTo(a.HighWatermark()))
 	require.NoError(t, s.Close())
 
-	s, _ = openPartition(t, Options{FS: fsys, ApartBytes: 1})
+	s, _ = openPartition(t, db.Options{FS: fsys, ApartBytes: 1})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	require.ErrorIs(t, s.Reclaim(ctx), context.Canceled)
@@ -106,8 +107,8 @@ func TestReclaimCanceledRescansValueLog(t *testing.T) {
 // TestReclaimDoesNotMoveCorruptBatch checks that a misread batch does not replace the copy on disk,
 // which may be intact.
 func TestReclaimDoesNotMoveCorruptBatch(t *testing.T) {
-	fsys := NewMemFS()
-	s, a := openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
+	fsys := db.NewMemFS()
+	s, a := openPartition(t, db.Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
 	b, err := s.Partition(2)
 	require.NoError(t, err)
 	for range 3 {
@@ -145,8 +146,8 @@ func TestReclaimDoesNotMoveCorruptBatch(t *testing.T) {
 // is treated as live.
 func TestReclaimWithUnreadableSSTables(t *testing.T) {
 	var f faults
-	fsys := f.wrap(NewMemFS())
-	s, b := openPartition(t, Options{FS: fsys, ApartBytes: 1})
+	fsys := f.wrap(db.NewMemFS())
+	s, b := openPartition(t, db.Options{FS: fsys, ApartBytes: 1})
 	a, err := s.Partition(2)
 	require.NoError(t, err)
 	fillValues(t, a, b)
@@ -154,7 +155,7 @@ func TestReclaimWithUnreadableSSTables(t *testing.T) {
 	require.NoError(t, a.TrimTo(a.HighWatermark()))
 	require.NoError(t, s.Close())
 	for n, met := 0, true; met; n++ {
-		s, b := openPartition(t, Options{FS: fsys, ApartBytes: 1, CacheBytes: 1})
+		s, b := openPartition(t, db.Options{FS: fsys, ApartBytes: 1, CacheBytes: 1})
 		var reads atomic.Int64
 		f.set(func(op errorfs.Op) error {
 			if strings.HasSuffix(op.Path, ".sst") && op.Kind.ReadOrWrite() == errorfs.OpIsRead && reads.Add(1) == int64(n+1) {
@@ -162,7 +163,7 @@ func TestReclaimWithUnreadableSSTables(t *testing.T) {
 			}
 			return nil
 		})
-		_, err = Inspect(s.DB).ReclaimValues(t.Context())
+		_, err = db.Inspect(s.DB).ReclaimValues(t.Context())
 		met = reads.Load() > int64(n)
 		f.set(func(errorfs.Op) error { return nil })
 		require.Equal(t, want, values(t, b, 0), "the read of number %d failed, and Reclaim said %v", n, err)
@@ -187,7 +188,7 @@ func TestCrashAtAnyWrite(t *testing.T) {
 	var want []string // of partition 2
 	disk := faultdisk.NewMem()
 	var f faults
-	s, a := openPartition(t, Options{FS: f.wrap(disk), TailCacheBytes: 1, ApartBytes: 1})
+	s, a := openPartition(t, db.Options{FS: f.wrap(disk), TailCacheBytes: 1, ApartBytes: 1})
 	b, err := s.Partition(2)
 	require.NoError(t, err)
 	r := rand.New(rand.NewPCG(1, 1))
@@ -203,7 +204,7 @@ func TestCrashAtAnyWrite(t *testing.T) {
 		}
 		return nil
 	})
-	long := strings.Repeat("x", smallValueFileBytes/5)
+	long := strings.Repeat("x", db.SmallValueFileBytes/5)
 	for round := range 2 {
 		for i := range 8 {
 			appendTo(t, a, sealed(t, -1, -1, -1, 1, long))
@@ -229,7 +230,7 @@ func TestCrashAtAnyWrite(t *testing.T) {
 			}
 		}
 		for i, dir := range dirs {
-			s, err := Open(Options{Dir: dir, FS: c.disk, TailCacheBytes: 1, ApartBytes: 1})
+			s, err := Open(db.Options{Dir: dir, FS: c.disk, TailCacheBytes: 1, ApartBytes: 1})
 			require.NoError(t, err, c.op)
 			p, err := s.Partition(1)
 			require.NoError(t, err)
@@ -259,40 +260,40 @@ func TestCrashAtAnyWrite(t *testing.T) {
 // TestReclaimContinuesAfterCorruption checks that a partition that cannot be opened pins only the
 // files that contain its batches.
 func TestReclaimContinuesAfterCorruption(t *testing.T) {
-	fsys := NewMemFS()
-	s, a := openPartition(t, Options{FS: fsys, ApartBytes: 1})
+	fsys := db.NewMemFS()
+	s, a := openPartition(t, db.Options{FS: fsys, ApartBytes: 1})
 	b, err := s.Partition(2)
 	require.NoError(t, err)
 	appendTo(t, b, sealed(t, -1, -1, -1, 1, "b"))
 	for range 4 {
-		appendTo(t, a, sealed(t, -1, -1, -1, 1, strings.Repeat("x", smallValueFileBytes/2)))
+		appendTo(t, a, sealed(t, -1, -1, -1, 1, strings.Repeat("x", db.SmallValueFileBytes/2)))
 	}
 	require.NoError(t, a.TrimTo(a.HighWatermark()))
 	require.NoError(t, kv.PebbleDB(s.KV()).Set(keys.Partition(keys.KindState, 2), []byte("damage"), pebble.Sync))
 	files := valueFilesOf(t, fsys)
 	require.Greater(t, len(files), 2)
 	require.NoError(t, s.Close())
-	s, _ = openPartition(t, Options{FS: fsys, ApartBytes: 1})
+	s, _ = openPartition(t, db.Options{FS: fsys, ApartBytes: 1})
 	require.NoError(t, s.Reclaim(t.Context()))
 	require.Equal(t, files[:1], valueFilesOf(t, fsys))
 	require.NoError(t, s.Close())
 }
 
 func TestReclaimSkipsBatchThatWasTieredMeanwhile(t *testing.T) {
-	s, p := openPartition(t, Options{FS: NewMemFS(), TailCacheBytes: 1, ApartBytes: 1})
+	s, p := openPartition(t, db.Options{FS: db.NewMemFS(), TailCacheBytes: 1, ApartBytes: 1})
 	defer func() { require.NoError(t, s.Close()) }()
 	appendTo(t, p, sealed(t, -1, -1, -1, 1, "tiered"))
 	appendTo(t, p, sealed(t, -1, -1, -1, 1, "local"))
 	stored := func(at base.Offset) []byte {
-		v, _, err := s.get(keys.Entry(keys.KindData, p.id, at))
+		v, _, err := s.GetKey(keys.Entry(keys.KindData, p.id, at))
 		require.NoError(t, err)
 		return v
 	}
-	var live []liveValue
+	var live []db.LiveValue
 	for at := range base.Offset(2) {
 		ref, ok := vlog.DecodeRef(stored(at))
 		require.True(t, ok)
-		live = append(live, liveValue{p: p.id, at: at, ref: ref})
+		live = append(live, db.LiveValue{Partition: p.id, At: at, Ref: ref})
 	}
 	remote := (&layout.RemoteRef{Segment: Segment{End: 1, Size: 100}, Size: 100}).Encode()
 	require.NoError(t, s.Update(func(tx *Tx) error { return tx.b.Set(keys.Entry(keys.KindData, p.id, 0), remote) }))

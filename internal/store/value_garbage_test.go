@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -24,7 +25,7 @@ const batchesPerFile = 4
 // writeValueFiles appends n small value log files to a partition of a store with ApartBytes.
 func writeValueFiles(t *testing.T, p *Partition, n int) {
 	t.Helper()
-	value := strings.Repeat("x", int(p.store.Values().FileBytes()/smallestValueFile/2))
+	value := strings.Repeat("x", int(p.store.Values().FileBytes()/db.SmallestValueFile/2))
 	for range n {
 		all := make([]*storetype.Append, batchesPerFile)
 		for i := range all {
@@ -42,13 +43,13 @@ func examinedBy(t *testing.T, s *Store) int {
 	t.Helper()
 	require.NoError(t, s.ReclaimDue(t.Context()))
 	require.NoError(t, s.Reclaim(t.Context()))
-	return int(Inspect(s.DB).ValueFilesExamined.Swap(0))
+	return int(db.Inspect(s.DB).ValueFilesExamined.Swap(0))
 }
 
 func TestReclaimCostsWhatItRemoves(t *testing.T) {
 	for _, files := range []int{12, testenv.Size(100, 5000)} {
 		var f faults
-		o := Options{FS: f.wrap(NewMemFS()), ApartBytes: 1}
+		o := db.Options{FS: f.wrap(db.NewMemFS()), ApartBytes: 1}
 		s, p := openPartition(t, o)
 		writeValueFiles(t, p, files)
 		require.Zero(t, examinedBy(t, s))
@@ -64,7 +65,7 @@ func TestReclaimCostsWhatItRemoves(t *testing.T) {
 			return nil
 		})
 		require.Equal(t, 10, examinedBy(t, s), "%d files", files)
-		require.EqualValues(t, 1, Inspect(s.DB).ValueLookups.Load())
+		require.EqualValues(t, 1, db.Inspect(s.DB).ValueLookups.Load())
 		require.Less(t, syncs.Load(), int64(5), "the files share an fsync; a flush may add its own")
 		require.Len(t, valueFilesOf(t, o.FS), files-10)
 		require.NoError(t, s.Close())
@@ -85,8 +86,8 @@ func TestReclaimCostsWhatItRemoves(t *testing.T) {
 }
 
 func TestReclaimDoesNotMoveBatchesAppendedAfterDrop(t *testing.T) {
-	s, dropped := openPartition(t, Options{FS: NewMemFS(), ApartBytes: 1})
-	value := strings.Repeat("x", int(s.Values().FileBytes()/smallestValueFile))
+	s, dropped := openPartition(t, db.Options{FS: db.NewMemFS(), ApartBytes: 1})
+	value := strings.Repeat("x", int(s.Values().FileBytes()/db.SmallestValueFile))
 	write := func(p *Partition, batches int) {
 		for range batches {
 			a := sealed(t, -1, -1, -1, 1, value)
@@ -107,32 +108,32 @@ func TestReclaimDoesNotMoveBatchesAppendedAfterDrop(t *testing.T) {
 // TestReclaimFindsUncountedGarbage removes the newest files' batches in a process whose counts are
 // lost.
 func TestReclaimFindsUncountedGarbage(t *testing.T) {
-	const files = unknownFilesPerPass + 10
+	const files = db.UnknownFilesPerPass + 10
 	disk := faultdisk.NewMem()
-	s, p := openPartition(t, Options{FS: disk, ApartBytes: 1})
+	s, p := openPartition(t, db.Options{FS: disk, ApartBytes: 1})
 	writeValueFiles(t, p, files)
 	dropped, err := s.Partition(2)
 	require.NoError(t, err)
 	writeValueFiles(t, dropped, 3)
 	require.NoError(t, s.Close())
-	for name, remove := range map[string]func(disk *faultdisk.Mem) FS{
-		"crash": func(disk *faultdisk.Mem) FS {
+	for name, remove := range map[string]func(disk *faultdisk.Mem) db.FS{
+		"crash": func(disk *faultdisk.Mem) db.FS {
 			s := openMem(t, disk)
 			require.NoError(t, s.Update(func(tx *Tx) error { return tx.DropPartition(s.Unreadable(2)) }))
 			return disk.CrashClone(vfs.CrashCloneCfg{})
 		},
-		"earlier version": func(disk *faultdisk.Mem) FS {
-			db, err := pebble.Open("log", &pebble.Options{FS: disk, Logger: pebbleOptions(s.DB).Logger})
+		"earlier version": func(disk *faultdisk.Mem) db.FS {
+			db, err := pebble.Open("log", &pebble.Options{FS: disk, Logger: db.PebbleOptions(s.DB).Logger})
 			require.NoError(t, err)
 			require.NoError(t, db.DeleteRange(keys.Partition(keys.KindData, 2), keys.PartitionEnd(keys.KindData, 2), pebble.Sync))
 			require.NoError(t, db.Close())
 			return disk
 		},
 	} {
-		o := Options{FS: remove(disk.CrashClone(vfs.CrashCloneCfg{})), ApartBytes: 1}
+		o := db.Options{FS: remove(disk.CrashClone(vfs.CrashCloneCfg{})), ApartBytes: 1}
 		s, _ := openPartition(t, o)
 		require.NoError(t, s.ReclaimDue(t.Context()))
-		require.EqualValues(t, unknownFilesPerPass, Inspect(s.DB).ValueFilesExamined.Swap(0), name)
+		require.EqualValues(t, db.UnknownFilesPerPass, db.Inspect(s.DB).ValueFilesExamined.Swap(0), name)
 		if name == "crash" { // the search continues after a restart
 			require.NoError(t, s.Close())
 			s, _ = openPartition(t, o)
@@ -145,8 +146,8 @@ func TestReclaimFindsUncountedGarbage(t *testing.T) {
 }
 
 func TestReclaimExaminesPinnedFilesOnce(t *testing.T) {
-	fsys := NewMemFS()
-	s, p := openPartition(t, Options{FS: fsys, ApartBytes: 1})
+	fsys := db.NewMemFS()
+	s, p := openPartition(t, db.Options{FS: fsys, ApartBytes: 1})
 	r := newReplica(t, s, 16)
 	r.create(7, 8)
 	for i := range 4 {
@@ -177,9 +178,9 @@ func TestReclaimExaminesPinnedFilesOnce(t *testing.T) {
 }
 
 func TestGarbageWrittenAndDeletedInOneCommit(t *testing.T) {
-	s, p := openPartition(t, Options{ApartBytes: 1})
-	require.NoError(t, s.writeDirectly(true, func(b *kv.Batch) error {
-		require.NoError(t, s.setData(b, p.id, 0, sealed(t, -1, -1, -1, 1, "v").Batch, true))
+	s, p := openPartition(t, db.Options{ApartBytes: 1})
+	require.NoError(t, s.WriteDirectly(true, func(b *kv.Batch) error {
+		require.NoError(t, s.SetData(b, p.id, 0, sealed(t, -1, -1, -1, 1, "v").Batch, true))
 		return s.removeKeys(b, p.id, true)
 	}))
 	require.NoError(t, s.validGarbage())
@@ -187,7 +188,7 @@ func TestGarbageWrittenAndDeletedInOneCommit(t *testing.T) {
 }
 
 func TestGarbageOfOverwrittenBatches(t *testing.T) {
-	s, p := openPartition(t, Options{ApartBytes: 1})
+	s, p := openPartition(t, db.Options{ApartBytes: 1})
 	appendTo(t, p, keyed(t, nobody, 1, keyValue{"a", "1", 0}, keyValue{"b", "1", 0}))
 	appendTo(t, p, keyed(t, nobody, 2, keyValue{"a", "2", 0}))
 	require.EqualValues(t, 1, compact(t, p, CompactOptions{}).BatchesRewritten)

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -27,7 +28,7 @@ func TestValueLogUnderLoad(t *testing.T) {
 	t.Parallel()
 	disk := faultdisk.NewMem()
 	var logged bytes.Buffer
-	o := Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable, TailCacheBytes: 1, ApartBytes: 1,
+	o := db.Options{Dir: "log", FS: disk, MemTableBytes: smallMemTable, TailCacheBytes: 1, ApartBytes: 1,
 		Logger: slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 	s, err := Open(o)
 	require.NoError(t, err)
@@ -70,7 +71,7 @@ func TestValueLogUnderLoad(t *testing.T) {
 		}
 		return saved, kept.HighWatermark()
 	}
-	whole := func(o Options, saved []base.RaftIndex, end base.Offset) {
+	whole := func(o db.Options, saved []base.RaftIndex, end base.Offset) {
 		s, err := Open(o)
 		require.NoError(t, err)
 		for i, x := range shards {

@@ -13,12 +13,13 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 // valueFilesOf lists the files of the value log.
-func valueFilesOf(t *testing.T, fsys FS) []string {
+func valueFilesOf(t *testing.T, fsys db.FS) []string {
 	t.Helper()
 	names, err := fsys.List(fsys.PathJoin("log", vlog.Dir))
 	require.NoError(t, err)
@@ -29,17 +30,17 @@ func valueFilesOf(t *testing.T, fsys FS) []string {
 // TestLargeBatchesAreWrittenOnce checks that, by default, a large commit writes its batches only to
 // the value log, and a small commit goes entirely to Pebble.
 func TestLargeBatchesAreWrittenOnce(t *testing.T) {
-	fsys := NewMemFS()
-	s, p := openPartition(t, Options{FS: fsys, TailCacheBytes: 1})
-	small, large := strings.Repeat("s", minValueLogBytes), strings.Repeat("l", minValueLogCommit)
+	fsys := db.NewMemFS()
+	s, p := openPartition(t, db.Options{FS: fsys, TailCacheBytes: 1})
+	small, large := strings.Repeat("s", db.MinValueLogBytes), strings.Repeat("l", minValueLogCommit)
 	format := func() byte {
-		v, ok, err := s.Get(formatKey)
+		v, ok, err := s.Get(db.FormatKey)
 		require.NoError(t, err)
 		require.True(t, ok)
 		return v[0]
 	}
 	appendTo(t, p, sealed(t, -1, -1, -1, 1, small))
-	require.EqualValues(t, formatVersion, format(), "older versions can read it")
+	require.EqualValues(t, db.FormatVersion, format(), "older versions can read it")
 	require.Zero(t, countKeys(t, s, keys.KindValue))
 
 	before := s.Metrics()
@@ -47,7 +48,7 @@ func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 	for range n {
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, large))
 	}
-	require.EqualValues(t, formatValues, format())
+	require.EqualValues(t, db.FormatValues, format())
 	require.Equal(t, n, countKeys(t, s, keys.KindValue))
 	m := s.Metrics()
 	require.Less(t, m.WALBytes-before.WALBytes, uint64(len(large)))
@@ -57,7 +58,7 @@ func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 	want := append([]string{small}, slices.Repeat([]string{large}, n)...)
 	require.Equal(t, want, values(t, p, 0))
 	require.NoError(t, s.Close())
-	s, p = openPartition(t, Options{FS: fsys})
+	s, p = openPartition(t, db.Options{FS: fsys})
 	require.Equal(t, want, values(t, p, 0))
 	require.NoError(t, s.Close())
 }
@@ -66,12 +67,12 @@ func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 // large one, and that each batch survives a power loss once it is acknowledged.
 func TestStreamLowersValueLogThreshold(t *testing.T) {
 	disk := faultdisk.NewMem()
-	s, p := openPartition(t, Options{FS: disk})
+	s, p := openPartition(t, db.Options{FS: disk})
 	var acked acks
 	for _, step := range []struct{ commits, size, inValueLog int }{
 		{1, minStreamCommit, 0},
 		{1, minValueLogCommit, 1},
-		{1, minValueLogBytes, 1},
+		{1, db.MinValueLogBytes, 1},
 		{streamCommits - 1, minStreamCommit, streamCommits},
 		{probeCommits, minValueLogCommit, streamCommits},
 		{1, minStreamCommit, streamCommits},
@@ -85,7 +86,7 @@ func TestStreamLowersValueLogThreshold(t *testing.T) {
 			acked.add(p.id, appendTo(t, p, sealed(t, -1, -1, -1, 1, v)), v)
 		}
 		require.Equal(t, step.inValueLog, countKeys(t, s, keys.KindValue), "%+v", step)
-		crashed, _ := openPartition(t, Options{FS: disk.CrashClone(vfs.CrashCloneCfg{})})
+		crashed, _ := openPartition(t, db.Options{FS: disk.CrashClone(vfs.CrashCloneCfg{})})
 		acked.require(t, crashed)
 		require.NoError(t, crashed.Close())
 	}
@@ -106,8 +107,8 @@ func fillValues(t *testing.T, a, b *Partition) {
 // TestReclaimMovesLiveBatches trims the partition that occupies most of every file. The other
 // partition's batches are moved, and the files are removed.
 func TestReclaimMovesLiveBatches(t *testing.T) {
-	fsys := NewMemFS()
-	s, a := openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
+	fsys := db.NewMemFS()
+	s, a := openPartition(t, db.Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
 	b, err := s.Partition(2)
 	require.NoError(t, err)
 	fillValues(t, a, b)
@@ -119,7 +120,7 @@ func TestReclaimMovesLiveBatches(t *testing.T) {
 	require.Equal(t, files, valueFilesOf(t, fsys), "nothing was removed yet")
 	require.NoError(t, a.TrimTo(a.HighWatermark()))
 	require.NoError(t, s.Close())
-	s, _ = openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1}) // b is not opened
+	s, _ = openPartition(t, db.Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1}) // b is not opened
 	require.NoError(t, s.Reclaim(t.Context()))
 	require.Empty(t, valueFilesOf(t, fsys))
 	require.Zero(t, countKeys(t, s, keys.KindValue))
@@ -136,8 +137,8 @@ func TestReclaimMovesLiveBatches(t *testing.T) {
 // TestValueFilesPinnedByReaders checks that a shard View's data stays readable until the View is
 // closed.
 func TestValueFilesPinnedByReaders(t *testing.T) {
-	fsys := NewMemFS()
-	s, err := Open(Options{Dir: "log", FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
+	fsys := db.NewMemFS()
+	s, err := Open(db.Options{Dir: "log", FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
 	require.NoError(t, err)
 	r := newReplica(t, s, 16)
 	r.create(7)
@@ -164,8 +165,8 @@ func TestValueFilesPinnedByReaders(t *testing.T) {
 func TestValueFileOrphanedByCrash(t *testing.T) {
 	disk := faultdisk.NewMem()
 	var f faults
-	s, p := openPartition(t, Options{FS: f.wrap(disk), ApartBytes: 1})
-	require.NoError(t, s.raiseFormat(formatValues))
+	s, p := openPartition(t, db.Options{FS: f.wrap(disk), ApartBytes: 1})
+	require.NoError(t, s.RaiseFormat(db.FormatValues))
 	var crashed *faultdisk.Mem
 	var once sync.Once
 	f.set(func(op errorfs.Op) error {
@@ -177,7 +178,7 @@ func TestValueFileOrphanedByCrash(t *testing.T) {
 	appendTo(t, p, sealed(t, -1, -1, -1, 1, "a"))
 	require.NoError(t, s.Close())
 	require.Len(t, valueFilesOf(t, crashed), 1)
-	s, p = openPartition(t, Options{FS: crashed})
+	s, p = openPartition(t, db.Options{FS: crashed})
 	require.Equal(t, base.Offset(0), p.HighWatermark())
 	require.Empty(t, valueFilesOf(t, crashed))
 	require.NoError(t, s.Close())
@@ -186,8 +187,8 @@ func TestValueFileOrphanedByCrash(t *testing.T) {
 // TestReclaimAfterRaftLogTruncation checks that a batch still in the Raft log pins its file,
 // including the garbage, until the log is truncated.
 func TestReclaimAfterRaftLogTruncation(t *testing.T) {
-	fsys := NewMemFS()
-	s, a := openPartition(t, Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
+	fsys := db.NewMemFS()
+	s, a := openPartition(t, db.Options{FS: fsys, TailCacheBytes: 1, ApartBytes: 1})
 	r := newReplica(t, s, 16)
 	r.create(7)
 	var want []string
@@ -211,7 +212,7 @@ func TestReclaimAfterRaftLogTruncation(t *testing.T) {
 // TestReclaimDoesNotLoadDroppedPartition checks that Raft log payloads of a dropped partition do
 // not load that partition into memory again.
 func TestReclaimDoesNotLoadDroppedPartition(t *testing.T) {
-	s, _ := openPartition(t, Options{ApartBytes: 1})
+	s, _ := openPartition(t, db.Options{ApartBytes: 1})
 	r := newReplica(t, s, 16)
 	r.create(7)
 	r.mustAppend(7, "value")
@@ -226,8 +227,8 @@ func TestReclaimDoesNotLoadDroppedPartition(t *testing.T) {
 // TestReclaimLeavesNoSmallFiles checks that small files do not accumulate in a low-traffic Log,
 // although each Reclaim seals the last file.
 func TestReclaimLeavesNoSmallFiles(t *testing.T) {
-	fsys := NewMemFS()
-	s, p := openPartition(t, Options{FS: fsys, TailCacheBytes: 1})
+	fsys := db.NewMemFS()
+	s, p := openPartition(t, db.Options{FS: fsys, TailCacheBytes: 1})
 	var want []string
 	for i := range 10 {
 		want = append(want, fmt.Sprint(i, strings.Repeat("x", minValueLogCommit)))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
@@ -16,7 +17,7 @@ import (
 // when it is closed.
 func TestValueFilesReleasePreallocation(t *testing.T) {
 	dir := t.TempDir()
-	s, err := Open(Options{Dir: dir})
+	s, err := Open(db.Options{Dir: dir})
 	require.NoError(t, err)
 	p, err := s.Partition(1)
 	require.NoError(t, err)

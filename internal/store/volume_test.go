@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/volume"
 )
@@ -26,16 +27,16 @@ func quotaDisk(capacity int64) *faultdisk.Disk {
 func TestPaceReturnsToNormalAfterFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := quotaDisk(64 << 20)
-		s, _ := openPartition(t, Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
+		s, _ := openPartition(t, db.Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
 		defer func() { require.NoError(t, s.Close()) }()
 		require.Equal(t, time.Hour, s.Pace(1<<30, 0))
 		disk.Occupy()
 		require.NotNil(t, s.Volume().Probe().Full)
-		time.Sleep(2 * urgencyPeriod)
+		time.Sleep(2 * db.UrgencyPeriod)
 		disk.SetCapacity(128 << 20)
 		require.Nil(t, s.Volume().Probe().Full)
-		time.Sleep(urgencyPeriod - time.Second)
-		require.Equal(t, time.Hour/urgency, s.Pace(1<<30, 0))
+		time.Sleep(db.UrgencyPeriod - time.Second)
+		require.Equal(t, time.Hour/db.Urgency, s.Pace(1<<30, 0))
 		time.Sleep(time.Second)
 		require.Equal(t, time.Hour, s.Pace(1<<30, 0))
 	})
@@ -49,7 +50,7 @@ func TestOpenFullVolumeWithoutReserve(t *testing.T) {
 			t.Run(fmt.Sprintf("%d/crash=%v", size, crash), func(t *testing.T) {
 				t.Parallel()
 				disk := quotaDisk(64 << 20)
-				s, p := openPartition(t, Options{Dir: "log", FS: disk.FS(), MemTableBytes: 1 << 20})
+				s, p := openPartition(t, db.Options{Dir: "log", FS: disk.FS(), MemTableBytes: 1 << 20})
 				var a acks
 				value := strings.Repeat("v", size)
 				for i := range 20 {
@@ -64,7 +65,7 @@ func TestOpenFullVolumeWithoutReserve(t *testing.T) {
 				require.NoError(t, s.Close())
 				disk.Occupy()
 
-				s, err := Open(Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
+				s, err := Open(db.Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
 				require.NoError(t, err)
 				a.require(t, s)
 				require.NoError(t, s.Close())
@@ -78,7 +79,7 @@ func TestOpenFullVolumeWithoutReserve(t *testing.T) {
 func TestInternalWritesLeaveSpaceForRecovery(t *testing.T) {
 	t.Parallel()
 	disk := quotaDisk(32 << 20)
-	s, p := openPartition(t, Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
+	s, p := openPartition(t, db.Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
 	value := strings.Repeat("v", 2<<10)
 	for range 500 {
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, value))
@@ -93,7 +94,7 @@ func TestInternalWritesLeaveSpaceForRecovery(t *testing.T) {
 	disk.Crash(0)
 	require.NoError(t, s.Close())
 
-	s, p = openPartition(t, Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
+	s, p = openPartition(t, db.Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
 	require.NoError(t, s.Update(func(tx *Tx) error { return tx.DropPartition(p) }))
 	require.NoError(t, s.ReclaimPromptly(t.Context()))
 	require.NoError(t, s.Close())
@@ -112,7 +113,7 @@ func TestLowPriorityWritesLeaveSpaceForInternalWrites(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			disk := quotaDisk(32 << 20)
-			s, p := openPartition(t, Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
+			s, p := openPartition(t, db.Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
 			disk.Occupy()
 			err := admit(p)
 			require.NoError(t, err)
@@ -130,7 +131,7 @@ func TestLowPriorityWritesLeaveSpaceForInternalWrites(t *testing.T) {
 func TestCompactionWithoutSpaceKeepsStore(t *testing.T) {
 	t.Parallel()
 	disk := quotaDisk(32 << 20)
-	s, p := openPartition(t, Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
+	s, p := openPartition(t, db.Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
 	var a acks
 	a.add(1, appendTo(t, p, sealed(t, -1, -1, -1, 1, "v")), "v")
 	require.NoError(t, s.AdmitRecords(4<<20)) // grows the reserve
@@ -149,7 +150,7 @@ func TestCompactionWithoutSpaceKeepsStore(t *testing.T) {
 func TestAdmissionsCountDuringSlowCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const capacity, entry = 32 << 20, 256 << 10
-		s, _ := openPartition(t, Options{Dir: "log", FS: quotaDisk(capacity).FS(), GuardSpace: true})
+		s, _ := openPartition(t, db.Options{Dir: "log", FS: quotaDisk(capacity).FS(), GuardSpace: true})
 		admitted := 0
 		admitAll := func() {
 			for s.AdmitInternal(entry) == nil {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/backup/bucket"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // A log object that was begun on a faster link may never cross. Any of its attempts may still succeed, so the writer abandons
@@ -24,7 +24,7 @@ const abandonedMax = 5
 var errCommitTooLarge = errors.New("the link breaks before a large commit is uploaded")
 
 // tapState is Tap.State, in which a commit that was given up counts as a pause.
-func (b *Backup) tapState() store.TapState {
+func (b *Backup) tapState() db.TapState {
 	s := b.tap.State()
 	if b.gaveUp.Load() {
 		s.Paused = cmp.Or(s.Paused, errCommitTooLarge)
@@ -33,7 +33,7 @@ func (b *Backup) tapState() store.TapState {
 }
 
 // discardLocked removes the captured commits up to a number.
-func (b *Backup) discardLocked(upTo store.CommitNumber) {
+func (b *Backup) discardLocked(upTo db.CommitNumber) {
 	for more := true; more; {
 		more = len(b.takeLocked(upTo, b.objectBytes())) > 0
 	}
@@ -42,12 +42,12 @@ func (b *Backup) discardLocked(upTo store.CommitNumber) {
 
 // span is the commits in Backup.buf[from:to], which fit the smallest log object.
 type span struct {
-	store.Taken
+	db.Taken
 	from, to int
 }
 
 // takeLocked fills buf with space for a header, and commits up to about limit bytes.
-func (b *Backup) takeLocked(upTo store.CommitNumber, limit int) (spans []span) {
+func (b *Backup) takeLocked(upTo db.CommitNumber, limit int) (spans []span) {
 	b.buf = append(b.buf[:0], make([]byte, headerBytesMax)...)
 	for last := b.run.shipped; last < upTo && len(b.buf) < limit; {
 		from := len(b.buf)

@@ -18,10 +18,11 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 const (
-	// bufferBytes and pinnedBytes are store.TapOptions.BufferBytes and ValueBytes.
+	// bufferBytes and pinnedBytes are db.TapOptions.BufferBytes and ValueBytes.
 	bufferBytes, pinnedBytes = 64 << 20, 1 << 30
 	// objectBytes is the size at which a log object takes no further commit.
 	objectBytes = 16 << 20
@@ -58,7 +59,7 @@ type Backup struct {
 	Options
 	store  *store.Store
 	dir    string
-	tap    *store.Tap
+	tap    *db.Tap
 	source Source
 	faults *statelog.Log
 
@@ -87,7 +88,7 @@ type Backup struct {
 	collectionOverdue atomic.Bool   // earlier runs have not finished theirs
 
 	mu        sync.Mutex
-	confirmed store.CommitNumber // the commits up to this one are restorable
+	confirmed db.CommitNumber // the commits up to this one are restorable
 	status    Status
 	failures  map[string]error // by activity
 	// unrestorable is why no commit counts as restorable: errPending until the first verification, and then its result.
@@ -98,7 +99,7 @@ type Backup struct {
 
 // run is an unbroken sequence of commits in the log.
 type run struct {
-	shipped    store.CommitNumber
+	shipped    db.CommitNumber
 	time       time.Time // of shipped, or zero
 	restorable bool      // a snapshot leads into it
 }
@@ -129,7 +130,7 @@ func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, 
 	if err != nil {
 		return nil, err
 	}
-	b.tap = s.NewTap(store.TapOptions{BufferBytes: int64(max(s.Memory().Scale(bufferBytes), bufferBytesMin)), BufferBytesMax: bufferBytes,
+	b.tap = s.NewTap(db.TapOptions{BufferBytes: int64(max(s.Memory().Scale(bufferBytes), bufferBytesMin)), BufferBytesMax: bufferBytes,
 		ValueBytes: pinnedBytes, FullBytes: int64(b.objectBytes())})
 	trying, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -343,7 +344,7 @@ func (b *Backup) sendHeartbeat(w *writer) error {
 }
 
 // shipLocked uploads the captured commits up to a number.
-func (b *Backup) shipLocked(upTo store.CommitNumber) error {
+func (b *Backup) shipLocked(upTo db.CommitNumber) error {
 	if upTo <= b.run.shipped {
 		return nil
 	}
@@ -404,7 +405,7 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 func (b *Backup) objectBytes() int { return max(b.store.Memory().Scale(objectBytes), objectBytesMin) }
 
 // confirm records that the commits up to n, and the times up to t, are restorable.
-func (b *Backup) confirm(n store.CommitNumber, t time.Time) {
+func (b *Backup) confirm(n db.CommitNumber, t time.Time) {
 	b.tap.Confirm(n, t)
 	b.mu.Lock()
 	b.confirmed, b.status.Restorable = max(b.confirmed, n), t

@@ -15,8 +15,8 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 const (
@@ -209,7 +209,7 @@ func (c *copier) object(ctx context.Context, name string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	temp, err := openLocal(cryptfs.Temporary(store.Disk()), filepath.Join(dir, "object")) // the object is decrypted in between
+	temp, err := openLocal(cryptfs.Temporary(db.Disk()), filepath.Join(dir, "object")) // the object is decrypted in between
 	if err != nil {
 		return err
 	}

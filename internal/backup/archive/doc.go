@@ -4,7 +4,7 @@
 // # Snapshots and the log
 //
 // A snapshot is the files of a checkpoint, and a manifest that lists them. The log is the store's commits, in
-// numbered objects. A restore downloads a snapshot and replays the log from before its checkpoint; see store.Tap.
+// numbered objects. A restore downloads a snapshot and replays the log from before its checkpoint; see db.Tap.
 // A gap in the commit numbers ends the replay. A snapshot without a log restores the moment of its checkpoint.
 //
 // The header of each log object describes the whole bucket as its writer knows it, and the newest log object, the

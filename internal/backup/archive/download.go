@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 const (
@@ -30,7 +31,7 @@ type download struct {
 	*view
 	m      *period
 	at     time.Time // zero for the newest state
-	fs     store.FS
+	fs     db.FS
 	dir    string
 	report func(Progress)
 	strict bool
@@ -77,7 +78,7 @@ func (d *download) run(ctx context.Context) (err error) {
 		return err
 	}
 	final := sync.OnceValues(func() (uint64, error) { return d.awaitWriter(ctx, last) })
-	r, err := store.OpenReplayer(store.Options{Dir: d.dir, FS: d.fs})
+	r, err := store.OpenReplayer(db.Options{Dir: d.dir, FS: d.fs})
 	if err != nil {
 		return err
 	}
@@ -107,7 +108,7 @@ func (d *download) run(ctx context.Context) (err error) {
 		} else if ok && len(v) == 8 {
 			epoch += binary.BigEndian.Uint64(v)
 		}
-		return errors.Join(tx.Set(engine.LeaderEpochSetting, binary.BigEndian.AppendUint64(nil, epoch)), tx.Set(store.TapSetting, st.encode()))
+		return errors.Join(tx.Set(engine.LeaderEpochSetting, binary.BigEndian.AppendUint64(nil, epoch)), tx.Set(db.TapSetting, st.encode()))
 	})
 }
 
@@ -194,7 +195,7 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64, f
 		}
 	}
 	var ahead []*logObject
-	var applied store.CommitNumber // 0 before the first
+	var applied db.CommitNumber // 0 before the first
 	good, trail := d.m.from, &trail{download: d, nonce: d.m.Nonce, snapshot: d.m.at}
 	defer d.advance(func(p *Progress) { p.Time = good })
 	// The checkpoint alone is consistent, and so is the state after the commits that it may have.
@@ -248,7 +249,7 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64, f
 			return false, err
 		}
 		for n, commits := o.After+1, o.commits; len(commits) > 0; n++ {
-			t, err := store.CommitTime(commits)
+			t, err := db.CommitTime(commits)
 			if err == nil && n > d.m.Through && !d.at.IsZero() {
 				t = d.m.trueTime(n, t, good)
 				if t.After(d.at) {
@@ -258,7 +259,7 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64, f
 			if err == nil {
 				commits, err = r.Apply(commits)
 			}
-			if errors.Is(err, store.ErrBadCommit) {
+			if errors.Is(err, db.ErrBadCommit) {
 				return false, objectError(o.at.logName(), err)
 			} else if err != nil {
 				return false, err
@@ -297,7 +298,7 @@ func (t *trail) admit(h *header, last uint64) error {
 }
 
 // pass records that an object was replayed. After a gap, a snapshot has commits that the log lacks.
-func (t *trail) pass(h *header, applied store.CommitNumber) {
+func (t *trail) pass(h *header, applied db.CommitNumber) {
 	if h.Snapshot.compare(t.snapshot) > 0 && (h.Size > 0 || h.Through > 0 && applied >= h.Through) {
 		t.snapshot = h.Snapshot
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // The root package exports and documents these errors.
@@ -38,7 +38,7 @@ func objectError(name string, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, bucket.ErrCorrupt), errors.Is(err, store.ErrBadCommit):
+	case errors.Is(err, bucket.ErrCorrupt), errors.Is(err, db.ErrBadCommit):
 		return fmt.Errorf("%w: %w: %s: %w", storetype.ErrRemote, storetype.ErrCorrupt, name, err)
 	}
 	return fmt.Errorf("%w: %s: %w", storetype.ErrRemote, name, err)

@@ -18,7 +18,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/backup/bucket/audit"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 const (
@@ -35,7 +35,7 @@ const (
 // upload stores the files of a directory in which no store is open.
 type upload struct {
 	w   *writer
-	fs  store.FS
+	fs  db.FS
 	dir string
 	// base is a snapshot of the same directory, whose files are reused. It may be zero, or have expired.
 	base position
@@ -182,7 +182,7 @@ func (u *upload) follows(part, previous *file) bool {
 
 func (u *upload) path(relative string) string { return localPath(u.fs, u.dir, relative) }
 
-func localPath(fsys store.FS, dir, relative string) string {
+func localPath(fsys db.FS, dir, relative string) string {
 	return fsys.PathJoin(append([]string{dir}, strings.Split(relative, "/")...)...)
 }
 

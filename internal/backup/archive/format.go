@@ -16,7 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/backup/segments"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // formatVersion is the version of the bucket's layout. JSON fields may be added without raising it.
@@ -120,8 +120,8 @@ type header struct {
 	Snapshot   position  `json:"snapshot,omitzero"`
 	Restorable time.Time `json:"restorable,omitzero"`
 	// Through is manifest.Through of that snapshot, and Step is how far the wall clock has stepped between it and Restorable.
-	Through store.CommitNumber `json:"through,omitempty"`
-	Step    time.Duration      `json:"step,omitempty"`
+	Through db.CommitNumber `json:"through,omitempty"`
+	Step    time.Duration   `json:"step,omitempty"`
 	// Suspect is an object that the last verification could not read. The sample of the next writer might miss it.
 	Suspect string `json:"suspect,omitempty"`
 	// Listed is audit.Auditor.Listed.
@@ -132,9 +132,9 @@ type header struct {
 	Collected time.Time `json:"collected,omitzero"`
 
 	// The commits that follow: the number before the first, their size and their CRC-32C.
-	After store.CommitNumber `json:"after,omitempty"`
-	Size  int                `json:"size,omitempty"`
-	Sum   uint32             `json:"sum,omitempty"`
+	After db.CommitNumber `json:"after,omitempty"`
+	Size  int             `json:"size,omitempty"`
+	Sum   uint32          `json:"sum,omitempty"`
 
 	at position
 }
@@ -156,9 +156,9 @@ type manifest struct {
 	// From is the first log object of the epoch that the snapshot may need.
 	From uint64 `json:"from"`
 	// If HasLog is set, the checkpoint has the commits up to After, and perhaps those up to Through.
-	HasLog  bool               `json:"has_log,omitempty"`
-	After   store.CommitNumber `json:"after,omitempty"`
-	Through store.CommitNumber `json:"through,omitempty"`
+	HasLog  bool            `json:"has_log,omitempty"`
+	After   db.CommitNumber `json:"after,omitempty"`
+	Through db.CommitNumber `json:"through,omitempty"`
 
 	// Encrypted is set if the directory was encrypted. A restore then requires a key for its own.
 	Encrypted bool `json:"encrypted,omitempty"`

@@ -5,15 +5,15 @@ import (
 	"io"
 	"io/fs"
 
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/inuse"
 )
 
 // localFile is a file that a restore or a copy writes in order. It may have contents from an earlier attempt.
 type localFile struct {
-	fs   store.FS
+	fs   db.FS
 	path string
 	file interface { // nil after cut has failed
 		io.ReaderAt
@@ -24,7 +24,7 @@ type localFile struct {
 	end int64 // of the last write; -1 before the first write to an existing file
 }
 
-func openLocal(fsys store.FS, path string) (*localFile, error) {
+func openLocal(fsys db.FS, path string) (*localFile, error) {
 	_, missing := fsys.Stat(path)
 	opened, err := fsys.OpenReadWrite(path, "restore")
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // Options describe a bucket and its writer. All fields but TakeOver, NameIsDefault and Opening are required.
@@ -34,7 +35,7 @@ type Options struct {
 	onWait func(time.Duration) // if set, precedes succeed's wait for a writer's silence
 }
 
-// state is a directory's relation to its bucket. It is stored as JSON in store.TapSetting.
+// state is a directory's relation to its bucket. It is stored as JSON in db.TapSetting.
 type state struct {
 	// Bucket is identity.ID. Until Bound is set, the identity may not exist.
 	Bucket string `json:"bucket"`
@@ -62,12 +63,12 @@ type state struct {
 }
 
 func loadState(s *store.Store) (st state, err error) {
-	v, ok, err := s.Get(store.TapSetting)
+	v, ok, err := s.Get(db.TapSetting)
 	if err != nil || !ok {
 		return st, err
 	}
 	if err := json.Unmarshal(v, &st); err != nil {
-		return st, fmt.Errorf("%w: setting %q: %w", storetype.ErrCorrupt, store.TapSetting, err)
+		return st, fmt.Errorf("%w: setting %q: %w", storetype.ErrCorrupt, db.TapSetting, err)
 	}
 	return st, nil
 }
@@ -78,7 +79,7 @@ func (st *state) encode() []byte {
 }
 
 func (st *state) save(s *store.Store) error {
-	return s.Update(func(tx *store.Tx) error { return tx.Set(store.TapSetting, st.encode()) })
+	return s.Update(func(tx *store.Tx) error { return tx.Set(db.TapSetting, st.encode()) })
 }
 
 // copied reports whether the state was stored in other files than those at place.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base/clockguard"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // period is the times that one snapshot and its log restore. Periods are ordered by position, and their times may
@@ -25,7 +25,7 @@ type period struct {
 
 // trueTime returns the time of commit n, whose clock showed t, on the scale of from and to. previous is that of the commit
 // before it.
-func (p *period) trueTime(n store.CommitNumber, t, previous time.Time) time.Time {
+func (p *period) trueTime(n db.CommitNumber, t, previous time.Time) time.Time {
 	switch {
 	case previous.Sub(t) <= clockguard.Tolerance:
 		return t

@@ -14,16 +14,16 @@ import (
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/inuse"
 	"github.com/leatlog/leat/internal/store/volume"
 )
 
 const (
-	unfinishedDir = store.RestoreUnfinishedDir
-	finishedDir   = store.RestoreFinishedDir
+	unfinishedDir = db.RestoreUnfinishedDir
+	finishedDir   = db.RestoreFinishedDir
 	lockName      = "LOCK"
 	// chosenName is an empty file in unfinishedDir while a given time is restored.
 	chosenName = "time-chosen"
@@ -39,7 +39,7 @@ const retryingInterval = 30 * time.Second
 
 // Target is the directory of a restore.
 type Target struct {
-	FS  store.FS
+	FS  db.FS
 	Dir string
 	// Keys, if not nil, encrypt Dir. They are for an FS that does not encrypt yet.
 	Keys cryptfs.Keys
@@ -98,7 +98,7 @@ func (t *Target) lock() (io.Closer, error) {
 	if t.Locked {
 		return io.NopCloser(nil), nil
 	}
-	return store.LockFile(t.FS, t.path(lockName))
+	return db.LockFile(t.FS, t.path(lockName))
 }
 
 // hasStore reports whether the directory has files of a store, even of a damaged one.
@@ -107,7 +107,7 @@ func (t *Target) hasStore() (bool, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	return slices.Contains(names, finishedDir) || slices.ContainsFunc(names, store.OwnsFile), err
+	return slices.Contains(names, finishedDir) || slices.ContainsFunc(names, db.OwnsFile), err
 }
 
 // checkEmpty fails if a restore could mix with the directory's files. With others, the program's own files may be there.
@@ -118,7 +118,7 @@ func (t *Target) checkEmpty(others bool) error {
 	}
 	for _, name := range names {
 		ignored := name == lockName || name == unfinishedDir || name == "lost+found" || cryptfs.IsKeyFile(name)
-		if !ignored && (!others || name == finishedDir || store.OwnsFile(name)) {
+		if !ignored && (!others || name == finishedDir || db.OwnsFile(name)) {
 			return &engine.DirectoryError{Dir: t.Dir, Rule: fmt.Sprintf("directory is not empty (it has %q); restore into a new directory", name)}
 		}
 	}
@@ -139,12 +139,12 @@ func (t *Target) locked(ctx context.Context, others bool, fn func() error) (err 
 	if err := t.checkEmpty(others); err != nil {
 		return err
 	}
-	t.FS, err = store.UnsealForWrite(t.FS, t.Dir, t.Keys, nil)
+	t.FS, err = db.UnsealForWrite(t.FS, t.Dir, t.Keys, nil)
 	if err != nil {
 		return err
 	}
 	if t.Keys != nil {
-		defer func() { err = errors.Join(err, store.RemoveUnusedKeys(t.FS, t.Dir)) }()
+		defer func() { err = errors.Join(err, db.RemoveUnusedKeys(t.FS, t.Dir)) }()
 	}
 	if err = fn(); err != nil && (ctx.Err() != nil || errors.Is(err, ErrFenced) || errors.Is(err, storetype.ErrRemote) && !isLost(err)) {
 		return err
@@ -244,7 +244,7 @@ func (t *Target) restore(ctx context.Context, v *view, at time.Time, s *successo
 // hideFromOthers takes the permissions of other users from an empty directory that was made for the restore. Those of its
 // group are somebody's choice, as is the mode of a volume that this user cannot change.
 func (t *Target) hideFromOthers() error {
-	if cryptfs.Raw(t.FS) != store.Disk() || t.checkEmpty(false) != nil {
+	if cryptfs.Raw(t.FS) != db.Disk() || t.checkEmpty(false) != nil {
 		return nil
 	}
 	info, err := os.Stat(t.Dir)

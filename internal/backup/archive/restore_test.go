@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/sim/faultbucket"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 func TestRestoreReportsEachStall(t *testing.T) {
@@ -20,7 +20,7 @@ func TestRestoreReportsEachStall(t *testing.T) {
 		silent := faultbucket.New()
 		silent.SetFault(func(ctx context.Context, _ faultbucket.Request) error { <-ctx.Done(); return ctx.Err() })
 		b, reports := bucket.WithTimeouts(silent, stall), 0
-		target := Target{FS: store.Disk(), Dir: t.TempDir(), Progress: func(Progress) {}, Retrying: func(err error) {
+		target := Target{FS: db.Disk(), Dir: t.TempDir(), Progress: func(Progress) {}, Retrying: func(err error) {
 			require.ErrorContains(t, err, "no progress for 30s")
 			reports++
 		}}

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/segments"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultbucket"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 const day = 24 * time.Hour
@@ -53,7 +53,7 @@ func (j *job) run(n int, after time.Duration) int {
 		if j.earlier {
 			u.w.head.Retention = 0
 		}
-		_, _, err = u.Upload(ctx, Staged{FS: store.Disk(), Dir: j.dir, AsOf: j.now, Needs: j.needs, Begin: func(int64) {}, Progress: func(int64) {}})
+		_, _, err = u.Upload(ctx, Staged{FS: db.Disk(), Dir: j.dir, AsOf: j.now, Needs: j.needs, Begin: func(int64) {}, Progress: func(int64) {}})
 		require.NoError(j.t, err)
 		require.NoError(j.t, u.Close(ctx))
 		j.alerts = u.Alerts()

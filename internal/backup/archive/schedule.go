@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/segments"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 const (
@@ -25,7 +26,7 @@ type schedule struct {
 	time, collected      time.Time
 	verified, downloaded time.Time // of the last verification with a result, and the last with downloads
 	uploaded             int64     // writer.uploaded at the time downloaded
-	through              store.CommitNumber
+	through              db.CommitNumber
 	needs                segments.Needs
 	files                map[string]int64 // sizes, by path
 	// excess is by how much its new sstables exceeded its log. The compaction that a checkpoint causes may end up in that checkpoint.

@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/inuse"
 )
 
 const (
 	// checkpointDir is the subdirectory of a store that holds the checkpoint which is being uploaded.
-	checkpointDir = store.UploadDir
+	checkpointDir = db.UploadDir
 	// fullDiskTime is how long a checkpoint may keep deleted files on a full disk.
 	fullDiskTime = time.Minute
 )
@@ -29,7 +29,7 @@ var (
 
 // RemoveCheckpoint removes the checkpoint that a crash has left in the directory of an open store, where it would keep
 // deleted files. It must precede Backup.Start.
-func RemoveCheckpoint(fsys store.FS, dir string) error {
+func RemoveCheckpoint(fsys db.FS, dir string) error {
 	path := fsys.PathJoin(dir, checkpointDir)
 	if _, err := fsys.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -39,7 +39,7 @@ func RemoveCheckpoint(fsys store.FS, dir string) error {
 
 // newCheckpointPath discards the earlier checkpoints in parent, and returns a path that none of them has. They stay
 // for as long as another program has one of their files open.
-func newCheckpointPath(fsys store.FS, parent string) (string, error) {
+func newCheckpointPath(fsys db.FS, parent string) (string, error) {
 	if err := inuse.Discard(fsys, parent); err != nil {
 		return "", err
 	}

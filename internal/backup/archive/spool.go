@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
@@ -24,7 +24,7 @@ const (
 // of them. The file has each object in order, after its length plus one. A large one has no bytes there. The zero value
 // keeps nothing.
 type spool struct {
-	fs        store.FS
+	fs        db.FS
 	dir       string
 	file      *localFile
 	offset    int64
@@ -33,7 +33,7 @@ type spool struct {
 	synced    time.Time
 }
 
-func (s *spool) open(fsys store.FS, dir string) error {
+func (s *spool) open(fsys db.FS, dir string) error {
 	f, err := openLocal(fsys, fsys.PathJoin(dir, spoolName))
 	if err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // Uploader stores the backups of a cluster, each as a snapshot without a log. A later Uploader of the same cluster
@@ -98,7 +99,7 @@ func (u *Uploader) Numbering(ctx context.Context) (n segments.Numbering, err err
 
 // Staged is a complete backup in a directory.
 type Staged struct {
-	FS        store.FS
+	FS        db.FS
 	Dir       string
 	AsOf      time.Time
 	Needs     segments.Needs

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/segments"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // sealTimeout bounds ClusterBackup.Close.
@@ -36,7 +37,7 @@ type Uploaded struct {
 // A segment that the bucket has lost is an error, after the upload. Run can be repeated after an error.
 func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Options) (out Uploaded, err error) {
 	if o.FS == nil {
-		o.FS = store.Disk()
+		o.FS = db.Disk()
 	}
 	o.Bucket = func(ctx context.Context, cluster, staging string) (string, store.PutSegment, error) {
 		if c.uploader == nil {
@@ -50,7 +51,7 @@ func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Opt
 	}
 	o.Numbering = func(ctx context.Context) (segments.Numbering, error) { return c.uploader.Numbering(ctx) }
 	o.Finished = func(dir string, r backup.Result) (err error) {
-		view, err := store.Unseal(o.FS, dir, o.Keys)
+		view, err := db.Unseal(o.FS, dir, o.Keys)
 		if err != nil {
 			return err
 		}

@@ -28,6 +28,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
@@ -94,7 +95,7 @@ type Options struct {
 	Config    *Config // nil if the Log has no bucket
 	Clustered bool
 	EndBackup bool // as in leat.Config
-	FS        store.FS
+	FS        db.FS
 	Dir       string
 	Clock     base.Clock
 	Guard     *clockguard.Guard
@@ -136,11 +137,11 @@ type Service struct {
 // New returns a Service, which must be closed.
 func New(o Options) (*Service, error) {
 	if o.FS == nil {
-		o.FS = store.Disk()
+		o.FS = db.Disk()
 	}
 	s := &Service{o: o}
 	var err error
-	s.o.Dir, err = store.ResolvePath(o.FS, o.Dir)
+	s.o.Dir, err = db.ResolvePath(o.FS, o.Dir)
 	if err != nil || o.Config == nil {
 		return s, err
 	}
@@ -161,7 +162,7 @@ func IsInside(b bucket.Bucket, dir string) bool {
 }
 
 // Segments returns the store's option.
-func (s *Service) Segments() store.Segments {
+func (s *Service) Segments() db.Segments {
 	if s.cache == nil {
 		return nil
 	}

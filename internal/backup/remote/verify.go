@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/segments"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // verifiesAtOnce is the number of segments that Verify downloads concurrently.
@@ -41,7 +42,7 @@ func Verify(ctx context.Context, b bucket.Bucket, t archive.Target, at time.Time
 		return v, err
 	}
 	ctx = t.Outlast(ctx, b)
-	s, err := store.Open(store.Options{Dir: t.Dir, FS: t.FS})
+	s, err := store.Open(db.Options{Dir: t.Dir, FS: t.FS})
 	if err != nil {
 		return v, err
 	}

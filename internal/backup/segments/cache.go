@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
@@ -40,7 +41,7 @@ const (
 	failureTime = time.Second
 )
 
-// Cache implements store.Segments. Downloads start in the order of their requests, and outlive the requests.
+// Cache implements db.Segments. Downloads start in the order of their requests, and outlive the requests.
 // Its times are real, like the network's. It is safe for concurrent use.
 //
 // A consumer asks for segments of all its partitions, which may not fit, and then works on those that it gets. Evicting
@@ -72,7 +73,7 @@ type Cache struct {
 	metrics   CacheMetrics
 }
 
-var _ store.Segments = (*Cache)(nil)
+var _ db.Segments = (*Cache)(nil)
 
 // CacheMetrics describes the downloads of a Cache.
 type CacheMetrics struct {
@@ -133,7 +134,7 @@ func NewCache(b bucket.Bucket, budget memory.Budget, faults *statelog.Log) *Cach
 	return c
 }
 
-// Get implements store.Segments.
+// Get implements db.Segments.
 func (c *Cache) Get(id base.PartitionID, s layout.Segment, position uint32, ready func()) ([]byte, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -219,7 +220,7 @@ func (c *Cache) probe() {
 	}
 }
 
-// Prefetch implements store.Segments. It leaves half of the cache to the segments that readers need now. A sole reader
+// Prefetch implements db.Segments. It leaves half of the cache to the segments that readers need now. A sole reader
 // may exceed that by its next segment, because half of a small cache does not hold two.
 func (c *Cache) Prefetch(id base.PartitionID, s layout.Segment) {
 	c.mu.Lock()
@@ -240,7 +241,7 @@ func (c *Cache) Prefetch(id base.PartitionID, s layout.Segment) {
 	}
 }
 
-// Done implements store.Segments.
+// Done implements db.Segments.
 func (c *Cache) Done(id base.PartitionID, s layout.Segment) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -25,6 +25,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -34,7 +35,7 @@ type Cluster struct {
 	t       *testing.T
 	Net     *faultnet.Network
 	Configs []core.Config
-	Disks   []store.FS
+	Disks   []db.FS
 	Nodes   []*cluster.Node // nil if down
 }
 
@@ -109,7 +110,7 @@ func (c *Cluster) Start(i int) error {
 		logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("n", i+1)
 	}
 	const dir = "/leat"
-	s, err := store.Open(store.Options{Dir: dir, FS: c.Disks[i], Clock: base.SystemClock{}, Logger: logger})
+	s, err := store.Open(db.Options{Dir: dir, FS: c.Disks[i], Clock: base.SystemClock{}, Logger: logger})
 	if err != nil {
 		return err
 	}

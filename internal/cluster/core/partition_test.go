@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -55,7 +56,7 @@ func TestWatchersWakeWhenPartitionMovesAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, p := awayPartition()
 		var err error
-		c.Store, err = store.Open(store.Options{Dir: "empty", FS: store.NewMemFS()}) // does not contain the partition
+		c.Store, err = store.Open(db.Options{Dir: "empty", FS: db.NewMemFS()}) // does not contain the partition
 		require.NoError(t, err)
 		defer func() { require.NoError(t, c.Store.Close()) }()
 		c.Shards.Put(16, &Shard{ID: 16})

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -65,7 +66,7 @@ type DiskReport struct {
 	// Rejected lists the shards whose Raft snapshots the node has rejected for lack of space.
 	Rejected []base.ShardID `json:"rejected,omitempty"`
 	// Room is nil if the node has plenty of space. The receiver subtracts what it proposes.
-	Room *store.Room `json:"room,omitempty"`
+	Room *db.Room `json:"room,omitempty"`
 
 	lastRound int64 // of Disks.rounds in which the report is valid
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -19,13 +20,13 @@ import (
 // nameCopy returns an unused path for the directory's backup. An interrupted recovery may have left
 // an earlier one.
 func (r *recovery) nameCopy() (string, error) {
-	dir, err := store.ResolvePath(r.store.FS(), r.cfg.Dir) // so that the copy is a sibling, even of "data/" or "."
+	dir, err := db.ResolvePath(r.store.FS(), r.cfg.Dir) // so that the copy is a sibling, even of "data/" or "."
 	if err != nil {
 		return "", err
 	}
 	name := dir + r.cfg.Clock.Now().UTC().Format("-before-recover-20060102T150405")
 	for n, to := 2, name; ; n++ {
-		if _, err := store.Exists(r.cfg.FS, to); errors.Is(err, fs.ErrNotExist) {
+		if _, err := db.Exists(r.cfg.FS, to); errors.Is(err, fs.ErrNotExist) {
 			return to, nil
 		} else if err != nil {
 			return "", err

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -58,7 +59,7 @@ type Config struct {
 
 	// FS, Network and Clock default to the operating system's, and RaftFS to FS. A nil Logger disables
 	// logging.
-	FS      store.FS
+	FS      db.FS
 	RaftFS  *replication.FS
 	Network replication.Network // used to probe the lost nodes
 	Clock   base.Clock
@@ -135,13 +136,13 @@ type Report struct {
 // reconfigures the cluster to continue from it. It fails if a lost node responds, or if no local
 // replica lacks a quorum without the lost nodes.
 //
-// The error is a *engine.DirectoryError, store.ErrLocked or another descriptive error. The
+// The error is a *engine.DirectoryError, db.ErrLocked or another descriptive error. The
 // directory is then unchanged.
 func Recover(ctx context.Context, cfg Config) (_ *Report, err error) {
 	cfg.Clock = cmp.Or[base.Clock](cfg.Clock, base.SystemClock{})
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	cfg.Network = cmp.Or[replication.Network](cfg.Network, replication.TCP{})
-	switch ok, err := store.Exists(cfg.FS, cfg.Dir); {
+	switch ok, err := db.Exists(cfg.FS, cfg.Dir); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, &engine.DirectoryError{Dir: cfg.Dir, Rule: "directory does not exist: specify the data directory of the surviving node"}
 	case err != nil:
@@ -149,19 +150,19 @@ func Recover(ctx context.Context, cfg Config) (_ *Report, err error) {
 	case !ok:
 		return nil, &engine.DirectoryError{Dir: cfg.Dir, Rule: "directory contains no log"}
 	}
-	cfg.FS = cmp.Or(cfg.FS, store.Disk())
-	lock, err := store.LockDir(cfg.FS, cfg.Dir)
+	cfg.FS = cmp.Or(cfg.FS, db.Disk())
+	lock, err := db.LockDir(cfg.FS, cfg.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("opening %s: %w", cfg.Dir, err)
 	}
-	cfg.FS, err = store.Unseal(cfg.FS, cfg.Dir, cfg.Keys)
+	cfg.FS, err = db.Unseal(cfg.FS, cfg.Dir, cfg.Keys)
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	cfg.RaftFS = cmp.Or(cfg.RaftFS, replication.NewFS(cfg.FS))
 	// Without Options.Salvage, because a dry run must change nothing. A node salvages its files when it starts, even
 	// without a quorum.
-	s, err := store.Open(store.Options{Dir: cfg.Dir, FS: cfg.FS, Lock: lock, Clock: cfg.Clock, Logger: cfg.Logger})
+	s, err := store.Open(db.Options{Dir: cfg.Dir, FS: cfg.FS, Lock: lock, Clock: cfg.Clock, Logger: cfg.Logger})
 	if err != nil {
 		return nil, err
 	}

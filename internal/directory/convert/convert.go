@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/inuse"
@@ -33,7 +33,7 @@ const (
 
 // Options configure Run.
 type Options struct {
-	FS       store.FS
+	FS       db.FS
 	From, To string
 	// Keys decrypt From if it is encrypted. The first encrypts To, unless Decrypt is set.
 	Keys     cryptfs.Keys
@@ -43,7 +43,7 @@ type Options struct {
 
 // Run is leat.Convert.
 func Run(ctx context.Context, o Options) (skipped []string, err error) {
-	lock, err := store.ShareDir(o.FS, o.From)
+	lock, err := db.ShareDir(o.FS, o.From)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &engine.DirectoryError{Dir: o.From, Rule: "directory does not exist"}
 	} else if err != nil {
@@ -80,15 +80,15 @@ func Run(ctx context.Context, o Options) (skipped []string, err error) {
 
 type conversion struct {
 	Options
-	source      store.FS // decrypts From
+	source      db.FS    // decrypts From
 	dirs, files []string // relative to From; a directory precedes its contents
 	done, total int64
 }
 
 func (c *conversion) resolvePaths() (err error) {
-	c.From, err = store.RealPath(c.FS, c.From)
+	c.From, err = db.RealPath(c.FS, c.From)
 	if err == nil {
-		c.To, err = store.ResolvePath(c.FS, c.To)
+		c.To, err = db.ResolvePath(c.FS, c.To)
 	}
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func (c *conversion) resolvePaths() (err error) {
 func (c *conversion) openSource() (err error) {
 	c.source = c.FS
 	if cryptfs.RejectEncrypted(c.FS, c.From) != nil {
-		c.source, err = store.Unseal(c.FS, c.From, c.Keys)
+		c.source, err = db.Unseal(c.FS, c.From, c.Keys)
 		return err
 	}
 	err = cryptfs.RejectLostKeys(c.FS, c.From)
@@ -128,11 +128,11 @@ func (c *conversion) plan() (skipped []string, err error) {
 	slices.Sort(names)
 	for _, name := range names {
 		switch {
-		case salvage.IsCopy(name), store.IsRestore(name):
+		case salvage.IsCopy(name), db.IsRestore(name):
 			err = &engine.DirectoryError{Dir: c.From, Rule: fmt.Sprintf("directory has %q; finish the interrupted restore or salvage as it was begun, or restore into a new directory", name)}
 		case integrity.IsDatabase(name), slices.Contains([]string{vlog.Dir, "raft", "staged", backup.Mark, backup.DefaultsFile}, name):
 			err = c.add(name)
-		case name == "LOCK", name == store.UploadDir, strings.HasPrefix(name, "RESERVE-"): // Open creates these again
+		case name == "LOCK", name == db.UploadDir, strings.HasPrefix(name, "RESERVE-"): // Open creates these again
 		default:
 			skipped = append(skipped, name)
 		}
@@ -169,7 +169,7 @@ func (c *conversion) copyAll(ctx context.Context, dir string) error {
 	err := diskfs.MakeDir(c.FS, dir)
 	target := c.FS
 	if err == nil && !c.Decrypt {
-		target, err = store.UnsealForWrite(c.FS, dir, c.Keys, nil)
+		target, err = db.UnsealForWrite(c.FS, dir, c.Keys, nil)
 	}
 	if err != nil {
 		return err
@@ -192,7 +192,7 @@ func (c *conversion) copyAll(ctx context.Context, dir string) error {
 	return err
 }
 
-func (c *conversion) copyFile(ctx context.Context, from string, target store.FS, to string, buf []byte) (err error) {
+func (c *conversion) copyFile(ctx context.Context, from string, target db.FS, to string, buf []byte) (err error) {
 	in, err := c.source.Open(from)
 	if err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 
 // Options configure Acquire.
 type Options struct {
-	FS  store.FS // nil means the OS file system
+	FS  db.FS // nil means the OS file system
 	Dir string
 	// Wait makes Acquire wait while the directory is locked.
 	Wait bool
@@ -34,19 +34,19 @@ type Options struct {
 // Lock is the lock of a directory. A nil Lock holds nothing. It is not safe for concurrent use.
 type Lock struct{ held io.Closer }
 
-// Acquire locks a directory, or returns store.ErrLocked. If ctx ends a wait, the error also matches the context's.
+// Acquire locks a directory, or returns db.ErrLocked. If ctx ends a wait, the error also matches the context's.
 // Waiters get the lock in no particular order.
 func Acquire(ctx context.Context, o Options) (*Lock, error) {
 	if o.FS == nil {
-		o.FS = store.Disk()
+		o.FS = db.Disk()
 	}
-	lock := store.LockDir
+	lock := db.LockDir
 	if o.Shared {
-		lock = store.ShareDir
+		lock = db.ShareDir
 	}
 	try := func() (io.Closer, error) { return lock(o.FS, o.Dir) }
 	held, err := try()
-	if o.Wait && errors.Is(err, store.ErrLocked) {
+	if o.Wait && errors.Is(err, db.ErrLocked) {
 		held, err = poll(ctx, try, o.Logger.With("dir", o.Dir))
 	}
 	if err != nil {
@@ -74,7 +74,7 @@ func (l *Lock) Release(err *error) {
 
 // Advise adds the remedies to an error of leat.Open, if the directory was locked and Open has not waited.
 func Advise(err error) error {
-	if !errors.Is(err, store.ErrLocked) || errors.As(err, new(*waitError)) {
+	if !errors.Is(err, db.ErrLocked) || errors.As(err, new(*waitError)) {
 		return err
 	}
 	return fmt.Errorf(`%w, or wait for it with Config.WaitForLock; Dial and commands such as "leat console --dir" reach a running Log that has `+
@@ -97,7 +97,7 @@ func poll(ctx context.Context, try func() (io.Closer, error), logger *slog.Logge
 			if err == nil {
 				logger.Info("acquired the directory lock", "waited", waited())
 			}
-			if !errors.Is(err, store.ErrLocked) {
+			if !errors.Is(err, db.ErrLocked) {
 				return held, err
 			}
 		}
@@ -114,4 +114,4 @@ func (e *waitError) Error() string {
 	return fmt.Sprintf("directory is in use by another process or another Log in this process, after waiting for %v: %v", e.waited, e.cause)
 }
 
-func (e *waitError) Unwrap() []error { return []error{store.ErrLocked, e.cause} }
+func (e *waitError) Unwrap() []error { return []error{db.ErrLocked, e.cause} }

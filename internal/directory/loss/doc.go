@@ -1,7 +1,7 @@
 // Package loss tells the owner of a closed, damaged directory what is lost, and accepts that loss. It implements
 // leat.Salvage.
 //
-// store.Salvage restores what can be restored, on a copy. This package then accepts the rest in that copy, and names it:
+// db.Salvage restores what can be restored, on a copy. This package then accepts the rest in that copy, and names it:
 //
 //	loss                     acceptance
 //	a shard's only replica   gets a new Raft state, which has its applied entries

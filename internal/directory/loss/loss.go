@@ -16,13 +16,14 @@ import (
 	"github.com/leatlog/leat/internal/standalone"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/integrity"
 )
 
 // Options configure Salvage.
 type Options struct {
 	// Store must have a Clock and a Logger.
-	Store                      store.Options
+	Store                      db.Options
 	Keys                       cryptfs.Keys
 	Execute, Full, WaitForLock bool
 	// OpenNode is called if the directory belongs to a member of a cluster.
@@ -63,7 +64,7 @@ type Replica struct {
 // Salvage is leat.Salvage.
 func Salvage(ctx context.Context, o Options) (_ Report, err error) {
 	dir := o.Store.Dir
-	switch exists, err := store.Exists(o.Store.FS, dir); {
+	switch exists, err := db.Exists(o.Store.FS, dir); {
 	case errors.Is(err, fs.ErrNotExist):
 		return Report{}, &engine.DirectoryError{Dir: dir, Rule: "directory does not exist"}
 	case err != nil:
@@ -76,13 +77,13 @@ func Salvage(ctx context.Context, o Options) (_ Report, err error) {
 		return Report{}, err
 	}
 	defer lock.Release(&err)
-	o.Store.FS, err = store.Unseal(o.Store.FS, dir, o.Keys)
+	o.Store.FS, err = db.Unseal(o.Store.FS, dir, o.Keys)
 	if err != nil {
 		return Report{}, fmt.Errorf("leat: %w", err)
 	}
 	o.Store.Lock = lock.Transfer()
 	a := &acceptance{opts: o}
-	err = store.Salvage(ctx, o.Store, o.Full, store.Open, func(s *store.Store, damaged []string, full bool) (keep bool, err error) {
+	err = db.Salvage(ctx, o.Store, o.Full, store.Open, func(s *store.Store, damaged []string, full bool) (keep bool, err error) {
 		a.store = s
 		err = a.run(ctx, damaged, full)
 		return o.Execute && (a.changed || len(a.report.Files) > 0), err

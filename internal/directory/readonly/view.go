@@ -8,18 +8,18 @@ import (
 
 	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/overlay"
 )
 
 // View returns the file system and the path through which a store reads dir. The caller must have locked dir.
 // A nil fsys means the OS file system.
-func View(fsys store.FS, dir string, budget memory.Budget) (view store.FS, path string, err error) {
+func View(fsys db.FS, dir string, budget memory.Budget) (view db.FS, path string, err error) {
 	if fsys == nil {
-		fsys = store.Disk()
+		fsys = db.Disk()
 	}
-	path, err = store.RealPath(fsys, dir)
+	path, err = db.RealPath(fsys, dir)
 	if err != nil {
 		return nil, "", fmt.Errorf("leat: opening %s: %w", dir, err)
 	}
@@ -36,10 +36,10 @@ func View(fsys store.FS, dir string, budget memory.Budget) (view store.FS, path 
 }
 
 // inspect reports whether dir has files of a store, and the size of its write-ahead logs.
-func inspect(fsys store.FS, dir string) (found bool, walBytes int64, err error) {
+func inspect(fsys db.FS, dir string) (found bool, walBytes int64, err error) {
 	names, err := fsys.List(dir)
 	for _, name := range names {
-		found = found || store.OwnsFile(name)
+		found = found || db.OwnsFile(name)
 		if integrity.IsWAL(name) {
 			info, err := fsys.Stat(fsys.PathJoin(dir, name))
 			if err != nil {

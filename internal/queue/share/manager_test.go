@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -37,7 +38,7 @@ var worker = queue.Member{ID: "w", Embedded: true}
 
 func inManagerTest(t *testing.T, budgetBytes int, fn func(x *managerTest)) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := store.Open(store.Options{Dir: "d", FS: store.NewMemFS()})
+		s, err := store.Open(db.Options{Dir: "d", FS: db.NewMemFS()})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Close()) }()
 		m := NewManager(Options{Clock: base.SystemClock{}, Logger: slog.New(slog.DiscardHandler), Labels: new(goroutine.NewLabels("d")),

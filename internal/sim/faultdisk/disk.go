@@ -147,7 +147,7 @@ func (d *Disk) HangSync() {
 // SlowSync makes the functions from SyncDelay block for delay, until Repair.
 func (d *Disk) SlowSync(delay time.Duration) { d.set(func() { d.slow = delay }) }
 
-// SyncDelay returns the current boot's function for store.Options.DelaySync.
+// SyncDelay returns the current boot's function for db.Options.DelaySync.
 func (d *Disk) SyncDelay() func() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

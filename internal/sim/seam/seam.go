@@ -12,14 +12,15 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/raftmeta"
 )
 
 // Machine is the environment of a Log. Zero values select the operating system's.
 type Machine struct {
 	// FS is the file system of the Log's directory.
-	FS store.FS
-	// ApartBytes, DelaySync and HoldCompactions are passed to store.Options.
+	FS db.FS
+	// ApartBytes, DelaySync and HoldCompactions are passed to db.Options.
 	ApartBytes      int
 	DelaySync       func()
 	HoldCompactions func() bool

@@ -20,7 +20,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
@@ -148,7 +148,7 @@ func interruptErasure(t *testing.T, n *node) {
 			time.AfterFunc(time.Millisecond, cancel)
 		}
 	}
-	err := n.currentStore().Purge(ctx, store.PurgeOptions{Partitions: []base.PartitionID{unusedPartition}, Report: report})
+	err := n.currentStore().Purge(ctx, db.PurgeOptions{Partitions: []base.PartitionID{unusedPartition}, Report: report})
 	require.ErrorIs(t, err, context.Canceled)
 }
 

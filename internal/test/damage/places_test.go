@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/sim/faultdisk"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -45,7 +45,7 @@ const blobFooterBytes = 38
 func classify(t *testing.T, files []file, eventsShard uint64) {
 	disk := faultdisk.New(0)
 	require.NoError(t, restore(disk, files))
-	view, err := store.Unseal(disk.FS(), dir, testenv.Keys())
+	view, err := db.Unseal(disk.FS(), dir, testenv.Keys())
 	require.NoError(t, err)
 	contents := func(f *file) []byte {
 		opened, err := view.Open(f.Path)

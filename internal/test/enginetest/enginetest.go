@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/standalone"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
@@ -39,7 +40,7 @@ func Open(t testing.TB) *Log {
 	t.Helper()
 	l := &Log{t: t, Logger: slog.New(slog.DiscardHandler), Calls: calls.NewGate(func() error { return nil })}
 	l.Catalog = catalog.New(topicconfig.Config{}, l.Logger)
-	s, err := store.Open(store.Options{Dir: "/leat", FS: store.NewMemFS(), Clock: base.SystemClock{}, Logger: l.Logger})
+	s, err := store.Open(db.Options{Dir: "/leat", FS: db.NewMemFS(), Clock: base.SystemClock{}, Logger: l.Logger})
 	l.check(err)
 	l.Store = s
 	l.Engine, err = standalone.Open(host{catalog: l.Catalog}, local.Machine{Store: s, Clock: base.SystemClock{}, Logger: l.Logger})

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
@@ -82,7 +83,7 @@ type runner struct {
 }
 
 func (w *workload) run(parent string) (results [2]result, err error) {
-	r := &runner{workload: w, meter: &meter{FS: store.Disk(), durable: w.real()}}
+	r := &runner{workload: w, meter: &meter{FS: db.Disk(), durable: w.real()}}
 	r.value, err = valueFor(w.batchBytes / int(w.values()))
 	if err != nil {
 		return results, err
@@ -131,7 +132,7 @@ func (r *runner) growTo(size int64) (res result, err error) {
 }
 
 func (r *runner) open(cacheBytes int64) (err error) {
-	r.store, err = store.Open(store.Options{Dir: r.dir, FS: r.meter, Shrink: r.shrink, CacheBytes: cacheBytes, TailCacheBytes: cacheBytes})
+	r.store, err = store.Open(db.Options{Dir: r.dir, FS: r.meter, Shrink: r.shrink, CacheBytes: cacheBytes, TailCacheBytes: cacheBytes})
 	return err
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/simcluster"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -65,7 +65,7 @@ func (r *torture) rot() {
 // The damage fault and package damage cover that.
 func (r *torture) rotValue(id int, value []byte) (rotten []string, inPebble bool) {
 	disk := r.c.Disk(id)
-	view, err := store.Unseal(disk.FS(), simcluster.Dir, testenv.Keys())
+	view, err := db.Unseal(disk.FS(), simcluster.Dir, testenv.Keys())
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func (r *torture) rotValue(id int, value []byte) (rotten []string, inPebble bool
 	return rotten, inPebble
 }
 
-func indexInFile(fsys store.FS, name string, value []byte) (int, error) {
+func indexInFile(fsys db.FS, name string, value []byte) (int, error) {
 	f, err := fsys.Open(name)
 	if err != nil {
 		return -1, err

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/erasure/step"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
@@ -103,7 +104,7 @@ func (r *run) run(ctx context.Context) (err error) {
 		func() error { return releaseLogs(ctx, r.partitions) },
 		func() error { return r.each(ctx, "compacting", r.compact) },
 		func() error {
-			return r.o.Store.Purge(ctx, store.PurgeOptions{Partitions: r.partitions, ReleaseLogs: releaseLogs, Report: r.report})
+			return r.o.Store.Purge(ctx, db.PurgeOptions{Partitions: r.partitions, ReleaseLogs: releaseLogs, Report: r.report})
 		},
 	} {
 		if stop := cmp.Or(context.Cause(ctx), r.o.Store.Failure()); stop != nil {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/directory/dirsocket"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -55,7 +55,7 @@ func TestCopiesOmitTheSocket(t *testing.T) {
 	stale, err := dirsocket.Listen(dir, dirsocket.Kafka)
 	require.NoError(t, err)
 	defer stale.Close()
-	require.NoError(t, store.LinkDir(store.Disk(), dir, linked))
+	require.NoError(t, db.LinkDir(db.Disk(), dir, linked))
 	for _, copied := range []string{checkpoint, restored, linked} {
 		require.NoFileExists(t, filepath.Join(copied, dirsocket.Dir, string(dirsocket.Kafka)))
 		require.Equal(t, []string{"a"}, fixture.CommittedValues(t, fixture.Open(t, leat.Config{Dir: copied}), "t"))

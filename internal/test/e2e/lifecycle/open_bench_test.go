@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // BenchmarkOpenGiB opens a Log of 1 GiB after Close, and as a killed process leaves it. Large batches are in the value
@@ -41,14 +42,14 @@ func BenchmarkOpenGiB(b *testing.B) {
 			}
 			for err = os.ErrNotExist; errors.Is(err, os.ErrNotExist); { // Pebble deletes obsolete files in the background
 				require.NoError(b, errors.Join(s.Settle(), os.RemoveAll(dir("killed"))))
-				err = store.LinkDir(store.Disk(), dir("closed"), dir("killed"))
+				err = db.LinkDir(db.Disk(), dir("closed"), dir("killed"))
 			}
 			require.NoError(b, errors.Join(err, l.Close()))
 			for _, state := range []string{"closed", "killed"} {
 				b.Run(state, func(b *testing.B) {
 					for b.Loop() {
 						b.StopTimer()
-						require.NoError(b, store.LinkDir(store.Disk(), dir(state), dir("copy")))
+						require.NoError(b, db.LinkDir(db.Disk(), dir(state), dir("copy")))
 						b.StartTimer()
 						l, err := leat.Open(b.Context(), leat.Config{Dir: dir("copy")})
 						b.StopTimer()

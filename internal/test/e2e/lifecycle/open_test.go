@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -105,7 +106,7 @@ func TestOpenRejectsUnreadableTopicMetadata(t *testing.T) {
 		{`{"version":1,"name":`, leat.ErrCorrupt},
 		{``, leat.ErrCorrupt},
 	} {
-		fs := store.NewMemFS()
+		fs := db.NewMemFS()
 		l := fixture.Open(t, leat.Config{Machine: seam.Machine{FS: fs}})
 		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
 		require.NoError(t, fixture.Store(l).Update(func(tx *store.Tx) error { return tx.Set("topic/"+"t", []byte(tt.value)) }))

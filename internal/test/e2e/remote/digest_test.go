@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -23,9 +24,9 @@ func digest(t *testing.T, s *store.Store) [32]byte {
 // digestOf is digest for a directory that no Log has opened.
 func digestOf(t *testing.T, m *machine) [32]byte {
 	t.Helper()
-	view, err := store.Unseal(m.disk.FS(), dataDir, testenv.Keys())
+	view, err := db.Unseal(m.disk.FS(), dataDir, testenv.Keys())
 	require.NoError(t, err)
-	s, err := store.Open(store.Options{Dir: dataDir, FS: view})
+	s, err := store.Open(db.Options{Dir: dataDir, FS: view})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	return digest(t, s)

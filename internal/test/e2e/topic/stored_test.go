@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 func open(t *testing.T, dir string) *leat.Log {
@@ -23,7 +24,7 @@ func open(t *testing.T, dir string) *leat.Log {
 // onStore calls do with the store of a closed Log.
 func onStore(t *testing.T, dir string, do func(s *store.Store) error) {
 	t.Helper()
-	s, err := store.Open(store.Options{Dir: dir, Clock: base.SystemClock{}, Logger: slog.New(slog.DiscardHandler)})
+	s, err := store.Open(db.Options{Dir: dir, Clock: base.SystemClock{}, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	require.NoError(t, do(s))
 	require.NoError(t, s.Close())
