@@ -24,14 +24,11 @@ const (
 
 // app holds the state of one invocation. Except for stderr, it is not safe for concurrent use.
 type app struct {
-	stdin          io.Reader
-	stdout, stderr io.Writer
-	getenv         func(name string) string
-	environ        []string // as from os.Environ; only searched for mistakes
+	process
+	stdin io.Reader
 
 	client connection // flags shared by all commands that connect to brokers
 	dir    directory
-	json   bool
 
 	command *cobra.Command // set by runE
 	changes changeTracker
@@ -40,8 +37,16 @@ type app struct {
 	running bool // the command line was valid and the command has started
 }
 
+// process is the output and the environment of a command.
+type process struct {
+	stdout, stderr io.Writer
+	json           bool // --json
+	getenv         func(name string) string
+	environ        []string // as from os.Environ; only searched for mistakes
+}
+
 func newApp(stdin io.Reader, stdout, stderr io.Writer, getenv func(string) string) *app {
-	return &app{stdin: stdin, stdout: stdout, stderr: stderr, getenv: getenv, waits: newWaitReporter()}
+	return &app{process: process{stdout: stdout, stderr: stderr, getenv: getenv}, stdin: stdin, waits: newWaitReporter()}
 }
 
 var errInterrupted = errors.New("interrupted")

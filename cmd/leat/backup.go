@@ -141,7 +141,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		encryption, err := dirKeys.source()
+		encryption, err := keySource(dirKeys)
 		if err != nil {
 			return err
 		}

@@ -230,7 +230,7 @@ func TestClusterBackupRepeats(t *testing.T) {
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		var stdout, stderr process // safe for concurrent use
+		var stdout, stderr child // safe for concurrent use
 		status := make(chan int, 1)
 		go func() {
 			status <- c.app("", &stdout, &stderr).run(ctx, []string{"cluster", "backup", staging, "--bucket", url, "--every", "20s", "--retention", "1s",

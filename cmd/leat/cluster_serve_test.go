@@ -52,14 +52,14 @@ func TestServeCluster(t *testing.T) {
 }
 
 // startNodes starts three nodes. addrs lists the Raft addresses, then the client addresses.
-func startNodes(t *testing.T, addrs []string) []*process {
+func startNodes(t *testing.T, addrs []string) []*child {
 	t.Helper()
 	var seeds []string
 	for i := range 3 {
 		seeds = append(seeds, fmt.Sprintf("%d=%s", i+1, addrs[i]))
 	}
 	dir := t.TempDir()
-	nodes := make([]*process, 3)
+	nodes := make([]*child, 3)
 	var wg sync.WaitGroup
 	for i := range nodes {
 		wg.Go(func() {

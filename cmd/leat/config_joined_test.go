@@ -25,7 +25,7 @@ func TestJoinedPropertiesAreRejected(t *testing.T) {
 				"bucket=s3://a?region=b", "log.dirs=/home/user_a", "ssl.key.password=secret&a"},
 			[]string{"ssl.client.auth=required", "ssl.client.auth = required", "ssl.client.auth: required", "ssl.client.auth:required",
 				"listener.name.ssl.ssl.client.auth=required", "log.retention.hours=-1", "listeners=SSL://:1", "admin=root", "tls-client-ca=ca.pem",
-				"topic-default=retention.ms=-1", "listener=a.admin=root", "num.network.threads=3"}},
+				"topic-default=retention.ms=-1", "listener=a.admin=root"}},
 		{newSettingNames(clientProperties),
 			[]string{"acks=1", "client.id=", "bootstrap.servers=b:1", "ssl.key.password=secret", `sasl.jaas.config=a.B required password="secret";`},
 			[]string{"security.protocol=SSL", "bootstrap.servers: b:1", "ssl.truststore.location=ca.pem", "sasl.mechanism=PLAIN"}},
@@ -167,6 +167,15 @@ func TestJoinedVariablesAreRejected(t *testing.T) {
 	}
 	r := runIn(t, []string{"SUDO_COMMAND=env LEAT_LOG_LEVEL=info leat", "LEAT_LOG_LEVEL=info", "LEAT_PASSWORD=AB_CD=", "OPTS=MY_NAME=a"}, check...)
 	require.Equal(t, result{exitOK, r.stdout, ""}, r)
+}
+
+// leat does not know this property, so only the name of the directory shows the mistake.
+func TestNewDirectoryJoinedToAnUnknownPropertyIsRejected(t *testing.T) {
+	t.Parallel()
+	dir := filepath.ToSlash(filepath.Join(t.TempDir(), "datanum.network.threads=3"))
+	r := env{}.run(t, "serve", "--check", "--config", fileWith(t, "a.properties", "log.dirs="+dir))
+	require.Equal(t, exitUsage, r.status)
+	require.Contains(t, r.stderr, "would become part of the name")
 }
 
 // Earlier releases created such directories.

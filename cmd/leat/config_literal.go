@@ -15,6 +15,7 @@ import (
 // shellSyntax matches a path with syntax that leat does not interpret.
 var shellSyntax = regexp.MustCompile(strings.Join([]string{
 	`^["'“”„‘’‚]|^[^=]*["']$|/["']|["']/`, // quotes
+	`\w(\.\w+)+\s*=`,             // the next line of a config file
 	`\s(#|//|;)|;$`,              // a comment
 	`(^|^file:///)~[\w.-]*(/|$)`, // the home directory
 	"\\$[A-Za-z_{(]|`.*`|%[A-Za-z_]\\w{2,}%|^%[A-Za-z]/|\\{\\{.*\\}\\}", // variables and commands
@@ -40,6 +41,6 @@ func rejectLiteralDirectory(argument, dir string) error {
 	if shellSyntax.MatchString(filepath.ToSlash(existing)) {
 		return nil
 	}
-	return hintf(usagef("%s %q: quotes, ~, variables, comments and invisible characters would become part of the name", argument, dir),
+	return hintf(usagef("%s %q: quotes, ~, variables, comments, settings and invisible characters would become part of the name", argument, dir),
 		"write the plain, absolute path; only an existing directory can have such a name")
 }

@@ -19,7 +19,7 @@ func TestConsoleOfInheritingNode(t *testing.T) {
 	t.Parallel()
 	addrs, dir, secret := addrtest.FreeN(t, 4), t.TempDir(), passwordFile(t, "r00t")
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	start := func(flags ...string) (*process, string) {
+	start := func(flags ...string) (*child, string) {
 		p := startProcess(t, append([]string{"serve", "--json", "--dir", dir, "--node-id", "1", "--listen", addrs[0], "--raft-listen", addrs[1],
 			"--seeds", "1=" + addrs[1], "--console", "127.0.0.1:0"}, flags...)...)
 		var r ready

@@ -23,7 +23,7 @@ func TestConsumeIntoHead(t *testing.T) {
 
 	r, w, err := os.Pipe()
 	require.NoError(t, err)
-	p := &process{cmd: exec.Command(os.Args[0], "consume", "t", "--group", "g", "--brokers", brokers)}
+	p := &child{cmd: exec.Command(os.Args[0], "consume", "t", "--group", "g", "--brokers", brokers)}
 	p.cmd.Env = append(os.Environ(), asProgramEnv+"=1")
 	p.cmd.Stdout, p.cmd.Stderr = w, p
 	require.NoError(t, p.cmd.Start())

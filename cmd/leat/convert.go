@@ -45,7 +45,7 @@ func (a *app) convertCommand() *cobra.Command {
 		if keys == "" {
 			return usagef("--%s must name the keys to encrypt or decrypt with", dirKeyFlag)
 		}
-		source, err := keys.source()
+		source, err := keySource(keys)
 		if err != nil {
 			return err
 		}

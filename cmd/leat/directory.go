@@ -143,7 +143,7 @@ func needsRunningLog(cmd *cobra.Command) string {
 // open opens the Log read-only, and serves it in this process until close.
 func (d *directory) open(ctx context.Context, logger *slog.Logger) (_ *inprocess.Listener, err error) {
 	cfg, releaseBucket := leat.Config{Dir: d.path, ReadOnly: true, Logger: logger}, func() {}
-	cfg.Encryption, err = d.keys.source()
+	cfg.Encryption, err = keySource(d.keys)
 	if err != nil {
 		return nil, err
 	}

@@ -55,8 +55,8 @@ func (k keyFile) read() ([][]byte, error) {
 	return keys, nil
 }
 
-// source is read for leat.Config.Encryption.
-func (k keyFile) source() (leat.KeySource, error) {
+// keySource reads a key file for leat.Config.Encryption.
+func keySource(k keyFile) (leat.KeySource, error) {
 	keys, err := k.read()
 	if keys == nil {
 		return nil, err

@@ -57,8 +57,8 @@ func testContext(t testing.TB) context.Context {
 	return ctx
 }
 
-// process is a command running in a child process.
-type process struct {
+// child is a command running in a child process.
+type child struct {
 	cmd   *exec.Cmd
 	ready string // the first line of stdout
 
@@ -66,22 +66,22 @@ type process struct {
 	stderr bytes.Buffer
 }
 
-func (p *process) Write(b []byte) (int, error) {
+func (p *child) Write(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.stderr.Write(b)
 }
 
-func (p *process) diagnostics() string {
+func (p *child) diagnostics() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.stderr.String()
 }
 
 // startProcess starts the program and waits for its first line.
-func startProcess(t testing.TB, args ...string) *process {
+func startProcess(t testing.TB, args ...string) *child {
 	t.Helper()
-	p := &process{cmd: exec.Command(os.Args[0], args...)}
+	p := &child{cmd: exec.Command(os.Args[0], args...)}
 	p.cmd.Env = append(os.Environ(), asProgramEnv+"=1")
 	p.cmd.Stderr = p
 	out, err := p.cmd.StdoutPipe()
@@ -102,14 +102,14 @@ func startProcess(t testing.TB, args ...string) *process {
 }
 
 // end sends a signal and returns the exit status.
-func (p *process) end(t testing.TB, sig os.Signal) int {
+func (p *child) end(t testing.TB, sig os.Signal) int {
 	t.Helper()
 	require.NoError(t, p.cmd.Process.Signal(sig))
 	return p.await(t)
 }
 
 // await waits for the process to exit, and returns the exit status.
-func (p *process) await(t testing.TB) int {
+func (p *child) await(t testing.TB) int {
 	t.Helper()
 	ended := make(chan struct{})
 	go func() {

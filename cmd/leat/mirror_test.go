@@ -313,7 +313,7 @@ func TestMirrorProcessServesMetricsUntilSIGTERM(t *testing.T) {
 	t.Parallel()
 	source, target := leattest.ServeKafka(t, newLog(t)), leattest.ServeKafka(t, newLog(t))
 	mustLeat(t, "a\nb\n", "produce", "sales", "--create", "--brokers", source)
-	p := &process{cmd: exec.Command(os.Args[0], "mirror", "run", "m", "--topic", "sales", "--brokers", source, "--target-brokers", target, "--metrics", "127.0.0.1:0")}
+	p := &child{cmd: exec.Command(os.Args[0], "mirror", "run", "m", "--topic", "sales", "--brokers", source, "--target-brokers", target, "--metrics", "127.0.0.1:0")}
 	p.cmd.Env, p.cmd.Stderr = append(os.Environ(), asProgramEnv+"=1"), p
 	require.NoError(t, p.cmd.Start())
 	defer func() {

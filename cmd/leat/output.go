@@ -25,20 +25,20 @@ import (
 
 // print prints v as JSON with --json. Otherwise it calls text, and aligns its tab-separated
 // columns. Names must be written with row or printable, which also escape tabs and newlines.
-func (a *app) print(v any, text func(w io.Writer)) error {
-	if a.json {
-		enc := a.jsonEncoder()
+func (p *process) print(v any, text func(w io.Writer)) error {
+	if p.json {
+		enc := p.jsonEncoder()
 		enc.SetIndent("", "  ")
 		return enc.Encode(v)
 	}
-	w := tabwriter.NewWriter(a.stdout, 0, 0, 2, ' ', 0)
+	w := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
 	text(escapingWriter{w})
 	return w.Flush()
 }
 
 // jsonEncoder returns the encoder of all JSON output other than records, which package recordjson escapes alike.
-func (a *app) jsonEncoder() *json.Encoder {
-	enc := json.NewEncoder(escapingWriter{a.stdout})
+func (p *process) jsonEncoder() *json.Encoder {
+	enc := json.NewEncoder(escapingWriter{p.stdout})
 	enc.SetEscapeHTML(false)
 	return enc
 }

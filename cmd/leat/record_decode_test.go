@@ -123,7 +123,7 @@ func TestConsoleDecodes(t *testing.T) {
 		_, body := get(t, client, home+"table?topic=t")
 		require.Contains(t, body, "SENT")
 	}
-	for _, one := range []*process{other, p} {
+	for _, one := range []*child{other, p} {
 		require.Zero(t, one.end(t, syscall.SIGTERM), one.diagnostics())
 		require.NotContains(t, one.diagnostics(), "secret")
 	}

@@ -110,7 +110,7 @@ func TestFindClusterWithFaultyResponses(t *testing.T) {
 	find := func(p *kafkatest.Proxy) (c serveConfig, err error) {
 		a := &app{client: connection{brokers: []string{p.Addr()}, timeout: defaultTimeout}, waits: newWaitReporter()}
 		c.cluster.nodeID = 2
-		return c, a.findCluster(testContext(t), &c)
+		return c, c.findCluster(testContext(t), joinBrokers{query: a.queryCluster})
 	}
 	p := kafkatest.NewProxy(t, g.addr)
 	want, err := find(p)

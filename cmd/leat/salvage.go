@@ -57,7 +57,7 @@ func (a *app) salvageCommand() *cobra.Command {
 }
 
 func (a *app) salvage(ctx context.Context, d *directory, what leat.SalvageConfig) error {
-	keys, err := d.keys.source()
+	keys, err := keySource(d.keys)
 	if err != nil {
 		return err
 	}

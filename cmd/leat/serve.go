@@ -50,11 +50,9 @@ func (a *app) serveCommand() *cobra.Command {
 			"  leat serve --config leat.yaml --check",
 		Args: cobra.NoArgs,
 	}
-	cmd.Flags().SortFlags = false
-	c.addFlags(cmd.Flags())
-	groupFlags(cmd, serveFlagGroups)
+	c.addFlagsTo(cmd)
 	hideInherited(cmd, "json")
-	serve := a.runE(func(ctx context.Context, _ []string) error { return a.serve(ctx, &c) })
+	serve := a.runE(func(ctx context.Context, _ []string) error { return c.run(ctx, &a.process) })
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for _, name := range []string{"brokers", "tls", "tls-ca", "timeout", "user", "password-file", "sasl-mechanism", "token-file", "command-config", "dir-bucket", "dir-bucket-key-file"} {
 			if cmd.Flags().Changed(name) {
@@ -115,8 +113,8 @@ type ready struct {
 // unusedRunesMax bounds the warning about unused settings; all of Kafka's fit.
 const unusedRunesMax = 16 << 10
 
-// serve runs until ctx is done or a fatal error occurs.
-func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
+// run serves until ctx is done or a fatal error occurs.
+func (c *serveConfig) run(ctx context.Context, p *process) (err error) {
 	defer func() {
 		if errors.Is(err, access.ErrNoAdmin) { // the library's text names a Go field
 			err = hintf(access.ErrNoAdmin, "set --admin and --admin-password-file")
@@ -127,7 +125,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		}
 	}()
 	tuneMemory(int64(c.memoryBudget))
-	logger, err := c.logger(escapingWriter{a.stderr})
+	logger, err := c.logger(escapingWriter{p.stderr})
 	if err != nil {
 		return err
 	}
@@ -144,7 +142,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	if len(c.overriddenListen) > 0 {
 		logger.Warn("--listen is repeated; only the last address is used", "ignored", strings.Join(c.overriddenListen, ","))
 	}
-	warnOfMisspelledEnv(a.environ, logger)
+	warnOfMisspelledEnv(p.environ, logger)
 	if err := rejectKafkaDirectory(c.dir); err != nil {
 		return err
 	}
@@ -153,7 +151,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	if err != nil {
 		return err
 	}
-	c.access.adminPassword = a.getenv(adminPasswordEnv)
+	c.access.adminPassword = p.getenv(adminPasswordEnv)
 	if err := c.access.load(); err != nil {
 		return err
 	}
@@ -167,7 +165,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	case !c.anyListener(func(a *serveAccess) bool { return a.admin != "" && a.adminPasswordFile == "" }):
 		logger.Warn("environment: ignoring " + adminPasswordEnv + " because --admin-password-file is set")
 	}
-	c.console.registry.auth = a.getenv(registryAuthEnv)
+	c.console.registry.auth = p.getenv(registryAuthEnv)
 	schemas, releaseSchemas, err := c.console.registry.open()
 	if err != nil {
 		return err
@@ -208,7 +206,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		return err
 	}
 	if c.check {
-		return a.checkConfig(c, cfg, tlsConfig)
+		return c.printChecked(p, cfg, tlsConfig)
 	}
 	if c.waitForLock && !c.awaitAddresses(ctx, cfg.Cluster != nil, logger) {
 		logger.Info("shutting down", "listen", r.Listen, "err", ctx.Err())
@@ -282,7 +280,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		*web.url = server.url
 	}
 
-	endSupervision := supervise(state, c.tls.certs, a.getenv(notifySocketEnv), logger)
+	endSupervision := supervise(state, c.tls.certs, p.getenv(notifySocketEnv), logger)
 	defer func() {
 		cancel()
 		endSupervision()
@@ -314,7 +312,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	var printErr error
 	err = serveClients(serving, log, func() {
 		state.accepting.Store(true)
-		if printErr = a.printReady(r); printErr != nil {
+		if printErr = r.print(p); printErr != nil {
 			cancel()
 		}
 	})
@@ -338,9 +336,9 @@ func (l *announced) Accept() (net.Conn, error) {
 	return l.Listener.Accept()
 }
 
-func (a *app) printReady(r ready) error {
-	if a.json {
-		return a.jsonEncoder().Encode(r)
+func (r ready) print(p *process) error {
+	if p.json {
+		return p.jsonEncoder().Encode(r)
 	}
 	line := "ready: Kafka clients can connect to " + r.Listen
 	if r.Advertise != "" {
@@ -369,7 +367,7 @@ func (a *app) printReady(r ready) error {
 	if r.Console != "" {
 		line += "; the console is at " + r.Console
 	}
-	_, err := fmt.Fprintln(a.stdout, line)
+	_, err := fmt.Fprintln(p.stdout, line)
 	return err
 }
 

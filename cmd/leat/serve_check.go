@@ -18,10 +18,10 @@ import (
 	"github.com/leatlog/leat/internal/kafka"
 )
 
-// checkConfig implements serve --check: it makes the checks that are left after the files have been
+// printChecked implements serve --check: it makes the checks that are left after the files have been
 // loaded, and prints the settings. It binds no address and does not open the directory, so it works
 // beside a running server.
-func (a *app) checkConfig(c *serveConfig, cfg leat.Config, t *tls.Config) error {
+func (c *serveConfig) printChecked(p *process, cfg leat.Config, t *tls.Config) error {
 	if err := cfg.Validate(); err != nil {
 		return c.withFlagNames(err)
 	}
@@ -56,7 +56,7 @@ func (a *app) checkConfig(c *serveConfig, cfg leat.Config, t *tls.Config) error 
 			return err
 		}
 	}
-	return a.print(nonNil(c.given), func(w io.Writer) {
+	return p.print(nonNil(c.given), func(w io.Writer) {
 		for _, s := range c.given {
 			value := strconv.Quote(fmt.Sprint(s.Value))
 			if list, ok := s.Value.([]string); ok {

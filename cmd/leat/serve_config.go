@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/leatlog/leat"
@@ -98,6 +99,13 @@ func (u *serveMaintenance) addFlags(f *pflag.FlagSet) {
 	f.Var(&u.compactionRate, "compaction-bytes-per-second", "rate limit for compaction reads and writes (default 64MiB)")
 	f.Var(&u.scrubRate, "scrub-bytes-per-second", "read rate of the weekly scrub that detects corruption (default: fast enough to read all data in a week, at least 4MiB)")
 	f.DurationVar(&u.producerIDExpiration, "producer-id-expiration", 0, "`time` for which an idle producer's sequence numbers are kept (default 24h)")
+}
+
+// addFlagsTo adds the flags to a command, and groups them in its help.
+func (c *serveConfig) addFlagsTo(cmd *cobra.Command) {
+	cmd.Flags().SortFlags = false
+	c.addFlags(cmd.Flags())
+	groupFlags(cmd, serveFlagGroups)
 }
 
 func (c *serveConfig) addFlags(f *pflag.FlagSet) {
@@ -198,7 +206,7 @@ func (c *serveConfig) logConfig(logger *slog.Logger) (leat.Config, error) {
 		return cfg, usagef("the --console-* flags require --console")
 	}
 	var err error
-	cfg.Encryption, err = c.dirKeys.source()
+	cfg.Encryption, err = keySource(c.dirKeys)
 	if err != nil {
 		return cfg, err
 	}

@@ -28,7 +28,7 @@ import (
 
 // service is serve in a child process, with the test in the place of systemd.
 type service struct {
-	*process
+	*child
 	socket net.PacketConn
 	stdout bytes.Buffer
 }
@@ -37,11 +37,11 @@ func startService(t *testing.T, environ ...string) *service {
 	dir, err := os.MkdirTemp("", "n") // the name of t.TempDir can be too long for a socket
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
-	s := &service{process: &process{cmd: exec.Command(os.Args[0], "serve")}}
+	s := &service{child: &child{cmd: exec.Command(os.Args[0], "serve")}}
 	s.socket, err = net.ListenPacket("unixgram", filepath.Join(dir, "notify"))
 	require.NoError(t, err)
 	s.cmd.Env = append(environ, asProgramEnv+"=1", notifySocketEnv+"="+s.socket.LocalAddr().String())
-	s.cmd.Stdout, s.cmd.Stderr = &s.stdout, s.process
+	s.cmd.Stdout, s.cmd.Stderr = &s.stdout, s.child
 	require.NoError(t, s.cmd.Start())
 	t.Cleanup(func() {
 		if s.cmd.ProcessState == nil { // the test has failed

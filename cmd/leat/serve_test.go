@@ -27,7 +27,7 @@ import (
 )
 
 // startServe starts "leat serve --json" on free ports with args.
-func startServe(t testing.TB, args ...string) (*process, ready) {
+func startServe(t testing.TB, args ...string) (*child, ready) {
 	t.Helper()
 	p := startProcess(t, append([]string{"serve", "--json", "--listen", "127.0.0.1:0"}, args...)...)
 	var r ready
