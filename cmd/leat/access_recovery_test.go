@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )
@@ -101,33 +102,10 @@ func TestClusterBackupIncludesUsers(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, restored.Close()) }()
 	addr = leattest.ServeKafka(t, restored, leat.WithKafkaAccess(leat.KafkaAccess{SuperUsers: []string{"root"}}))
-	for _, mechanism := range mechanisms {
+	for _, mechanism := range settings.SASLMechanisms {
 		require.Regexp(t, `(?s)bob.*root`, mustLeat(t, "", as("bob", "b0b", "user", "list", "--sasl-mechanism", mechanism)...))
 	}
 
 	addr = leattest.ServeKafka(t, newLog(t), leat.WithKafkaAccess(leat.KafkaAccess{SuperUsers: []string{"root"}, Users: []leat.KafkaUser{root}}))
 	require.Contains(t, failLeat(t, exitFailed, as("root", "r00t", "cluster", "backup", dir+"2", "--users")...), "do not expose credentials")
-}
-
-func TestResetAdminPasswordPerListener(t *testing.T) {
-	t.Parallel()
-	file := passwordFile(t, "new")
-	const main = "--admin=root --reset-admin-password "
-	for args, want := range map[string]bool{
-		main:                            true,
-		main + "--listener=a.admin=ops": false,
-		main + "--listener=a.admin-password-file=" + file:                      false,
-		main + "--listener=a.reset-admin-password=true --listener=a.admin=ops": true,
-		"--listener=a.admin=root --listener=a.reset-admin-password=true":       true,
-	} {
-		for name, text := range map[string]string{"leat.yaml": "listener: [a.listen=127.0.0.1:2]",
-			"server.properties": "listeners=PLAINTEXT://127.0.0.1:1,A://127.0.0.1:2\nlistener.security.protocol.map=A:PLAINTEXT"} {
-			c, err := configIn(t, name, text, strings.Fields(args)...)
-			require.NoError(t, err)
-			c.access.adminPassword = "r00t"
-			require.NoError(t, c.access.load())
-			require.NoError(t, c.loadListeners())
-			require.Equal(t, want, c.extra[0].access.resetAdmin, "%s %s", name, args)
-		}
-	}
 }

@@ -13,16 +13,9 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/admin/accessadmin"
 	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
-
-// passwordFile writes a password to a file, with a CRLF line ending.
-func passwordFile(t testing.TB, password string) string {
-	t.Helper()
-	file := filepath.Join(t.TempDir(), "password.txt")
-	require.NoError(t, os.WriteFile(file, []byte(password+"\r\n"), 0o600))
-	return file
-}
 
 // TestAccess has an administrator create a user, whose access is then governed by ACLs.
 func TestAccess(t *testing.T) {
@@ -157,4 +150,8 @@ func TestServeAdmin(t *testing.T) {
 
 	require.Contains(t, failLeat(t, exitUsage, "serve", "--in-memory", "--listen", "127.0.0.1:0", "--authorize"), "no superuser can authenticate")
 	require.Contains(t, failLeat(t, exitUsage, "serve", "--in-memory", "--admin", "root"), "--admin root requires an initial password")
+}
+
+func passwordFile(t testing.TB, password string) string {
+	return testenv.File(t, "password.txt", password+"\r\n")
 }

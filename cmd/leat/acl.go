@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/admin/accessadmin"
 )
@@ -39,7 +41,7 @@ func (a *app) withACLClient(run func(ctx context.Context, c *kgo.Client, args []
 			return err
 		}
 		if warning := accessadmin.EnforcementWarning(ctx, c); warning != "" {
-			fmt.Fprintf(a.stderr, "warning: %s\n", printable(warning))
+			fmt.Fprintf(a.Stderr, "warning: %s\n", cli.Printable(warning))
 		}
 		return nil
 	})
@@ -84,7 +86,7 @@ func (a *app) aclListCommand() *cobra.Command {
 		if on != "" {
 			r, err := access.ParseResource(on)
 			if err != nil {
-				return usagef("--on: %w", err)
+				return cli.Usagef("--on: %w", err)
 			}
 			filter.ResourceType, filter.ResourceName, filter.ResourcePatternType = r.Type, &r.Name, r.Pattern
 			if r.Pattern == kmsg.ACLResourcePatternTypeLiteral && r.Name != access.AnyName {
@@ -96,7 +98,7 @@ func (a *app) aclListCommand() *cobra.Command {
 			return err
 		}
 		out := listedRules(rules)
-		return a.print(out, func(w io.Writer) {
+		return a.Print(out, func(w io.Writer) {
 			row(w, "RESOURCE", "USER", "HOST", "PERMISSION", "OPERATION")
 			for _, r := range out {
 				permission := "allow"
@@ -114,24 +116,24 @@ func (a *app) aclListCommand() *cobra.Command {
 func parseRules(args []string, host string, deny bool) ([]access.Rule, error) {
 	user := strings.TrimPrefix(args[0], access.Principal(""))
 	if user == "" {
-		return nil, usagef("user name is empty")
+		return nil, cli.Usagef("user name is empty")
 	}
 	var rules []access.Rule
 	for _, text := range args[2:] {
 		on, err := access.ParseResource(text)
 		if err != nil {
-			return nil, usagef("%w", err)
+			return nil, cli.Usagef("%w", err)
 		}
-		for _, word := range splitList(args[1]) {
+		for _, word := range settings.SplitList(args[1]) {
 			op, err := access.ParseOperation(word)
 			if err != nil {
-				return nil, usagef("%w", err)
+				return nil, cli.Usagef("%w", err)
 			}
 			rules = append(rules, access.Rule{Resource: on, User: user, Host: host, Operation: op, Deny: deny})
 		}
 	}
 	if len(rules) == 0 {
-		return nil, usagef("no operation specified")
+		return nil, cli.Usagef("no operation specified")
 	}
 	return rules, nil
 }
@@ -180,7 +182,7 @@ func (a *app) aclAddCommand(verb string, deny bool) *cobra.Command {
 }
 
 func (a *app) printRules(rules []access.Rule, before string) error {
-	return a.print(listedRules(rules), func(w io.Writer) {
+	return a.Print(listedRules(rules), func(w io.Writer) {
 		for i := range rules {
 			row(w, before+accessadmin.FormatRule(&rules[i]))
 		}
@@ -229,7 +231,7 @@ func (a *app) aclDeleteCommand() *cobra.Command {
 		}
 		deleted, err := accessadmin.DeleteRules(ctx, c, filters...)
 		if err == nil && len(deleted) == 0 {
-			return hintf(errors.New("no matching ACL"), "\"leat acl list\" shows the ACLs")
+			return cli.Hintf(errors.New("no matching ACL"), "\"leat acl list\" shows the ACLs")
 		}
 		return errors.Join(err, a.printRules(deleted, "deleted: "))
 	})
@@ -260,11 +262,11 @@ func (a *app) aclExplainCommand() *cobra.Command {
 		case err != nil:
 			return err
 		case len(rules) > 1:
-			return usagef("specify exactly one operation")
+			return cli.Usagef("specify exactly one operation")
 		case rules[0].Pattern != kmsg.ACLResourcePatternTypeLiteral || rules[0].Name == access.AnyName:
-			return usagef("specify one resource, without *")
+			return cli.Usagef("specify one resource, without *")
 		case rules[0].Operation == kmsg.ACLOperationAll || rules[0].User == access.AnyUser:
-			return usagef("specify one user and one operation")
+			return cli.Usagef("specify one user and one operation")
 		}
 		return nil
 	}
@@ -279,7 +281,7 @@ func (a *app) aclExplainCommand() *cobra.Command {
 		if d.Rule != nil {
 			result.Rule = new(listed(d.Rule))
 		}
-		return a.print(result, func(w io.Writer) {
+		return a.Print(result, func(w io.Writer) {
 			word := "no"
 			if d.Allowed {
 				word = "yes"

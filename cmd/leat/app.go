@@ -12,6 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/base/buildinfo"
 )
 
@@ -24,7 +27,7 @@ const (
 
 // app holds the state of one invocation. Except for stderr, it is not safe for concurrent use.
 type app struct {
-	process
+	cli.Process
 	stdin io.Reader
 
 	client connection // flags shared by all commands that connect to brokers
@@ -37,40 +40,11 @@ type app struct {
 	running bool // the command line was valid and the command has started
 }
 
-// process is the output and the environment of a command.
-type process struct {
-	stdout, stderr io.Writer
-	json           bool // --json
-	getenv         func(name string) string
-	environ        []string // as from os.Environ; only searched for mistakes
-}
-
 func newApp(stdin io.Reader, stdout, stderr io.Writer, getenv func(string) string) *app {
-	return &app{process: process{stdout: stdout, stderr: stderr, getenv: getenv}, stdin: stdin, waits: newWaitReporter()}
+	return &app{Process: cli.Process{Stdout: stdout, Stderr: stderr, Getenv: getenv}, stdin: stdin, waits: newWaitReporter()}
 }
 
 var errInterrupted = errors.New("interrupted")
-
-// usageError reports an invalid command line.
-type usageError struct{ err error }
-
-func (e *usageError) Error() string { return e.err.Error() }
-func (e *usageError) Unwrap() error { return e.err }
-
-func usagef(format string, args ...any) error { return &usageError{fmt.Errorf(format, args...)} }
-
-// hintError attaches advice to an error.
-type hintError struct {
-	err  error
-	hint string
-}
-
-func (e *hintError) Error() string { return e.err.Error() }
-func (e *hintError) Unwrap() error { return e.err }
-
-func hintf(err error, format string, args ...any) error {
-	return &hintError{err, fmt.Sprintf(format, args...)}
-}
 
 // run runs the command that args name and returns the exit status. Cancelling ctx shuts the command down.
 func (a *app) run(ctx context.Context, args []string) int {
@@ -86,7 +60,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 	}
 	status := exitFailed
 	lacksFile := errors.As(err, new(*fs.PathError)) // it may appear later, so a supervisor must try again
-	if !lacksFile && (!a.running || errors.As(err, new(*usageError))) {
+	if !lacksFile && (!a.running || errors.As(err, new(*cli.UsageError))) {
 		status = exitUsage
 	} else if errors.Is(err, errNoRow) {
 		status = exitNoRow
@@ -103,16 +77,16 @@ func (a *app) run(ctx context.Context, args []string) int {
 	err = a.dials.explain(err)
 	message := errorText(err)
 	if status == exitUsage { // quotes the user's own input, and may span several lines
-		message = escape(strings.TrimSpace(err.Error()), "\n\t")
+		message = cli.Escape(strings.TrimSpace(err.Error()), "\n\t")
 	}
-	fmt.Fprintf(a.stderr, "%s: %s\n", cmd.CommandPath(), message)
+	fmt.Fprintf(a.Stderr, "%s: %s\n", cmd.CommandPath(), message)
 	if hint := hintOf(err); hint != "" {
-		fmt.Fprintf(a.stderr, "hint: %s\n", escape(hint, ""))
+		fmt.Fprintf(a.Stderr, "hint: %s\n", cli.Escape(hint, ""))
 	}
 	if status == exitUsage {
-		fmt.Fprintf(a.stderr, "usage: %s\nsee %q for details\n", cmd.UseLine(), cmd.CommandPath()+" --help")
+		fmt.Fprintf(a.Stderr, "usage: %s\nsee %q for details\n", cmd.UseLine(), cmd.CommandPath()+" --help")
 	}
-	if (cmd.Name() == "serve" || cmd.Name() == "join") && isInvalidSetting(err) {
+	if (cmd.Name() == "serve" || cmd.Name() == "join") && serve.IsInvalidSetting(err) {
 		return exitUsage // without the usage, because the command line is well-formed
 	}
 	return status
@@ -130,7 +104,7 @@ func (a *app) runE(f func(ctx context.Context, args []string) error) func(*cobra
 // begin records that cmd has passed cobra's checks and runs.
 func (a *app) begin(cmd *cobra.Command) {
 	a.running, a.command = true, cmd
-	a.waits.reportTo(a.stderr)
+	a.waits.reportTo(a.Stderr)
 	a.dials.waits = a.waits
 }
 
@@ -145,18 +119,18 @@ func (a *app) root() *cobra.Command {
 		SilenceErrors: true,
 		SilenceUsage:  true,
 	}
-	root.PersistentPreRunE = func(*cobra.Command, []string) error { return checkEnvironment(a.environ) }
+	root.PersistentPreRunE = func(*cobra.Command, []string) error { return settings.CheckEnvironment(a.Environ) }
 	root.SetIn(a.stdin)
-	root.SetOut(a.stdout)
-	root.SetErr(a.stderr)
+	root.SetOut(a.Stdout)
+	root.SetErr(a.Stderr)
 	root.SetVersionTemplate("leat {{.Version}}\n")
-	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON")
-	a.client.addFlags(root.PersistentFlags(), a.getenv)
+	root.PersistentFlags().BoolVar(&a.Json, "json", false, "print JSON")
+	a.client.addFlags(root.PersistentFlags(), a.Getenv)
 	a.dir.addFlags(root.PersistentFlags())
 	a.addDirKeyFlag(root.PersistentFlags(), &a.dir.keys, `a stopped --dir, and of the directory that "cluster backup" writes`)
 	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.tableCommand(), a.groupCommand(), a.queueCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.eraseCommand(), a.salvageCommand(), a.convertCommand(), a.mirrorCommand(), a.benchCommand())
 	root.InitDefaultCompletionCmd() // cobra would add it too late for the calls below
-	decimalCommand(root)
+	settings.DecimalCommand(root)
 	noStrayArguments(root)
 	return root
 }
@@ -176,7 +150,7 @@ func noStrayArguments(cmd *cobra.Command) {
 			if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 				msg += fmt.Sprintf("; did you mean %q?", near[0])
 			}
-			return usagef("%s", msg)
+			return cli.Usagef("%s", msg)
 		}
 		cmd.Args = cobra.ArbitraryArgs
 		cmd.SuggestionsMinimumDistance = 2
@@ -190,4 +164,15 @@ func version() string {
 		return version
 	}
 	return version + " commit " + commit
+}
+
+// distinct returns list without duplicates, in order.
+func distinct(list []string) []string {
+	var out []string
+	for _, e := range list {
+		if !slices.Contains(out, e) {
+			out = append(out, e)
+		}
+	}
+	return out
 }

@@ -13,6 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/backup/archive"
@@ -28,7 +31,7 @@ func (a *app) backupCommand() *cobra.Command {
 		Use:   "backup",
 		Short: "Restore a backup, or list, verify and copy the backups in a bucket",
 		Long: "These commands work on a bucket that \"leat serve --bucket\" or \"leat cluster backup --bucket\" has written,\n" +
-			"and never change it. A URL is " + bucketForms + ". S3 credentials come from\n" +
+			"and never change it. A URL is " + serve.BucketForms + ". S3 credentials come from\n" +
 			"the usual AWS variables and files. \"restore\" also accepts a backup directory.",
 	}
 	cmd.AddCommand(a.backupListCommand(), a.backupRestoreCommand(), a.backupVerifyCommand(), a.backupCopyCommand())
@@ -36,17 +39,17 @@ func (a *app) backupCommand() *cobra.Command {
 }
 
 // onBucket completes a command that has n arguments, of which the first is a bucket's URL.
-func (a *app) onBucket(cmd *cobra.Command, n int, run func(ctx context.Context, b leat.Bucket, keys keyFile, args []string) error) *cobra.Command {
-	var keys keyFile
+func (a *app) onBucket(cmd *cobra.Command, n int, run func(ctx context.Context, b leat.Bucket, keys settings.KeyFile, args []string) error) *cobra.Command {
+	var keys settings.KeyFile
 	a.addKeyFileFlag(cmd.Flags(), &keys)
-	hideInherited(cmd, "json")
+	cli.HideInherited(cmd, "json")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		a.warnOfClientFlags(cmd, "a bucket")
 		return cobra.ExactArgs(n)(cmd, args)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { // runE would merge two equal arguments
 		a.running = true
-		b, release, err := openBucket("the bucket's URL", args[0], keys)
+		b, release, err := serve.OpenBucket("the bucket's URL", args[0], keys)
 		if err != nil {
 			return err
 		}
@@ -55,7 +58,7 @@ func (a *app) onBucket(cmd *cobra.Command, n int, run func(ctx context.Context, 
 		return run(bucket.ReportStalls(cmd.Context(), func(err error) {
 			printing.Lock()
 			defer printing.Unlock()
-			fmt.Fprintf(a.stderr, "warning: %s\n", printable(err.Error()))
+			fmt.Fprintf(a.Stderr, "warning: %s\n", cli.Printable(err.Error()))
 		}), b, keys, args)
 	}
 	return cmd
@@ -70,7 +73,7 @@ func addTimeFlag(cmd *cobra.Command) func() (time.Time, error) {
 		}
 		at, err := parseTime(*text, time.Now())
 		if err != nil {
-			return at, usagef("--time: %w", err)
+			return at, cli.Usagef("--time: %w", err)
 		}
 		return at, nil
 	}
@@ -85,13 +88,13 @@ func (a *app) backupListCommand() *cobra.Command {
 		Short:   "List the times that can be restored",
 		Example: "  leat backup list s3://backups/shop",
 	}
-	return a.onBucket(cmd, 1, func(ctx context.Context, b leat.Bucket, _ keyFile, _ []string) error {
+	return a.onBucket(cmd, 1, func(ctx context.Context, b leat.Bucket, _ settings.KeyFile, _ []string) error {
 		info, err := leat.DescribeBackup(ctx, b)
 		if err != nil && len(info.Ranges) == 0 {
 			return err
 		}
-		info.Ranges = nonNil(info.Ranges)
-		return errors.Join(err, a.print(info, func(w io.Writer) {
+		info.Ranges = cli.NonNil(info.Ranges)
+		return errors.Join(err, a.Print(info, func(w io.Writer) {
 			row(w, "FROM", "TO", "SNAPSHOTS", "SIZE")
 			for _, r := range info.Ranges {
 				row(w, exactTime(r.From), exactTime(r.To), r.Snapshots, bytesize.Format(r.Bytes))
@@ -101,7 +104,7 @@ func (a *app) backupListCommand() *cobra.Command {
 				fmt.Fprintf(w, "retention: %v\n", info.Retention)
 			}
 			if info.Cluster != "" {
-				fmt.Fprintf(w, "backups of cluster %s: a time restores the last snapshot up to it\n", printable(info.Cluster))
+				fmt.Fprintf(w, "backups of cluster %s: a time restores the last snapshot up to it\n", cli.Printable(info.Cluster))
 			}
 		}))
 	})
@@ -112,7 +115,7 @@ func describeWriter(name string, written time.Time, closed bool) string {
 	if closed {
 		state = "has closed"
 	}
-	return fmt.Sprintf("writer %s last wrote at %s, and %s", printable(name), written.UTC().Format(time.RFC3339), state)
+	return fmt.Sprintf("writer %s last wrote at %s, and %s", cli.Printable(name), written.UTC().Format(time.RFC3339), state)
 }
 
 // restoredBackup is the JSON output of a restore from a bucket.
@@ -134,14 +137,14 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 			"  leat backup restore file:///mnt/backup/shop data --time 2026-01-31T12:00:00.5Z",
 	}
 	when := addTimeFlag(cmd)
-	var dirKeys keyFile
+	var dirKeys settings.KeyFile
 	a.addDirKeyFlag(cmd.Flags(), &dirKeys, "DIR, and of BACKUP if that is a directory")
-	fromBucket := a.onBucket(cmd, 2, func(ctx context.Context, b leat.Bucket, keys keyFile, args []string) error {
+	fromBucket := a.onBucket(cmd, 2, func(ctx context.Context, b leat.Bucket, keys settings.KeyFile, args []string) error {
 		at, err := when()
 		if err != nil {
 			return err
 		}
-		encryption, err := keySource(dirKeys)
+		encryption, err := serve.KeySource(dirKeys)
 		if err != nil {
 			return err
 		}
@@ -155,15 +158,15 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.print(out, func(w io.Writer) {
+		return a.Print(out, func(w io.Writer) {
 			serve := "leat serve --dir " + shellWord(out.Dir) + " --bucket " + shellWord(bucket.Location(b))
 			if keys != "" {
-				serve += " --" + keyFileFlag + " " + shellWord(string(keys))
+				serve += " --" + settings.KeyFileFlag + " " + shellWord(string(keys))
 			}
 			if dirKeys != "" {
-				serve += " --" + dirKeyFlag + " " + shellWord(string(dirKeys))
+				serve += " --" + settings.DirKeyFlag + " " + shellWord(string(dirKeys))
 			}
-			fmt.Fprintf(w, "restored the state of %s to %s\n", exactTime(out.Time), printable(out.Dir))
+			fmt.Fprintf(w, "restored the state of %s to %s\n", exactTime(out.Time), cli.Printable(out.Dir))
 			fmt.Fprintf(w, "to serve a copy, which leaves the bucket unchanged:\n  %s --bucket-read-only\n", serve)
 			fmt.Fprintf(w, "to replace the original and discard its later writes, stop the bucket's writer and run this once, and later without the last flag:\n  %s --bucket-take-over\n", serve)
 		})
@@ -174,20 +177,20 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		a.running = true
-		from, dir := args[0], a.getenv(envName("dir"))
+		from, dir := args[0], a.Getenv(settings.EnvName("dir"))
 		if len(args) == 2 {
 			dir = args[1]
 		}
-		if err := rejectLiteralDirectory("the data directory", dir); err != nil {
+		if err := settings.RejectLiteralDirectory("the data directory", dir); err != nil {
 			return err
 		}
 		switch {
 		case dir == "":
-			return usagef("DIR or %s must name the data directory to create", envName("dir"))
+			return cli.Usagef("DIR or %s must name the data directory to create", settings.EnvName("dir"))
 		case strings.Contains(from, "://"), strings.HasPrefix(from, "s3:"), strings.HasPrefix(from, "file:"):
 			return fromBucket(cmd, []string{from, dir})
 		case cmd.Flags().Changed("time"):
-			return usagef("--time requires a bucket's URL: %s", bucketForms)
+			return cli.Usagef("--time requires a bucket's URL: %s", serve.BucketForms)
 		}
 		return a.restoreDirectory(cmd.Context(), from, dir, dirKeys)
 	}
@@ -199,15 +202,15 @@ type restoredDirectory struct {
 	Dir string `json:"dir"`
 }
 
-func (a *app) restoreDirectory(ctx context.Context, from, dir string, keyFile keyFile) error {
-	keys, err := keyFile.read()
+func (a *app) restoreDirectory(ctx context.Context, from, dir string, keyFile settings.KeyFile) error {
+	keys, err := keyFile.Read()
 	if err != nil {
 		return err
 	}
 	if err := backup.Restore(ctx, from, dir, keys); err != nil {
 		return err
 	}
-	return a.print(restoredDirectory{dir}, func(w io.Writer) { row(w, "restored "+from+" to "+dir) })
+	return a.Print(restoredDirectory{dir}, func(w io.Writer) { row(w, "restored "+from+" to "+dir) })
 }
 
 func showRestore(bars *stages, p archive.Progress) {
@@ -219,7 +222,7 @@ func showRestore(bars *stages, p archive.Progress) {
 }
 
 func (a *app) warnOfRetry(err error) {
-	fmt.Fprintf(a.stderr, "warning: reading the bucket failed; retrying: %s\n", printable(err.Error()))
+	fmt.Fprintf(a.Stderr, "warning: reading the bucket failed; retrying: %s\n", cli.Printable(err.Error()))
 }
 
 func (a *app) backupVerifyCommand() *cobra.Command {
@@ -236,17 +239,17 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 	when := addTimeFlag(cmd)
 	maxAge := cmd.Flags().Duration("max-age", 0, "fail if the newest state is older than this `time` (default: no limit)")
 	scratch := cmd.Flags().String("dir", "", "existing `directory` with space for the restored data (default: the system's temporary directory)")
-	return a.onBucket(cmd, 1, func(ctx context.Context, b leat.Bucket, _ keyFile, _ []string) (err error) {
+	return a.onBucket(cmd, 1, func(ctx context.Context, b leat.Bucket, _ settings.KeyFile, _ []string) (err error) {
 		at, err := when()
 		if err != nil {
 			return err
 		}
 		if *maxAge < 0 || *maxAge > 0 && !at.IsZero() {
-			return usagef("--max-age must not be negative, or combined with --time")
+			return cli.Usagef("--max-age must not be negative, or combined with --time")
 		}
 		dir, err := os.MkdirTemp(*scratch, "leat-verify-")
 		if err != nil {
-			return hintf(err, "choose another directory with --dir")
+			return cli.Hintf(err, "choose another directory with --dir")
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 		bars := a.stages()
@@ -258,16 +261,16 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		}
 		switch age := time.Since(out.Time); {
 		case out.EndedBy != "" && at.IsZero():
-			err = hintf(fmt.Errorf("the backup is intact, but has ended: its bucket is now the tiered storage of cluster %s", printable(out.EndedBy)),
+			err = cli.Hintf(fmt.Errorf("the backup is intact, but has ended: its bucket is now the tiered storage of cluster %s", cli.Printable(out.EndedBy)),
 				"back up the cluster with \"leat cluster backup --bucket\"; to verify only the old state, set --time")
 		case *maxAge > 0 && -age > max(*maxAge, clockguard.Tolerance):
-			err = hintf(fmt.Errorf("the backup is intact, but its age is unknown: its newest state is %v in the future", -age.Round(time.Second)),
+			err = cli.Hintf(fmt.Errorf("the backup is intact, but its age is unknown: its newest state is %v in the future", -age.Round(time.Second)),
 				"check the clocks of its writer and of this machine")
 		case *maxAge > 0 && age > *maxAge:
-			err = hintf(fmt.Errorf("the backup is intact, but its newest state is %v old", age.Round(time.Second)),
+			err = cli.Hintf(fmt.Errorf("the backup is intact, but its newest state is %v old", age.Round(time.Second)),
 				"check that its writer runs with this bucket; see \"leat cluster status\"")
 		}
-		return errors.Join(err, a.print(out, func(w io.Writer) {
+		return errors.Join(err, a.Print(out, func(w io.Writer) {
 			fmt.Fprintf(w, "verified the state of %s: %s of local records, and %s in %d tiered segments\n", exactTime(out.Time),
 				bytesize.Format(out.LocalBytes), bytesize.Format(out.SegmentBytes), out.Segments)
 			fmt.Fprintf(w, "snapshots with all their objects: %d\n", out.Snapshots)
@@ -286,17 +289,17 @@ func (a *app) backupCopyCommand() *cobra.Command {
 		Example: "  leat backup copy file:///mnt/backup/shop s3://backups/shop --to-key-file new.key\n" +
 			"  leat backup copy s3://backups/shop s3://backups/shop2 --bucket-key-file old.key --to-key-file new.key",
 	}
-	var toKeys keyFile
+	var toKeys settings.KeyFile
 	cmd.Flags().Var(&toKeys, "to-key-file", "`file` with the encryption keys of DST (default --bucket-key-file)")
 	decrypt := cmd.Flags().Bool("decrypt", false, "do not encrypt DST")
 	scratch := cmd.Flags().String("dir", "", "existing `directory` for the objects in transit (default: the system's temporary directory)")
-	return a.onBucket(cmd, 2, func(ctx context.Context, from leat.Bucket, keys keyFile, args []string) error {
+	return a.onBucket(cmd, 2, func(ctx context.Context, from leat.Bucket, keys settings.KeyFile, args []string) error {
 		if *decrypt && toKeys != "" {
-			return usagef("--decrypt and --to-key-file are mutually exclusive")
+			return cli.Usagef("--decrypt and --to-key-file are mutually exclusive")
 		} else if !*decrypt && toKeys == "" {
 			toKeys = keys
 		}
-		to, release, err := openBucket("the destination's URL", args[1], toKeys)
+		to, release, err := serve.OpenBucket("the destination's URL", args[1], toKeys)
 		if err != nil {
 			return err
 		}
@@ -308,15 +311,15 @@ func (a *app) backupCopyCommand() *cobra.Command {
 			return err
 		}
 		for _, damage := range out.Damage {
-			fmt.Fprintf(a.stderr, "warning: the source is incomplete, and so is the copy: %s\n", printable(damage))
+			fmt.Fprintf(a.Stderr, "warning: the source is incomplete, and so is the copy: %s\n", cli.Printable(damage))
 		}
-		return a.print(out, func(w io.Writer) {
-			fmt.Fprintf(w, "copied %d objects with %s to %s\n", out.Objects, bytesize.Format(out.Bytes), printable(bucket.Location(to)))
+		return a.Print(out, func(w io.Writer) {
+			fmt.Fprintf(w, "copied %d objects with %s to %s\n", out.Objects, bytesize.Format(out.Bytes), cli.Printable(bucket.Location(to)))
 			if out.Resumed > 0 {
 				fmt.Fprintf(w, "objects from an earlier attempt: %d\n", out.Resumed)
 			}
 			if out.OpenWriter != "" {
-				fmt.Fprintf(w, "warning: writer %s has not closed; if it is running, the copy will lack its later writes\n", printable(out.OpenWriter))
+				fmt.Fprintf(w, "warning: writer %s has not closed; if it is running, the copy will lack its later writes\n", cli.Printable(out.OpenWriter))
 			}
 		})
 	})

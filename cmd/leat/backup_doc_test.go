@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -36,7 +38,7 @@ func documentedCommands(t *testing.T, heading string, values map[string]string) 
 
 // openWithBucket opens a Log that is closed when the test ends.
 func openWithBucket(t *testing.T, dir, url, keys string, takeOver bool) *leat.Log {
-	b, release, err := openBucket("", url, keyFile(keys))
+	b, release, err := serve.OpenBucket("", url, settings.KeyFile(keys))
 	require.NoError(t, err)
 	t.Cleanup(release)
 	l, err := leat.Open(t.Context(), leat.Config{Dir: dir, Remote: &leat.RemoteConfig{Bucket: b, TakeOver: takeOver}})

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/backup/remote"
@@ -38,7 +39,7 @@ func newKeyFile(t testing.TB, digits string) string {
 	for _, d := range digits {
 		text += strings.Repeat(string(d), 64) + "\n"
 	}
-	return tempFile(t, "bucket.key", text)
+	return testenv.File(t, "bucket.key", text)
 }
 
 // appendTo opens a Log with a bucket, appends each value to topic t, and returns the time of each.
@@ -71,7 +72,7 @@ func valuesIn(t *testing.T, l *leat.Log) (values []string) {
 func restoredValues(t *testing.T, url string, flags ...string) []string {
 	dir := filepath.Join(t.TempDir(), "data")
 	require.NotZero(t, parse[restoredBackup](t, mustLeat(t, "", append(flags, "backup", "restore", url, dir, "--json")...)).Time)
-	b, release, err := openBucket("", url, "")
+	b, release, err := serve.OpenBucket("", url, "")
 	require.NoError(t, err)
 	defer release()
 	l, err := leat.Open(t.Context(), leat.Config{Dir: dir, Remote: &leat.RemoteConfig{Bucket: b, ReadOnly: true}})
@@ -85,19 +86,19 @@ func TestServeBucketSettings(t *testing.T) {
 	url, _ := newDirBucket(t)
 	const node = " --node-id 1 --raft-listen 127.0.0.1:1 --seeds 1=127.0.0.1:1"
 	for args, want := range map[string]string{
-		"--bucket /mnt/backup":                                              bucketForms,
-		"--bucket file://backup/x":                                          bucketForms,
-		"--bucket file:backup":                                              bucketForms,
-		"--bucket https://id:hunter2@host/x":                                bucketForms,
-		"--bucket s3://id:hunter2/x@name":                                   "must not contain credentials",
-		"--bucket-interval 5s":                                              "--bucket-interval requires --bucket",
-		"--bucket-key-file k":                                               "--bucket-key-file requires --bucket",
-		"--bucket URL --bucket-key-file=":                                   "must name a file",
-		"--bucket URL --bucket-interval 2h":                                 "--bucket-interval = ",
-		"--bucket URL --bucket-retention 1h" + node:                         "does not apply to a cluster node",
-		"--bucket URL --bucket-read-only" + node:                            "does not apply to a cluster node",
-		"--bucket URL --bucket-read-only --bucket-take-over":                "combined with --bucket-read-only",
-		"--bucket URL --bucket-key-file " + tempFile(t, "key", "hunter2\n"): "line 1 is not a key",
+		"--bucket /mnt/backup":                                                  serve.BucketForms,
+		"--bucket file://backup/x":                                              serve.BucketForms,
+		"--bucket file:backup":                                                  serve.BucketForms,
+		"--bucket https://id:hunter2@host/x":                                    serve.BucketForms,
+		"--bucket s3://id:hunter2/x@name":                                       "must not contain credentials",
+		"--bucket-interval 5s":                                                  "--bucket-interval requires --bucket",
+		"--bucket-key-file k":                                                   "--bucket-key-file requires --bucket",
+		"--bucket URL --bucket-key-file=":                                       "must name a file",
+		"--bucket URL --bucket-interval 2h":                                     "--bucket-interval = ",
+		"--bucket URL --bucket-retention 1h" + node:                             "does not apply to a cluster node",
+		"--bucket URL --bucket-read-only" + node:                                "does not apply to a cluster node",
+		"--bucket URL --bucket-read-only --bucket-take-over":                    "combined with --bucket-read-only",
+		"--bucket URL --bucket-key-file " + testenv.File(t, "key", "hunter2\n"): "line 1 is not a key",
 	} {
 		stderr := failLeat(t, exitUsage, append([]string{"serve", "--check", "--dir", "data"}, strings.Fields(strings.Replace(args, "URL", url, 1))...)...)
 		require.Contains(t, stderr, want, args)
@@ -105,11 +106,11 @@ func TestServeBucketSettings(t *testing.T) {
 	}
 	failLeat(t, exitFailed, "serve", "--check", "--dir", "data", "--bucket", url, "--bucket-key-file", "missing")
 	mustLeat(t, "", "serve", "--check", "--dir", "data", "--bucket-take-over=false")
-	yaml := tempFile(t, "leat.yaml", "bucket: "+url+"\nbucket-key-file: "+newKeyFile(t, "1")+"\n")
+	yaml := testenv.File(t, "leat.yaml", "bucket: "+url+"\nbucket-key-file: "+newKeyFile(t, "1")+"\n")
 	require.Contains(t, mustLeat(t, "", "serve", "--check", "--dir", "data", "--config", yaml), "bucket-key-file: ")
 
 	kafka := []string{"serve", "--check", "--dir", "data", "--config",
-		tempFile(t, "server.properties", "remote.log.storage.system.enable=true\nlog.local.retention.ms=60000\nlog.local.retention.bytes=-2\n")}
+		testenv.File(t, "server.properties", "remote.log.storage.system.enable=true\nlog.local.retention.ms=60000\nlog.local.retention.bytes=-2\n")}
 	r := leatIn(t, testContext(t), "", kafka...)
 	require.Zero(t, r.status, r.stderr)
 	require.Contains(t, r.stdout, `["local.retention.bytes=-2","local.retention.ms=60000"]`)
@@ -218,7 +219,7 @@ func TestBackupCopyChangesKeys(t *testing.T) {
 	require.Contains(t, failLeat(t, exitFailed, "backup", "copy", url, url), "destination: ")
 	require.Contains(t, failLeat(t, exitFailed, "backup", "copy", url, bucket.Location(leat.DirBucket(data))), "use an unused prefix")
 
-	moved, _ := directoryOf(urls[2])
+	moved, _ := serve.DirectoryOf(urls[2])
 	appendTo(t, data, leat.DirBucket(moved), "b") // the writer continues in the copy
 	require.Equal(t, []string{"a", "b"}, restoredValues(t, urls[2]))
 }

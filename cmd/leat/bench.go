@@ -18,6 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/admin/bytesize"
 )
 
@@ -36,10 +38,10 @@ func (c *benchConfig) addFlags(cmd *cobra.Command) {
 	cmd.Flags().DurationVarP(&c.duration, "duration", "d", 0, "stop after this duration (default 10s without --records)")
 }
 
-// validate applies defaults, or returns a usageError.
+// validate applies defaults, or returns a UsageError.
 func (c *benchConfig) validate() error {
 	if c.records < 0 || c.duration < 0 {
-		return usagef("--records and --duration must not be negative")
+		return cli.Usagef("--records and --duration must not be negative")
 	}
 	if c.records == 0 && c.duration == 0 {
 		c.duration = 10 * time.Second
@@ -133,7 +135,7 @@ func (a *app) benchTopic(ctx context.Context, client *kgo.Client, topic string, 
 type benchProduceConfig struct {
 	benchConfig
 	producerFlags
-	size              byteSize
+	size              settings.ByteSize
 	partitions        int32
 	replicationFactor int16
 	inFlight          int
@@ -164,11 +166,11 @@ func (a *app) benchProduceCommand() *cobra.Command {
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		switch {
 		case c.size < 0 || c.size > recordBytesMaxMax:
-			return usagef("--size must be from 0 to %d", recordBytesMaxMax)
+			return cli.Usagef("--size must be from 0 to %d", recordBytesMaxMax)
 		case c.inFlight < 1 || c.inFlight > 1_000_000:
-			return usagef("--in-flight must be from 1 to 1000000")
+			return cli.Usagef("--in-flight must be from 1 to 1000000")
 		case c.rate < 0 || c.linger < 0:
-			return usagef("--rate and --linger must not be negative")
+			return cli.Usagef("--rate and --linger must not be negative")
 		}
 		return c.validate()
 	}
@@ -225,7 +227,7 @@ func (a *app) benchProduce(ctx context.Context, c *benchProduceConfig) (err erro
 		return err
 	}
 	r := newBenchResult("produce", c.topic, n, n*int64(c.size), took, l)
-	return a.print(r, r.write)
+	return a.Print(r, r.write)
 }
 
 // produceLoad produces until the duration or record count is reached or a record fails, and then
@@ -265,7 +267,7 @@ func (a *app) produceLoad(ctx context.Context, client *kgo.Client, c *benchProdu
 
 func (a *app) benchConsumeCommand() *cobra.Command {
 	var c benchConfig
-	var batchBytesMax byteSize
+	var batchBytesMax settings.ByteSize
 	cmd := &cobra.Command{
 		Use:     "consume",
 		Short:   "Measure consume throughput, from the earliest to the latest offset",
@@ -311,7 +313,7 @@ func (a *app) remaining(ctx context.Context, topic string) (spans, error) {
 	}
 	left.dropEmpty()
 	if len(left) == 0 {
-		return nil, hintf(fmt.Errorf("topic %q has no records", topic), "run \"leat bench produce\" first")
+		return nil, cli.Hintf(fmt.Errorf("topic %q has no records", topic), "run \"leat bench produce\" first")
 	}
 	return left, nil
 }
@@ -353,7 +355,7 @@ func (a *app) benchConsume(ctx context.Context, c *benchConfig, budget *decodeBu
 	took := time.Since(began)
 	bar.end()
 	r := newBenchResult("consume", c.topic, n, bytes, took, l)
-	return a.print(r, r.write)
+	return a.Print(r, r.write)
 }
 
 // latencies is a histogram with two significant digits. It is safe for concurrent use.

@@ -6,13 +6,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/leattest"
 )
 
 // serveTLSLog serves a Log with TLS.
 func serveTLSLog(t testing.TB, certFile, keyFile string) (addr string) {
 	t.Helper()
-	config, err := (&serveTLS{cert: certFile, key: keyFile}).load()
+	config, err := (&serve.TLS{Cert: certFile, Key: keyFile}).Load()
 	require.NoError(t, err)
 	return leattest.ServeKafka(t, newLog(t), leat.WithKafkaTLS(config))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -32,10 +33,10 @@ var errNoDrain = errors.New("the brokers do not support draining")
 // nodeArgument validates that the only argument is a node id.
 func nodeArgument(_ *cobra.Command, args []string) error {
 	if len(args) != 1 {
-		return usagef("accepts 1 arg, the node id, received %d", len(args))
+		return cli.Usagef("accepts 1 arg, the node id, received %d", len(args))
 	}
 	if n, err := strconv.ParseInt(args[0], 10, 32); err != nil || n < 1 {
-		return usagef("invalid node id %q; see \"leat cluster status\"", args[0])
+		return cli.Usagef("invalid node id %q; see \"leat cluster status\"", args[0])
 	}
 	return nil
 }
@@ -122,7 +123,7 @@ func nodeStates(ctx context.Context, client *kgo.Client, ids ...int32) (map[int3
 		if s := admin.ParseDrainState(values); s.Drains && s.Shards >= 0 {
 			states[id] = s
 		} else {
-			errs = append(errs, hintf(errNoDrain, "only a leat cluster can drain nodes; \"leat cluster reassign\" moves partitions on any Kafka cluster"))
+			errs = append(errs, cli.Hintf(errNoDrain, "only a leat cluster can drain nodes; \"leat cluster reassign\" moves partitions on any Kafka cluster"))
 		}
 	}
 	return states, errors.Join(errs...)

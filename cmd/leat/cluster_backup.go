@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/backupsource"
 	"github.com/leatlog/leat/internal/admin/bytesize"
@@ -61,13 +63,13 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		if err := upload.check(cmd.Flags(), a.dir.keys); err != nil {
 			return err
 		}
-		if err := rejectLiteralDirectory("DIR", args[0]); err != nil {
+		if err := settings.RejectLiteralDirectory("DIR", args[0]); err != nil {
 			return err
 		}
 		var to *backupUpload
 		once := func() (backupResult, error) { return a.backUp(ctx, db.Disk(), args[0], users, to) }
 		if cmd.Flags().Changed("bucket") {
-			logger := slog.New(slog.NewTextHandler(escapingWriter{a.stderr}, nil))
+			logger := slog.New(slog.NewTextHandler(cli.EscapingWriter{W: a.Stderr}, nil))
 			finish, err := upload.open(args[0], logger)
 			if err != nil {
 				return err
@@ -82,7 +84,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.print(out, func(w io.Writer) {
+		return a.Print(out, func(w io.Writer) {
 			fmt.Fprintf(w, "%s has %d partitions of %d topics; copied %s at %s/s\n", out.Dir, out.Partitions, out.Topics,
 				bytesize.Format(out.Bytes), bytesize.Format(int64(float64(out.Bytes)/out.Seconds)))
 			if out.UploadedBytes != nil {
@@ -92,10 +94,10 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 				fmt.Fprintf(w, "queues: %d\n", out.Queues)
 			}
 			for _, what := range out.LeftOut {
-				fmt.Fprintf(w, "omitted: %s\n", printable(what))
+				fmt.Fprintf(w, "omitted: %s\n", cli.Printable(what))
 			}
 			for _, what := range out.Warnings {
-				fmt.Fprintf(w, "warning: %s\n", printable(what))
+				fmt.Fprintf(w, "warning: %s\n", cli.Printable(what))
 			}
 		})
 	})
@@ -104,7 +106,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 
 // backUp backs up the cluster to dir, with or without its users. to is nil without a bucket.
 func (a *app) backUp(ctx context.Context, fsys db.FS, dir string, users bool, to *backupUpload) (backupResult, error) {
-	keys, err := a.dir.keys.read()
+	keys, err := a.dir.keys.Read()
 	if err != nil {
 		return backupResult{}, err
 	}
@@ -145,13 +147,13 @@ func (a *app) backUp(ctx context.Context, fsys db.FS, dir string, users bool, to
 		if to != nil {
 			dir += " --bucket URL"
 		}
-		return backupResult{}, hintf(err, "run \"leat cluster backup %s\" again to resume", dir)
+		return backupResult{}, cli.Hintf(err, "run \"leat cluster backup %s\" again to resume", dir)
 	}
 	switch {
 	case errors.Is(err, backupsource.ErrNoCredentials):
-		return backupResult{}, hintf(err, "only a current leat that stores its users does; omit --users")
+		return backupResult{}, cli.Hintf(err, "only a current leat that stores its users does; omit --users")
 	case errors.Is(err, backupsource.ErrTimedOut) && hintOf(err) == "":
-		return backupResult{}, hintf(err, "a backup needs every partition, and every broker that is not fenced: see \"leat cluster status\", or increase --timeout")
+		return backupResult{}, cli.Hintf(err, "a backup needs every partition, and every broker that is not fenced: see \"leat cluster status\", or increase --timeout")
 	case err != nil:
 		return backupResult{}, err
 	}
@@ -160,8 +162,8 @@ func (a *app) backUp(ctx context.Context, fsys db.FS, dir string, users bool, to
 			out.Warnings = append(out.Warnings, fmt.Sprintf("the backup is stored, but \"leat cluster status\" will not show it: setting %s: %v", properties.LastBackup, err))
 		}
 	}
-	out.Warnings = nonNil(append(out.Warnings, src.Warnings()...))
-	out.Seconds, out.LeftOut = time.Since(began).Seconds(), nonNil(src.LeftOut())
+	out.Warnings = cli.NonNil(append(out.Warnings, src.Warnings()...))
+	out.Seconds, out.LeftOut = time.Since(began).Seconds(), cli.NonNil(src.LeftOut())
 	return out, nil
 }
 

@@ -12,6 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/backup/remote"
@@ -23,7 +26,7 @@ import (
 // backupUpload is the part of cluster backup that stores the backups in a bucket.
 type backupUpload struct {
 	url              string
-	keys             keyFile
+	keys             settings.KeyFile
 	allowUnencrypted bool
 	every, retention time.Duration
 
@@ -31,38 +34,38 @@ type backupUpload struct {
 }
 
 func (u *backupUpload) addFlags(a *app, f *pflag.FlagSet) {
-	f.StringVar(&u.url, "bucket", "", "`URL` to upload the backup to, with DIR as the staging directory: "+bucketForms)
+	f.StringVar(&u.url, "bucket", "", "`URL` to upload the backup to, with DIR as the staging directory: "+serve.BucketForms)
 	a.addKeyFileFlag(f, &u.keys)
-	f.BoolVar(&u.allowUnencrypted, unencryptedFlag, false, unencryptedFlagUsage)
+	f.BoolVar(&u.allowUnencrypted, settings.UnencryptedFlag, false, settings.UnencryptedFlagUsage)
 	f.DurationVar(&u.every, "every", 0, "repeat the upload at this `interval` until SIGINT or SIGTERM, also after failures")
 	f.DurationVar(&u.retention, "retention", 0, "`time` for which earlier backups stay in the bucket (default: as stored in the bucket, at first 24h)")
 }
 
 // check validates the flags.
-func (u *backupUpload) check(f *pflag.FlagSet, dirKeys keyFile) error {
-	for _, name := range []string{keyFileFlag, unencryptedFlag, "every", "retention"} {
+func (u *backupUpload) check(f *pflag.FlagSet, dirKeys settings.KeyFile) error {
+	for _, name := range []string{settings.KeyFileFlag, settings.UnencryptedFlag, "every", "retention"} {
 		if f.Changed(name) && !f.Changed("bucket") {
-			return usagef("--%s requires --bucket", name)
+			return cli.Usagef("--%s requires --bucket", name)
 		}
 	}
 	if f.Changed("bucket") && dirKeys != "" && u.keys == "" && !u.allowUnencrypted {
-		return errUnencryptedBucket
+		return settings.ErrUnencryptedBucket
 	}
 	if f.Changed("every") && u.every <= 0 || f.Changed("retention") && u.retention <= 0 {
-		return usagef("--every and --retention must be positive")
+		return cli.Usagef("--every and --retention must be positive")
 	}
 	return nil
 }
 
 // open prepares the job without a request to the bucket. The caller must call finish.
 func (u *backupUpload) open(dir string, logger *slog.Logger) (finish func(), err error) {
-	b, release, err := openBucket("--bucket", u.url, u.keys)
+	b, release, err := serve.OpenBucket("--bucket", u.url, u.keys)
 	if err != nil {
 		return nil, err
 	}
 	if remote.IsInside(b, dir) {
 		release()
-		return nil, usagef("--bucket must not be inside DIR, which each backup replaces")
+		return nil, cli.Usagef("--bucket must not be inside DIR, which each backup replaces")
 	}
 	u.job.Options = (&remote.Config{Bucket: b, Retention: u.retention}).Options(dir, base.SystemClock{}, logger)
 	return func() {
@@ -80,7 +83,7 @@ func (u *backupUpload) run(ctx context.Context, src backup.Source, o backup.Opti
 	u.job.Progress = func(bytes int64) { bars.add(stage, bytes, 0) }
 	out, err := u.job.Run(ctx, src, o)
 	if errors.Is(err, leat.ErrFenced) { // the library's advice is for a Log
-		return out, hintf(errors.New("another process has taken over the bucket"), "run only one backup job for each bucket prefix")
+		return out, cli.Hintf(errors.New("another process has taken over the bucket"), "run only one backup job for each bucket prefix")
 	}
 	return out, err
 }
@@ -115,8 +118,8 @@ func (u *backupUpload) repeat(ctx context.Context, a *app, logger *slog.Logger, 
 			}
 			logger.Info("backup uploaded", "as_of", out.AsOf, "bytes_copied", out.Bytes, "bytes_uploaded", *out.UploadedBytes,
 				"seconds", out.Seconds, "omitted", out.LeftOut)
-			if a.json {
-				if err := a.jsonEncoder().Encode(out); err != nil {
+			if a.Json {
+				if err := a.JsonEncoder().Encode(out); err != nil {
 					return err
 				}
 			}

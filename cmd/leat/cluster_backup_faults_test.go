@@ -34,7 +34,7 @@ import (
 // backUpTo runs the backup command against addr, into the directory "copy" of a file system.
 func backUpTo(t *testing.T, fsys db.FS, addr string, timeout time.Duration) (backupResult, error) {
 	a := newApp(nil, io.Discard, io.Discard, func(string) string { return "" })
-	a.client.addFlags(new(pflag.FlagSet), a.getenv)
+	a.client.addFlags(new(pflag.FlagSet), a.Getenv)
 	a.client.brokers, a.client.timeout = []string{addr}, timeout
 	return a.backUp(testContext(t), fsys, "copy", false, nil)
 }

@@ -99,7 +99,7 @@ func (x *queueBackups) backUp(byCommand bool) (dir string) {
 	switch {
 	case byCommand:
 		a := newApp(nil, io.Discard, io.Discard, func(string) string { return "" })
-		a.client.addFlags(new(pflag.FlagSet), a.getenv)
+		a.client.addFlags(new(pflag.FlagSet), a.Getenv)
 		a.client.brokers, a.client.timeout, a.client.dial = []string{x.addr}, time.Minute, x.dial
 		out, err := a.backUp(x.ctx, x.fs, "copy", false, nil)
 		require.NoError(x, err)

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
@@ -57,7 +58,7 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 				return err
 			}
 		}
-		return a.print(drainedNode{node, s.Draining, s.Shards, s.Obstacle, s.Wait()}, func(w io.Writer) {
+		return a.Print(drainedNode{node, s.Draining, s.Shards, s.Obstacle, s.Wait()}, func(w io.Writer) {
 			switch {
 			case cancel:
 				fmt.Fprintf(w, "node %d is not draining\n", node)
@@ -92,7 +93,7 @@ func (a *app) awaitDrained(ctx context.Context, client *kgo.Client, node int32, 
 		if s.Obstacle != reported {
 			reported = s.Obstacle
 			bar.clear()
-			fmt.Fprintln(a.stderr, printable(s.Wait()))
+			fmt.Fprintln(a.Stderr, cli.Printable(s.Wait()))
 		}
 		err := sleep(ctx, reassignPoll)
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
@@ -43,9 +44,9 @@ func (a *app) clusterFinalizeCommand() *cobra.Command {
 			return annotate(err, "", "the upgrade is finalized, but its version is unknown")
 		}
 		if latest := int(raftmeta.MetadataVersionMax); version < latest { // a node of an earlier release has handled the request
-			return hintf(fmt.Errorf("the upgrade is not finalized: the metadata version is %d of %d", version, latest), "upgrade all nodes first")
+			return cli.Hintf(fmt.Errorf("the upgrade is not finalized: the metadata version is %d of %d", version, latest), "upgrade all nodes first")
 		}
-		return a.print(finalized{version}, func(w io.Writer) { fmt.Fprintf(w, "the metadata version is %d\n", version) })
+		return a.Print(finalized{version}, func(w io.Writer) { fmt.Fprintf(w, "the metadata version is %d\n", version) })
 	})
 	return cmd
 }
@@ -61,7 +62,7 @@ func metadataVersion(ctx context.Context, client *kgo.Client, adm *kadm.Client) 
 	}
 	value, err := admin.OwnProperty(ctx, client, m.Controller, properties.MetadataVersion)
 	if errors.Is(err, errors.ErrUnsupported) {
-		return 0, hintf(fmt.Errorf("node %d does not report %s", m.Controller, properties.MetadataVersion),
+		return 0, cli.Hintf(fmt.Errorf("node %d does not report %s", m.Controller, properties.MetadataVersion),
 			"only a leat cluster has a metadata version; upgrade all its nodes first")
 	}
 	if err == nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/leattest"
 )
@@ -18,13 +19,13 @@ import (
 type memoryCluster struct {
 	*leattest.Cluster
 	t      *testing.T
-	probes *probes // of node 1
+	probes *serve.Probes // of node 1
 	dial   admin.DialFunc
 }
 
 func newMemoryCluster(t *testing.T, changes ...func(*leat.Config)) memoryCluster {
-	p := &probes{serving: t.Context()}
-	p.accepting.Store(true)
+	p := &serve.Probes{Serving: t.Context()}
+	p.Accepting.Store(true)
 	c := leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
 		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, ReplicationFactor: 2}
 		cfg.TopicDefaults.Spread = true // as in leat serve
@@ -33,7 +34,7 @@ func newMemoryCluster(t *testing.T, changes ...func(*leat.Config)) memoryCluster
 		}
 	}), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
 		if node == 1 {
-			cfg.Health = &p.health
+			cfg.Health = &p.Health
 		}
 	}))
 	return memoryCluster{c, t, p, c.Dial}

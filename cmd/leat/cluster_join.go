@@ -11,12 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 func (a *app) clusterJoinCommand() *cobra.Command {
-	var c serveConfig
+	var c serve.Config
 	cmd := &cobra.Command{
 		Use:   "join",
 		Short: "Start a new node and add it to a cluster",
@@ -31,16 +33,16 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 		Example: "  leat cluster join --brokers h1:9092 --node-id 4 --dir data --listen h4:9092 --raft-listen h4:7001",
 		Args:    cobra.NoArgs,
 	}
-	c.addFlagsTo(cmd)
+	c.AddFlagsTo(cmd)
 	join := a.runE(func(ctx context.Context, _ []string) error {
 		has := func(addr string) bool { return slices.Contains(a.client.brokers, addr) }
-		return c.runJoining(ctx, &a.process, joinBrokers{has: has, query: a.queryCluster})
+		return c.RunJoining(ctx, &a.Process, serve.JoinBrokers{Has: has, Query: a.queryCluster})
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := c.configure(cmd.LocalNonPersistentFlags(), a.getenv); err != nil {
+		if err := c.Configure(cmd.LocalNonPersistentFlags(), a.Getenv); err != nil {
 			return err
 		}
-		if err := c.enableJoin(); err != nil { // validate the flags before connecting
+		if err := c.EnableJoin(); err != nil { // validate the flags before connecting
 			return err
 		}
 		return join(cmd, args)
@@ -50,10 +52,10 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 
 // queryCluster queries the brokers for the cluster id and the Raft addresses. With TLS it presents
 // the node's own certificate. The id is also returned with an error, if it is known.
-func (a *app) queryCluster(ctx context.Context, node joiningNode) (id string, seeds []string, err error) {
+func (a *app) queryCluster(ctx context.Context, node serve.JoiningNode) (id string, seeds []string, err error) {
 	t := &a.client.tlsFiles
-	t.CA.File = cmp.Or(t.CA.File, node.caFile)
-	t.Cert, t.Key, t.KeyPassword = node.cert, node.key, node.keyPassword
+	t.CA.File = cmp.Or(t.CA.File, node.CaFile)
+	t.Cert, t.Key, t.KeyPassword = node.Cert, node.Key, node.KeyPassword
 	client, err := a.connect(ctx)
 	if err != nil {
 		return "", nil, err
@@ -69,10 +71,10 @@ func (a *app) queryCluster(ctx context.Context, node joiningNode) (id string, se
 		return "", nil, admin.ErrNoBrokers
 	}
 	// After a restart the list may include this node.
-	self := int32(node.id)
+	self := int32(node.Id)
 	others := slices.DeleteFunc(m.Brokers.NodeIDs(), func(id int32) bool { return id == self })
 	if len(others) == 0 {
-		return m.Cluster, nil, hintf(fmt.Errorf("the only broker has this node's id, %d", self), "give this node an unused --node-id")
+		return m.Cluster, nil, cli.Hintf(fmt.Errorf("the only broker has this node's id, %d", self), "give this node an unused --node-id")
 	}
 	seeds, err = seedsOf(ctx, client, others)
 	return m.Cluster, seeds, err
@@ -90,7 +92,7 @@ func seedsOf(ctx context.Context, client *kgo.Client, ids []int32) (seeds []stri
 		}
 	}
 	if len(seeds) == 0 {
-		return nil, hintf(errors.Join(errNoNodes, err), "--brokers must name nodes of a leat cluster (leat serve --node-id); if they are too old to report "+
+		return nil, cli.Hintf(errors.Join(errNoNodes, err), "--brokers must name nodes of a leat cluster (leat serve --node-id); if they are too old to report "+
 			"their Raft addresses, pass those with --seeds")
 	}
 	slices.Sort(seeds)

@@ -9,9 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/addrtest"
-	"github.com/leatlog/leat/internal/test/certtest"
 )
 
 // A node that has joined restarts from its stored peers, and warns if --brokers no longer leads to them.
@@ -46,15 +44,4 @@ func TestClusterJoinRestartsWhateverItsBrokers(t *testing.T) {
 		require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
 		require.Equal(t, tc.cause != "", strings.Contains(p.diagnostics(), warning), p.diagnostics())
 	}
-}
-
-func TestMemberWithoutSeedsReloadsCertificate(t *testing.T) {
-	t.Parallel()
-	ca := certtest.New(t)
-	_, cert, key := ca.Sign(t)
-	pem := tempFile(t, "node.pem", string(cert)+string(key))
-	config, err := leat.ClusterTLSFiles(pem, pem, tempFile(t, "ca.pem", string(ca.PEM)))()
-	require.NoError(t, err)
-	check := nodeReloadCheck(leat.ClusterConfig{NodeID: 1, RaftAddr: "127.0.0.1:1", ClientAddr: "127.0.0.1:2"})
-	require.NoError(t, check(config, config))
 }

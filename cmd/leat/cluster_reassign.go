@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -55,7 +56,7 @@ func (a *app) clusterReassignCommand() *cobra.Command {
 		slices.Sort(to)
 		to = slices.Compact(to)
 		if len(to) == 0 {
-			return usagef("--to must list the target brokers; see \"leat cluster status\"")
+			return cli.Usagef("--to must list the target brokers; see \"leat cluster status\"")
 		}
 		return nil
 	}
@@ -72,7 +73,7 @@ func (a *app) clusterReassignCommand() *cobra.Command {
 		}
 		if execute && len(moves) > 0 {
 			if along > 0 && !others {
-				return hintf(fmt.Errorf("nothing was moved: %d partitions of other topics share shards with these and would move too", along),
+				return cli.Hintf(fmt.Errorf("nothing was moved: %d partitions of other topics share shards with these and would move too", along),
 					"use --other-topics to move them too, or omit --execute to see the full plan")
 			}
 			if err := a.reassign(ctx, client, moves); err != nil {
@@ -84,7 +85,7 @@ func (a *app) clusterReassignCommand() *cobra.Command {
 				}
 			}
 		}
-		return a.print(moves, func(w io.Writer) {
+		return a.Print(moves, func(w io.Writer) {
 			row(w, "TOPIC", "PARTITION", "BEFORE", "AFTER")
 			for _, m := range moves {
 				row(w, m.Topic, m.Partition, brokerIDs(m.Before), brokerIDs(m.After))
@@ -137,7 +138,7 @@ func (a *app) planReassignment(ctx context.Context, client *kgo.Client, topics [
 	}
 	for _, b := range fenced {
 		if slices.Contains(to, b.ID) {
-			return nil, hintf(fmt.Errorf("broker %d is down", b.ID), "start it, or omit it from --to")
+			return nil, cli.Hintf(fmt.Errorf("broker %d is down", b.ID), "start it, or omit it from --to")
 		}
 	}
 	return planMoves(found, others, shards, m.Brokers.NodeIDs(), to)
@@ -173,7 +174,7 @@ func (a *app) reassign(ctx context.Context, client *kgo.Client, moves []reassign
 func planMoves(topics, others []kadm.TopicDetail, shards partitionShards, brokers, to []int32) ([]reassignment, error) {
 	for _, id := range to {
 		if !slices.Contains(brokers, id) {
-			return nil, hintf(fmt.Errorf("broker %d does not exist", id), "\"leat cluster status\" shows the brokers")
+			return nil, cli.Hintf(fmt.Errorf("broker %d does not exist", id), "\"leat cluster status\" shows the brokers")
 		}
 	}
 	moves := []reassignment{}
@@ -201,7 +202,7 @@ func planMoves(topics, others []kadm.TopicDetail, shards partitionShards, broker
 				}
 			}
 			if !slices.Equal(after, p.Replicas) {
-				moves = append(moves, reassignment{d.Topic, p.Partition, nonNil(p.Replicas), after, along, false})
+				moves = append(moves, reassignment{d.Topic, p.Partition, cli.NonNil(p.Replicas), after, along, false})
 			}
 		}
 	}
@@ -239,7 +240,7 @@ func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moves []reassign
 			if why := a.whyMovesWait(ctx, adm, under); why != reported {
 				reported = why
 				bar.clear()
-				fmt.Fprintf(a.stderr, "%d partitions are still moving: %s\n", left, why)
+				fmt.Fprintf(a.Stderr, "%d partitions are still moving: %s\n", left, why)
 			}
 		}
 		if err := sleep(ctx, reassignPoll); err != nil {

@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/base/textfile"
 	"github.com/leatlog/leat/internal/cluster/recovery"
 )
@@ -24,7 +26,7 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 	var cfg recovery.Config
 	var lost []uint
 	var others []string
-	var keys keyFile
+	var keys settings.KeyFile
 	cmd := &cobra.Command{
 		Use:   "recover --dir DIR --lost NODES",
 		Short: "Recover from permanent quorum loss (may lose data)",
@@ -46,19 +48,19 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 	cmd.Flags().UintSliceVar(&lost, "lost", nil, "ids of the permanently lost `nodes`")
 	cmd.Flags().StringSliceVar(&others, "others", nil, "`files` with the --json output of the other surviving nodes")
 	cmd.Flags().BoolVar(&cfg.Execute, "execute", false, "perform the recovery")
-	hideInherited(cmd, "json")
+	cli.HideInherited(cmd, "json")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		a.warnOfClientFlags(cmd, "--dir")
 		switch {
 		case cfg.Dir == "":
-			return usagef("--dir must name the data directory of a surviving node")
+			return cli.Usagef("--dir must name the data directory of a surviving node")
 		case len(lost) == 0:
-			return usagef("--lost must list the permanently lost nodes")
+			return cli.Usagef("--lost must list the permanently lost nodes")
 		}
 		return nil
 	}
 	cmd.RunE = a.runE(func(ctx context.Context, _ []string) (err error) {
-		cfg.Keys, err = keys.read()
+		cfg.Keys, err = keys.Read()
 		if err != nil {
 			return err
 		}
@@ -81,15 +83,15 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 		var missing *recovery.OthersError
 		switch {
 		case errors.As(err, &majority) && len(majority.Next) > 0:
-			return hintf(err, "start this node, and run this command on node %d", majority.Next[0])
+			return cli.Hintf(err, "start this node, and run this command on node %d", majority.Next[0])
 		case errors.As(err, &majority):
-			return hintf(err, "then remove a lost node with \"leat cluster drain %[1]d\" and \"leat cluster remove %[1]d\"", majority.Lost[0])
+			return cli.Hintf(err, "then remove a lost node with \"leat cluster drain %[1]d\" and \"leat cluster remove %[1]d\"", majority.Lost[0])
 		case errors.As(err, &missing):
-			return hintf(err, "run this command on those nodes with --json and without --execute, and pass the output files with --others")
+			return cli.Hintf(err, "run this command on those nodes with --json and without --execute, and pass the output files with --others")
 		case err != nil:
 			return err
 		}
-		return a.print(r, func(w io.Writer) { writeRecovery(w, r, time.Now()) })
+		return a.Print(r, func(w io.Writer) { writeRecovery(w, r, time.Now()) })
 	})
 	return cmd
 }
@@ -182,7 +184,7 @@ func partitionNames(all []recovery.RemainingPartition) string {
 func (a *app) warnOfClientFlags(cmd *cobra.Command, subject string) {
 	cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) {
 		if f.Changed && f.Name != "json" {
-			fmt.Fprintf(a.stderr, "warning: --%s is a client flag and does not apply to %s, which works on %s\n", f.Name, cmd.Name(), subject)
+			fmt.Fprintf(a.Stderr, "warning: --%s is a client flag and does not apply to %s, which works on %s\n", f.Name, cmd.Name(), subject)
 		}
 	})
 }

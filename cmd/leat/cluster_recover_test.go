@@ -30,7 +30,7 @@ func TestPrintRecovery(t *testing.T) {
 	show := func() string {
 		t.Helper()
 		out.Reset()
-		require.NoError(t, a.print(r, func(w io.Writer) { writeRecovery(w, r, now) }))
+		require.NoError(t, a.Print(r, func(w io.Writer) { writeRecovery(w, r, now) }))
 		return out.String()
 	}
 	require.Equal(t, "SHARD  RECORDS  NEWEST RECORD                    PARTITIONS\n"+

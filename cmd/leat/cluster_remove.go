@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -40,7 +41,7 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 		if err := removeNode(ctx, client, node); err != nil {
 			return err
 		}
-		return a.print(removedNode{node, true}, func(w io.Writer) {
+		return a.Print(removedNode{node, true}, func(w io.Writer) {
 			row(w, "removed node "+args[0]+`: stop it once "leat cluster status" has no alert about it, and do not reuse its id`)
 		})
 	})
@@ -63,7 +64,7 @@ func removeNode(ctx context.Context, client *kgo.Client, node int32) error {
 	resp := result.(*kmsg.UnregisterBrokerResponse)
 	err = annotate(kerr.ErrorForCode(resp.ErrorCode), wire.String(resp.ErrorMessage), "node %d", node)
 	if errors.Is(err, kerr.InvalidRequest) && strings.Contains(err.Error(), "drain it first") { // the code has other causes
-		err = hintf(err, "run \"leat cluster drain %d\" first", node)
+		err = cli.Hintf(err, "run \"leat cluster drain %d\" first", node)
 	}
 	return err
 }
@@ -78,7 +79,7 @@ func mayBeRemoved(ctx context.Context, client *kgo.Client, node int32) error {
 	}
 	states, err := nodeStates(ctx, client, node)
 	if errors.Is(err, errNoDrain) {
-		return hintf(fmt.Errorf("broker %d is running, and removing it would make its partitions unavailable", node),
+		return cli.Hintf(fmt.Errorf("broker %d is running, and removing it would make its partitions unavailable", node),
 			"move its partitions with \"leat cluster reassign\", stop the broker, and then remove it")
 	}
 	if _, ok := states[node]; !ok {
@@ -98,6 +99,6 @@ func servesRemoval(ctx context.Context, adm *kadm.Client) error {
 			return nil // if a broker's versions are unknown, let the request decide
 		}
 	}
-	return hintf(errors.New("the brokers cannot remove nodes: UnregisterBroker is not supported"),
+	return cli.Hintf(errors.New("the brokers cannot remove nodes: UnregisterBroker is not supported"),
 		"only cluster nodes can be removed; stop a standalone broker instead")
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
@@ -36,10 +37,10 @@ func (a *app) clusterReplicateCommand() *cobra.Command {
 		Example: "  leat cluster replicate 3",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return usagef("accepts 1 arg, the replication factor, received %d", len(args))
+				return cli.Usagef("accepts 1 arg, the replication factor, received %d", len(args))
 			}
 			if n, err := strconv.ParseInt(args[0], 10, 16); err != nil || n < 1 {
-				return usagef("invalid replication factor %q", args[0])
+				return cli.Usagef("invalid replication factor %q", args[0])
 			}
 			return nil
 		},
@@ -59,7 +60,7 @@ func (a *app) clusterReplicateCommand() *cobra.Command {
 				return err
 			}
 		}
-		return a.print(r, func(w io.Writer) {
+		return a.Print(r, func(w io.Writer) {
 			fmt.Fprintf(w, "the default replication factor is %d (was %d)\n", r.After, r.Before)
 		})
 	})
@@ -81,7 +82,7 @@ func (a *app) checkLeatCluster(ctx context.Context, client *kgo.Client) error {
 			return nil
 		}
 	}
-	return hintf(errors.Join(errors.New("the brokers cannot change the replication factor of existing partitions"), err),
+	return cli.Hintf(errors.Join(errors.New("the brokers cannot change the replication factor of existing partitions"), err),
 		"only a leat cluster can; \"leat cluster reassign\" moves partitions on any Kafka cluster")
 }
 

@@ -4,11 +4,14 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 )
 
 func (a *app) clusterRestoreCommand() *cobra.Command {
 	var dir string
-	var keys keyFile
+	var keys settings.KeyFile
 	cmd := &cobra.Command{
 		Use:     "restore BACKUP --dir DIR",
 		Short:   "Alias of \"leat backup restore\" for a backup directory",
@@ -20,12 +23,12 @@ func (a *app) clusterRestoreCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "data `directory` to create")
 	a.addDirKeyFlag(cmd.Flags(), &keys, "the backup")
-	hideInherited(cmd, "json")
+	cli.HideInherited(cmd, "json")
 	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
 		if dir == "" {
-			return usagef("--dir must name the data directory to create")
+			return cli.Usagef("--dir must name the data directory to create")
 		}
-		if err := rejectLiteralDirectory("--dir", dir); err != nil {
+		if err := settings.RejectLiteralDirectory("--dir", dir); err != nil {
 			return err
 		}
 		return a.restoreDirectory(ctx, args[0], dir, keys)

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -77,7 +78,7 @@ func startNodes(t *testing.T, addrs []string) []*child {
 
 func TestServeClusterRejectsInvalidFlags(t *testing.T) {
 	t.Parallel()
-	certFile, keyFile, _, _ := certificateFiles(t)
+	certFile, keyFile, _, _ := certtest.SelfSignedFiles(t)
 	for _, tt := range []struct{ args, want string }{
 		{"--seeds 1=127.0.0.1:7001", "require --node-id"},
 		{"--node-id 1", "requires --raft-listen"},

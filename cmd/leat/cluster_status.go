@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/base"
@@ -93,7 +94,7 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 		s.addFenced(ctx, v, step)
 		s.addVersions()
 		s.addDrains(ctx, v, step)
-		return cmp.Or(a.print(s, s.write), s.err())
+		return cmp.Or(a.Print(s, s.write), s.err())
 	})
 	return cmd
 }
@@ -107,9 +108,9 @@ func (s *clusterStatus) err() error {
 	const hint = "start the nodes that are down, or repair the network between them"
 	switch {
 	case !s.Quorum:
-		return hintf(errors.New("the cluster has no quorum: no reachable broker knows a controller"), hint)
+		return cli.Hintf(errors.New("the cluster has no quorum: no reachable broker knows a controller"), hint)
 	case offline > 0:
-		return hintf(fmt.Errorf("%d partitions have no leader", offline), hint)
+		return cli.Hintf(fmt.Errorf("%d partitions have no leader", offline), hint)
 	}
 	return annotate(s.failed, "", "the status is incomplete")
 }
@@ -131,7 +132,7 @@ func newClusterStatus(v *admin.Cluster) *clusterStatus {
 			if p.ErrorCode != 0 && len(p.Replicas) == 0 {
 				s.addUnknown(kerr.ErrorForCode(p.ErrorCode), "replicas of topic %q partition %d", name, p.Partition)
 			}
-			s.count(unhealthyPartition{name, p.Partition, p.Leader, nonNil(p.Replicas), nonNil(p.ISR)})
+			s.count(unhealthyPartition{name, p.Partition, p.Leader, cli.NonNil(p.Replicas), cli.NonNil(p.ISR)})
 		}
 	}
 	for _, list := range [][]unhealthyPartition{s.UnderReplicated, s.WithoutLeader} {
@@ -319,7 +320,7 @@ func (s *clusterStatus) write(w io.Writer) {
 			down += fmt.Sprintf(", broker %d is down", b.ID)
 		}
 	}
-	fmt.Fprintf(w, "cluster %s: %d brokers, %d topics, %d partitions%s\n\n", printable(s.Cluster), len(s.Brokers), s.Topics, s.Partitions, down)
+	fmt.Fprintf(w, "cluster %s: %d brokers, %d topics, %d partitions%s\n\n", cli.Printable(s.Cluster), len(s.Brokers), s.Topics, s.Partitions, down)
 	row(w, "BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "SIZE", "VERSION", "")
 	for _, b := range s.Brokers {
 		rack, size, version, notes := "-", "-", "unknown", []string(nil)
@@ -366,7 +367,7 @@ func (s *clusterStatus) write(w io.Writer) {
 	s.writeDrains(w)
 	s.writeBackups(w)
 	for _, u := range s.Unknown {
-		fmt.Fprintln(w, "unknown:", escape(u, ""))
+		fmt.Fprintln(w, "unknown:", cli.Escape(u, ""))
 	}
 	if s.OneReplica > 0 {
 		fmt.Fprintf(w, "%d partitions have only one replica and would not survive a disk failure\n", s.OneReplica)
@@ -389,7 +390,7 @@ func (s *clusterStatus) writeDrains(w io.Writer) {
 	for _, b := range s.Brokers {
 		switch {
 		case b.DrainWait != "":
-			fmt.Fprintf(w, "the drain of broker %d is waiting: %s\n", b.ID, printable(b.DrainWait))
+			fmt.Fprintf(w, "the drain of broker %d is waiting: %s\n", b.ID, cli.Printable(b.DrainWait))
 		case b.ShardsLeft != nil:
 			fmt.Fprintf(w, "broker %d is drained and can be removed: leat cluster remove %[1]d\n", b.ID)
 		}
@@ -446,13 +447,13 @@ func writePartitions(w io.Writer, list []unhealthyPartition, condition string) {
 			fmt.Fprintf(w, "and %d more %s; --json lists all\n", len(list)-i, condition)
 			return
 		}
-		fmt.Fprintf(w, "%s partition %d: leader %s, replicas %s, in sync %s\n", printable(p.Topic), p.Partition, formatOffset(int64(p.Leader)), brokerIDs(p.Replicas), brokerIDs(p.InSync))
+		fmt.Fprintf(w, "%s partition %d: leader %s, replicas %s, in sync %s\n", cli.Printable(p.Topic), p.Partition, formatOffset(int64(p.Leader)), brokerIDs(p.Replicas), brokerIDs(p.InSync))
 	}
 }
 
 func writeTransfer(w io.Writer, t admin.Transfer) {
 	if t.Refused != "" {
-		fmt.Fprintf(w, "shard %d cannot be transferred from broker %s to broker %d: %s\n", t.Shard, broker(t.From), t.To, printable(t.Refused))
+		fmt.Fprintf(w, "shard %d cannot be transferred from broker %s to broker %d: %s\n", t.Shard, broker(t.From), t.To, cli.Printable(t.Refused))
 		return
 	}
 	fmt.Fprintf(w, "transferring shard %d from broker %s to broker %d: ", t.Shard, broker(t.From), t.To)

@@ -29,7 +29,7 @@ func TestClusterStatusWithoutQuorum(t *testing.T) {
 		c := newMemoryCluster(t)
 		probe := func(path string) int {
 			w := httptest.NewRecorder()
-			c.probes.handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+			c.probes.Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 			return w.Code
 		}
 		c.must("", "topic", "create", "t", "-p", "3", "-r", "3")
@@ -180,11 +180,11 @@ func TestClusterStatusOfContinuousBackup(t *testing.T) {
 	})
 }
 
-func TestClusterStatusAdvisesFinalizing(t *testing.T) {
+func TestClusterStatusNamesAnOldMetadataVersion(t *testing.T) {
 	t.Parallel()
-	for version, want := range map[int]bool{7: true, 8: false, 9: false} {
+	for version, want := range map[int]bool{10: true, 11: false, 12: false} {
 		var out strings.Builder
 		(&clusterStatus{MetadataVersion: &version}).write(&out)
-		require.Equal(t, want, strings.Contains(out.String(), "finalize"), version)
+		require.Equal(t, want, strings.Contains(out.String(), "upgrade or remove"), version)
 	}
 }

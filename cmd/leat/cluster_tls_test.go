@@ -5,19 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 
-	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
@@ -27,31 +25,18 @@ import (
 // simulations, the round trips of a TLS handshake can take seconds.
 const slowHandshakes = "--timeout=4m"
 
-// pemFiles writes a certificate signed by a, its key, and the CA certificate.
-func pemFiles(t *testing.T, a *certtest.Authority) (cert, key, ca string) {
-	t.Helper()
-	dir := t.TempDir()
-	_, certPEM, keyPEM := a.Sign(t)
-	cert, key, ca = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), filepath.Join(dir, "ca.pem")
-	for name, b := range map[string][]byte{cert: certPEM, key: keyPEM, ca: a.PEM} {
-		require.NoError(t, os.WriteFile(name, b, 0o600))
-	}
-	return cert, key, ca
-}
-
 // openNode opens the node that serve's flags describe.
 func openNode(t *testing.T, args ...string) (*leat.Log, error) {
-	var c serveConfig
-	f := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-	c.addFlags(f)
+	var c serve.Config
+	f := c.FlagSet()
 	if err := f.Parse(append(args, "--dir", t.TempDir())); err != nil {
 		return nil, err
 	}
-	cfg, err := c.logConfig(slog.New(slog.DiscardHandler))
+	cfg, err := c.LogConfig(slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
-	if cfg.Cluster, err = c.cluster.config(&c); err != nil {
+	if cfg.Cluster, err = c.ClusterConfig(); err != nil {
 		return nil, err
 	}
 	l, err := leat.Open(testContext(t), cfg)
@@ -65,8 +50,8 @@ func openNode(t *testing.T, args ...string) (*leat.Log, error) {
 // node can reach the partitions that the other leads.
 func TestServeClusterClientCA(t *testing.T) {
 	t.Parallel()
-	cert, key, ca := pemFiles(t, certtest.New(t))
-	clientCert, clientKey, clientCA := pemFiles(t, certtest.New(t))
+	cert, key, ca := certtest.New(t).Files(t)
+	clientCert, clientKey, clientCA := certtest.New(t).Files(t)
 	addrs := addrtest.FreeN(t, 4)
 	logs := make([]*leat.Log, 2)
 	errs := make([]error, len(logs))
@@ -99,7 +84,7 @@ func TestServeClusterClientCA(t *testing.T) {
 func TestClusterDrainNeedsCertificate(t *testing.T) {
 	t.Parallel()
 	authority := certtest.New(t)
-	cert, key, ca := pemFiles(t, authority)
+	cert, key, ca := authority.Files(t)
 	addrs := addrtest.FreeN(t, 2)
 	_, err := openNode(t, "--node-id", "1", "--raft-listen", addrs[0], "--listen", addrs[1], "--seeds", "1="+addrs[0],
 		"--tls-cert", cert, "--tls-key", key, "--raft-tls-ca", ca)

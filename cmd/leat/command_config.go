@@ -7,20 +7,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/access/tlsfile"
 )
 
 // This file reads --command-config, a Kafka client properties file. Like config_security.go it fails
 // closed: a property that selects the brokers or secures the connection is applied, or is known to have
 // no effect, or the command fails and names it.
-
-// clientProperties are the properties that a command applies.
-var clientProperties = nearNames{
-	"bootstrap.servers", "security.protocol", "sasl.mechanism", "sasl.jaas.config",
-	"ssl.truststore.location", "ssl.truststore.type", "ssl.truststore.certificates",
-	"ssl.keystore.location", "ssl.keystore.type", "ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.key.password",
-	"ssl.enabled.protocols", "ssl.cipher.suites", "ssl.endpoint.identification.algorithm",
-}
 
 // harmlessClientProperties look like security, but configure other services, or mechanisms and stores
 // that a command rejects or replaces by --token-file. A trailing dot makes a prefix.
@@ -40,16 +34,16 @@ var (
 // clientFile holds the settings of --command-config.
 type clientFile struct {
 	path     string
-	settings []setting
+	settings []settings.Setting
 }
 
 // get returns a property's value, and whether the file has the property.
 func (f *clientFile) get(name string) (value string, ok bool) {
-	i := slices.IndexFunc(f.settings, func(s setting) bool { return s.name == name })
+	i := slices.IndexFunc(f.settings, func(s settings.Setting) bool { return s.Name == name })
 	if i < 0 {
 		return "", false
 	}
-	return strings.TrimSpace(f.settings[i].values[0]), true
+	return strings.TrimSpace(f.settings[i].Values[0]), true
 }
 
 func (f *clientFile) value(name string) string {
@@ -57,10 +51,10 @@ func (f *clientFile) value(name string) string {
 	return value
 }
 
-// problem returns a usageError that points to a property, which the file must have.
+// problem returns a UsageError that points to a property, which the file must have.
 func (f *clientFile) problem(name, format string, args ...any) error {
-	i := slices.IndexFunc(f.settings, func(s setting) bool { return s.name == name })
-	return f.settings[i].problem(f.path, format, args...)
+	i := slices.IndexFunc(f.settings, func(s settings.Setting) bool { return s.Name == name })
+	return f.settings[i].Problem(f.path, format, args...)
 }
 
 // applyFile applies --command-config. Explicit flags take precedence. Only the first call reads the
@@ -70,7 +64,7 @@ func (f *clientFile) problem(name, format string, args ...any) error {
 // their protocol on.
 func (c *connection) applyFile() error {
 	if c.file == "" && c.flags != nil && c.flags.Changed("command-config") && !c.flags.Changed("brokers") {
-		return usagef("--command-config must name a file")
+		return cli.Usagef("--command-config must name a file")
 	}
 	if c.file == "" || c.fileApplied {
 		return nil
@@ -84,26 +78,26 @@ func (c *connection) applyFile() error {
 
 func (c *connection) readFile() (err error) {
 	f := &clientFile{path: c.file}
-	text, err := readConfigText(c.file)
+	text, err := settings.ReadText(c.file)
 	if err != nil {
 		return err
 	}
-	// A comment that is joined to one of clientProperties is always an error, and never a doubt.
-	f.settings, err = parseProperties(c.file, text, newSettingNames(clientProperties))
+	// A comment that is joined to one of ClientProperties is always an error, and never a doubt.
+	f.settings, err = settings.ParseProperties(c.file, text, settings.NewNames(settings.ClientProperties))
 	if err != nil {
 		return err
 	}
 	if len(f.settings) == 0 && !c.flags.Changed("brokers") { // a failed export must not select the default brokers
-		return usagef("%s has no properties; fix the file, or set --brokers", c.file)
+		return cli.Usagef("%s has no properties; fix the file, or set --brokers", c.file)
 	}
-	if err := checkSettingCount(c.file, f.settings); err != nil {
+	if err := settings.CheckCount(c.file, f.settings); err != nil {
 		return err
 	}
 	if err := f.rejectUnsupported(); err != nil {
 		return err
 	}
 	if servers, ok := f.get("bootstrap.servers"); ok && !c.flags.Changed("brokers") {
-		c.brokers = splitList(servers)
+		c.brokers = settings.SplitList(servers)
 		if len(c.brokers) == 0 {
 			return f.problem("bootstrap.servers", "must name at least one broker")
 		}
@@ -137,22 +131,22 @@ func (c *connection) readFile() (err error) {
 func (f *clientFile) rejectUnsupported() error {
 	hasProviders := f.value("config.providers") != ""
 	for _, s := range f.settings {
-		value := f.value(s.name)
-		p, ofBroker := securityProperties[s.name]
-		switch hint := clientProperties.hint(s.name); {
-		case slices.Contains(clientProperties, s.name):
-			if hasProviders && placeholder.MatchString(value) {
-				return s.problem(f.path, "config providers are not supported; replace the placeholder by its value")
+		value := f.value(s.Name)
+		p, ofBroker := settings.SecurityProperties[s.Name]
+		switch hint := settings.ClientProperties.Hint(s.Name); {
+		case slices.Contains(settings.ClientProperties, s.Name):
+			if hasProviders && settings.Placeholder.MatchString(value) {
+				return s.Problem(f.path, "config providers are not supported; replace the placeholder by its value")
 			}
-		case value == "" && propertyName.MatchString(s.name), matchesProperty(harmlessClientProperties, s.name), p.neutral != nil && p.use == rejected && p.neutral(value):
+		case value == "" && propertyName.MatchString(s.Name), settings.MatchesProperty(harmlessClientProperties, s.Name), p.Neutral != nil && p.Use == settings.Rejected && p.Neutral(value):
 		case hint != "":
-			return s.problem(f.path, "unknown property%s", hint)
-		case brokerWords.MatchString(s.name):
-			return s.problem(f.path, "is not supported; use bootstrap.servers")
-		case ofBroker && p.use == rejected && securityWords.MatchString(s.name):
-			return s.problem(f.path, "may affect security and is not supported: %s", p.advice)
-		case securityWords.MatchString(s.name):
-			return s.problem(f.path, "may affect security and is not supported; use the properties of Kafka's Java client, or remove it")
+			return s.Problem(f.path, "unknown property%s", hint)
+		case brokerWords.MatchString(s.Name):
+			return s.Problem(f.path, "is not supported; use bootstrap.servers")
+		case ofBroker && p.Use == settings.Rejected && settings.SecurityWords.MatchString(s.Name):
+			return s.Problem(f.path, "may affect security and is not supported: %s", p.Advice)
+		case settings.SecurityWords.MatchString(s.Name):
+			return s.Problem(f.path, "may affect security and is not supported; use the properties of Kafka's Java client, or remove it")
 		}
 	}
 	return nil
@@ -160,7 +154,7 @@ func (f *clientFile) rejectUnsupported() error {
 
 // rejectIdle returns an error if the file configures TLS or SASL, as prefix says, which is not enabled.
 func (f *clientFile) rejectIdle(prefix string) error {
-	for _, name := range clientProperties {
+	for _, name := range settings.ClientProperties {
 		isDetail := strings.HasSuffix(name, ".type") || name == "ssl.endpoint.identification.algorithm"
 		if strings.HasPrefix(name, prefix) && !isDetail && f.value(name) != "" {
 			return f.problem(name, "would have no effect: set security.protocol")
@@ -185,17 +179,17 @@ func (c *connection) applyTLS(f *clientFile) (err error) {
 		return err
 	}
 	c.tlsFiles.KeyPassword = cmp.Or(f.value("ssl.key.password"), c.tlsFiles.KeyPassword)
-	var v tlsVersions
-	if err := v.setProtocols(f.value("ssl.enabled.protocols")); err != nil {
+	var v settings.TlsVersions
+	if err := v.SetProtocols(f.value("ssl.enabled.protocols")); err != nil {
 		return f.problem("ssl.enabled.protocols", "%v", err)
 	}
-	if err := v.setCipherSuites(f.value("ssl.cipher.suites")); err != nil {
+	if err := v.SetCipherSuites(f.value("ssl.cipher.suites")); err != nil {
 		return f.problem("ssl.cipher.suites", "%v", err)
 	}
-	c.tlsFiles.MinVersion, c.tlsFiles.MaxVersion, c.tlsFiles.CipherSuites = v.minVersion, v.maxVersion, v.cipherSuites
+	c.tlsFiles.MinVersion, c.tlsFiles.MaxVersion, c.tlsFiles.CipherSuites = v.MinVersion, v.MaxVersion, v.CipherSuites
 	const identification = "ssl.endpoint.identification.algorithm"
 	algorithm, ok := f.get(identification)
-	if !oneOf("", "https")(algorithm) {
+	if !settings.OneOf("", "https")(algorithm) {
 		return f.problem(identification, "must be https, or empty to accept a certificate for any host name")
 	}
 	c.tlsFiles.AnyServerName = ok && algorithm == ""
@@ -207,7 +201,7 @@ func (c *connection) applyTLS(f *clientFile) (err error) {
 func (f *clientFile) readPEM(to *tlsfile.PEM, store, inline string) error {
 	switch location := f.value(store + ".location"); {
 	case f.value(inline) != "":
-		text, err := restorePEM(f.value(inline))
+		text, err := settings.RestorePEM(f.value(inline))
 		if err != nil {
 			return f.problem(inline, "%v", err)
 		}
@@ -232,8 +226,8 @@ func (c *connection) applySASL(f *clientFile) error {
 	case c.flags.Changed("sasl-mechanism"), c.flags.Changed("user") && (mechanism == "" || c.login.user == ""):
 	case mechanism == "":
 		return f.problem("security.protocol", "sasl.mechanism is required")
-	case !slices.Contains(mechanisms, mechanism):
-		return f.problem("sasl.mechanism", "%q must be %s; for OAuth use --token-file", mechanism, strings.Join(mechanisms, ", "))
+	case !slices.Contains(settings.SASLMechanisms, mechanism):
+		return f.problem("sasl.mechanism", "%q must be %s; for OAuth use --token-file", mechanism, strings.Join(settings.SASLMechanisms, ", "))
 	default:
 		c.login.mechanism = mechanism
 	}
@@ -244,7 +238,7 @@ func (c *connection) applySASL(f *clientFile) error {
 	if f.value(property) == "" {
 		return f.problem("security.protocol", "%s must have username and password", property)
 	}
-	module, options, err := parseJAAS(strings.TrimSuffix(f.value(property), ";") + ";")
+	module, options, err := settings.ParseJAAS(strings.TrimSuffix(f.value(property), ";") + ";")
 	if err != nil {
 		return f.problem(property, "%v", err)
 	}
@@ -252,11 +246,11 @@ func (c *connection) applySASL(f *clientFile) error {
 	unsupported := false
 	for _, o := range options {
 		switch {
-		case o.name == "username":
-			user = o.value
-		case o.name == "password":
-			password = o.value
-		case o.name == "serviceName", strings.HasPrefix(o.name, "user_"), o.name == "tokenauth" && strings.EqualFold(o.value, "false"): // unused by these modules
+		case o.Name == "username":
+			user = o.Value
+		case o.Name == "password":
+			password = o.Value
+		case o.Name == "serviceName", strings.HasPrefix(o.Name, "user_"), o.Name == "tokenauth" && strings.EqualFold(o.Value, "false"): // unused by these modules
 		default:
 			unsupported = true
 		}

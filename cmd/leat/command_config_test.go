@@ -15,7 +15,10 @@ import (
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/unicode"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/test/certtest"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // markedEncodings are those in which Windows saves text.
@@ -29,7 +32,7 @@ func connectionWith(t *testing.T, text string, args ...string) (*connection, []k
 	var c connection
 	f := pflag.NewFlagSet("leat", pflag.ContinueOnError)
 	c.addFlags(f, func(string) string { return "" })
-	require.NoError(t, f.Parse(append(args, "--command-config", tempFile(t, "client.properties", text))))
+	require.NoError(t, f.Parse(append(args, "--command-config", testenv.File(t, "client.properties", text))))
 	o, err := c.options(nil)
 	return &c, o, err
 }
@@ -45,17 +48,16 @@ func TestFilesWithByteOrderMark(t *testing.T) {
 	_, certPEM, keyPEM := authority.Sign(t)
 	for _, e := range markedEncodings {
 		saved := func(text string) string { return encoded(t, e, strings.ReplaceAll(text, "\n", "\r\n")) }
-		file := func(text string) string { return tempFile(t, "file", saved(text)) }
+		file := func(text string) string { return testenv.File(t, "file", saved(text)) }
 
 		c, _, err := connectionWith(t, saved("bootstrap.servers=b:1\n"+saslProperties+plainJAAS+`username="ä" password="ö";`))
 		require.NoError(t, err, e)
 		require.Equal(t, []string{"b:1", "ä", "ö"}, append(c.brokers, c.login.user, c.login.password), e)
 
-		server, err := configIn(t, "config", saved("# a comment\nnum.partitions=3\n"))
-		require.NoError(t, err, e)
-		require.Equal(t, 3, server.defaultPartitions, e)
+		server := mustLeat(t, "", "serve", "--check", "--in-memory", "--config", file("# a comment\nnum.partitions=3\n"))
+		require.Contains(t, server, `default-partitions: "3"`, e)
 
-		password, err := readSecret("--password-file", file("pässword\n"), nil)
+		password, err := settings.ReadSecret("--password-file", file("pässword\n"), nil)
 		require.NoError(t, err, e)
 		require.Equal(t, "pässword", password, e)
 
@@ -109,7 +111,7 @@ func TestCommandConfigRejectsWhatItCannotHonor(t *testing.T) {
 		saslProperties + plainJAAS + `username="a" password="${f:secret}";` + "\nconfig.providers=f": "config providers are not supported",
 	} {
 		_, _, err := connectionWith(t, text)
-		if assert.ErrorAs(t, err, new(*usageError), text) {
+		if assert.ErrorAs(t, err, new(*cli.UsageError), text) {
 			assert.ErrorContains(t, err, want, text)
 			assert.NotContains(t, err.Error(), "secret")
 		}
@@ -166,7 +168,7 @@ func TestCommandConfigTLS(t *testing.T) {
 		want   string
 	}{
 		"inline PEM":             {text: file, server: authority.Config(t)},
-		"enabled by a flag":      {text: keystore + "ssl.truststore.location=overridden.jks", server: authority.Config(t), args: []string{"--tls-ca", tempFile(t, "ca", string(authority.PEM))}},
+		"enabled by a flag":      {text: keystore + "ssl.truststore.location=overridden.jks", server: authority.Config(t), args: []string{"--tls-ca", testenv.File(t, "ca", string(authority.PEM))}},
 		"other host":             {text: file, server: authority.Config(t, otherHost), want: "certificate is valid for 127.0.0.2"},
 		"any host":               {text: file + anyHost, server: authority.Config(t, otherHost)},
 		"any host, untrusted CA": {text: file + anyHost, server: certtest.New(t).Config(t), want: "unknown authority"},

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/assert"
 
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/test/golden"
 )
 
@@ -87,9 +88,9 @@ func (p *commandPage) command(cmd *cobra.Command, heading string) {
 	name := strings.TrimPrefix(cmd.CommandPath(), "leat ")
 	switch name {
 	case "serve":
-		for _, g := range serveFlagGroups {
-			fmt.Fprintf(p, "\n### %s\n", g.title)
-			p.flags(g.of(cmd.LocalFlags()))
+		for _, g := range serve.FlagGroups {
+			fmt.Fprintf(p, "\n### %s\n", g.Title)
+			p.flags(g.Of(cmd.LocalFlags()))
 		}
 		p.WriteString("\n### Output of serve\n")
 	case "cluster join":

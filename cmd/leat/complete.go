@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 )
 
@@ -71,7 +72,7 @@ func (a *app) completeNames(cmd *cobra.Command, given []string, begun string, li
 		return nil, cobra.ShellCompDirectiveError
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
-		return !strings.HasPrefix(name, begun) || slices.Contains(given, name) || !isSafe(name) // shells print them raw
+		return !strings.HasPrefix(name, begun) || slices.Contains(given, name) || !cli.IsSafe(name) // shells print them raw
 	})
 	slices.Sort(names)
 	return names, cobra.ShellCompDirectiveNoFileComp

@@ -17,7 +17,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/test/certtest"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // shellPaths are written as in a script.
@@ -29,15 +31,15 @@ var sources = map[string]func(t *testing.T, name, value string) (env, []string){
 	"flag": func(_ *testing.T, name, value string) (env, []string) {
 		return nil, []string{"--" + name + "=" + value}
 	},
-	"variable": func(_ *testing.T, name, value string) (env, []string) { return env{envName(name): value}, nil },
+	"variable": func(_ *testing.T, name, value string) (env, []string) { return env{settings.EnvName(name): value}, nil },
 	"YAML": func(t *testing.T, name, value string) (env, []string) {
-		return nil, []string{"--config", fileWith(t, "leat.yaml", name+": "+strconv.Quote(value))}
+		return nil, []string{"--config", testenv.File(t, "leat.yaml", name+": "+strconv.Quote(value))}
 	},
 	"properties": func(t *testing.T, name, value string) (env, []string) {
 		if name == "dir" {
 			name = "log.dirs"
 		}
-		return nil, []string{"--config", fileWith(t, "server.properties", name+"="+strings.NewReplacer(`\`, `\\`, "\r", `\r`).Replace(value))}
+		return nil, []string{"--config", testenv.File(t, "server.properties", name+"="+strings.NewReplacer(`\`, `\\`, "\r", `\r`).Replace(value))}
 	},
 }
 
@@ -83,7 +85,7 @@ func TestCommandsCreateNoLiteralDirectory(t *testing.T) {
 // The commands fail before they connect, and nothing can listen on port 0.
 func fileUses(t *testing.T) (ofServe, ofOthers map[string]string) {
 	_, cert, key := certtest.New(t).Sign(t)
-	pem := fileWith(t, "node.pem", string(cert)+string(key))
+	pem := testenv.File(t, "node.pem", string(cert)+string(key))
 	withTLS := " --tls-cert " + pem + " --tls-key " + pem
 	const node = "--node-id 1 --raft-listen 127.0.0.1:2 --listen 127.0.0.1:1 --seeds 1=127.0.0.1:2"
 	ofServe = map[string]string{ // the other flags that the setting needs

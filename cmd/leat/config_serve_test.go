@@ -5,8 +5,6 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -24,19 +22,15 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/certtest"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
-
-func tempFile(t testing.TB, name, text string) string {
-	file := filepath.Join(t.TempDir(), name)
-	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
-	return file
-}
 
 // serveProperties starts a broker with a server.properties, and returns its address.
 func serveProperties(t *testing.T, text string) string {
-	p, r := startServe(t, "--in-memory", "--config", tempFile(t, "server.properties", text))
+	p, r := startServe(t, "--in-memory", "--config", testenv.File(t, "server.properties", text))
 	t.Cleanup(func() { require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics()) })
 	return r.Listen
 }
@@ -89,10 +83,10 @@ func TestServePropertiesAdmitSameClientsAsKafka(t *testing.T) {
 		audience   = "sasl.oauthbearer.expected.audience=account, kafka\n"
 	)
 	var (
-		keys  = "ssl.keystore.type=PEM\nssl.keystore.location=" + tempFile(t, "both.pem", string(keyPEM)+string(certPEM)) + "\n"
-		trust = "ssl.truststore.type=PEM\nssl.truststore.location=" + tempFile(t, "ca.pem", string(authority.PEM)) + "\n"
+		keys  = "ssl.keystore.type=PEM\nssl.keystore.location=" + testenv.File(t, "both.pem", string(keyPEM)+string(certPEM)) + "\n"
+		trust = "ssl.truststore.type=PEM\nssl.truststore.location=" + testenv.File(t, "ca.pem", string(authority.PEM)) + "\n"
 		admin = "admin=root\nadmin-password-file=" + passwordFile(t, "r00t") + "\n"
-		jwks  = "sasl.oauthbearer.jwks.endpoint.url=file://" + tempFile(t, "keys.json", string(keySet)) + "\n"
+		jwks  = "sasl.oauthbearer.jwks.endpoint.url=file://" + testenv.File(t, "keys.json", string(keySet)) + "\n"
 		ssl   = listener("SSL")
 		sasl  = listener("SASL_PLAINTEXT")
 		oauth = sasl + "sasl.enabled.mechanisms=OAUTHBEARER\n"
@@ -108,7 +102,7 @@ func TestServePropertiesAdmitSameClientsAsKafka(t *testing.T) {
 		{"SASL_SSL", listener("SASL_SSL") + admin + keys + trust + required, "cert+plain tls+plain"},
 		{"SASL_SSL with certificates", listener("SASL_SSL") + admin + keys + trust + prefixed("sasl_ssl", required), "cert+plain"},
 		{"one mechanism", sasl + admin + jwks + "sasl.enabled.mechanisms=PLAIN\n" + prefixed("sasl_plaintext", "sasl.enabled.mechanisms=SCRAM-SHA-512,GSSAPI"), "scram512"},
-		{"JAAS users", sasl + prefixed("sasl_plaintext.plain", "sasl.jaas.config="+commonSecurity+`plain.PlainLoginModule required user_shop="se cret";`), "jaas"},
+		{"JAAS users", sasl + prefixed("sasl_plaintext.plain", "sasl.jaas.config="+settings.CommonSecurity+`plain.PlainLoginModule required user_shop="se cret";`), "jaas"},
 		{"no audience", oauth + jwks, "token"},
 		{"audiences of the mechanism", oauth + prefixed("sasl_plaintext.oauthbearer", jwks+audience), "token-kafka"},
 	} {
@@ -151,17 +145,6 @@ func TestServePropertiesLimitRequests(t *testing.T) {
 	}
 }
 
-func TestConfigAdvertisedWithoutHost(t *testing.T) {
-	t.Parallel()
-	hostname, err := os.Hostname()
-	require.NoError(t, err)
-	for listen, want := range map[string]string{"127.0.0.1": "127.0.0.1", "": hostname, "0.0.0.0": hostname} {
-		c, err := configIn(t, "server.properties", "listeners=PLAINTEXT://"+listen+":1\nadvertised.listeners=PLAINTEXT://:2")
-		require.NoError(t, err)
-		require.Equal(t, want+":2", c.advertise)
-	}
-}
-
 // A cluster node's authentication requirement outlives its flags, until --no-authentication
 // withdraws it.
 func TestServeNodeRemembersAuthentication(t *testing.T) {
@@ -183,7 +166,7 @@ func TestServeNodeRemembersAuthentication(t *testing.T) {
 
 func TestServeRejectsTLSAloneOnNetworkAddress(t *testing.T) {
 	t.Parallel()
-	certFile, keyFile, _, _ := certificateFiles(t)
+	certFile, keyFile, _, _ := certtest.SelfSignedFiles(t)
 	check := []string{"serve", "--check", "--in-memory", "--tls-cert", certFile, "--tls-key", keyFile}
 	for _, listen := range []string{"--listen=:9092", "--listener=outside.listen=:9094"} {
 		require.Contains(t, failLeat(t, exitUsage, append(check, listen)...), "with TLS alone")
@@ -197,10 +180,19 @@ func TestServePropertiesWithoutAdmin(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
 		"listeners=SASL_PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=SCRAM-SHA-512",
-		"listeners=PLAINTEXT://127.0.0.1:0\nauthorizer.class.name=" + standardAuthorizers[0],
+		"listeners=PLAINTEXT://127.0.0.1:0\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 	} {
-		stderr := failLeat(t, exitUsage, "serve", "--in-memory", "--config", tempFile(t, "server.properties", text))
+		stderr := failLeat(t, exitUsage, "serve", "--in-memory", "--config", testenv.File(t, "server.properties", text))
 		require.Contains(t, stderr, "--admin")
 		require.NotContains(t, stderr, "KafkaAccess")
 	}
+}
+
+// Kafka starts with a topic property in server.properties, and so does leat.
+func TestServeCheckNamesIgnoredProperties(t *testing.T) {
+	t.Parallel()
+	r := env{}.run(t, "serve", "--check", "--in-memory", "--config", testenv.File(t, "server.properties", "retention.ms=-1\nnum.io.threads=8"))
+	require.Zero(t, r.status, r.stderr)
+	require.Contains(t, r.stderr, "retention.ms is a topic property and has no effect here; write topic-default=retention.ms=VALUE")
+	require.Contains(t, r.stdout, "# ignored: num.io.threads, retention.ms\n")
 }

@@ -6,12 +6,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -23,9 +21,10 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"golang.org/x/term"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/access/tlsfile"
 	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/base/textfile"
 )
 
 const (
@@ -57,7 +56,7 @@ type connection struct {
 
 func (c *connection) addFlags(f *pflag.FlagSet, getenv func(string) string) {
 	brokers := cmp.Or(getenv(brokersEnv), defaultBrokers)
-	f.StringSliceVar(&c.brokers, "brokers", splitList(brokers), "`host:port` of one or more brokers; env "+brokersEnv)
+	f.StringSliceVar(&c.brokers, "brokers", settings.SplitList(brokers), "`host:port` of one or more brokers; env "+brokersEnv)
 	f.BoolVar(&c.tls, "tls", false, "use TLS, trusting the system's certificate authorities")
 	f.StringVar(&c.tlsFiles.CA.File, "tls-ca", "", "trust the certificate authorities in this PEM `file` instead; implies --tls")
 	f.StringVar(&c.tlsFiles.Cert.File, "tls-cert", "", "PEM `file` with the client certificate for mTLS; implies --tls")
@@ -68,7 +67,7 @@ func (c *connection) addFlags(f *pflag.FlagSet, getenv func(string) string) {
 	f.DurationVar(&c.timeout, "timeout", defaultTimeout, "timeout for broker requests")
 }
 
-// options returns the options of a command's client, or a usageError. waits is nil for a console, whose pages report their faults.
+// options returns the options of a command's client, or a UsageError. waits is nil for a console, whose pages report their faults.
 func (c *connection) options(waits *waitReporter) ([]kgo.Opt, error) {
 	o, err := c.access(waits)
 	if err != nil {
@@ -83,20 +82,20 @@ func (c *connection) options(waits *waitReporter) ([]kgo.Opt, error) {
 	), nil
 }
 
-// access returns the options for the brokers, TLS and SASL, or a usageError.
+// access returns the options for the brokers, TLS and SASL, or a UsageError.
 func (c *connection) access(waits *waitReporter) ([]kgo.Opt, error) {
 	if err := c.applyFile(); err != nil {
 		return nil, err
 	}
 	if c.timeout <= 0 {
-		return nil, usagef("--timeout must be positive")
+		return nil, cli.Usagef("--timeout must be positive")
 	}
 	if c.local != nil {
 		return []kgo.Opt{kgo.SeedBrokers(c.localAddr), kgo.Dialer(c.dialer(nil, waits))}, nil
 	}
-	c.brokers = splitList(strings.Join(c.brokers, ","))
+	c.brokers = settings.SplitList(strings.Join(c.brokers, ","))
 	if len(c.brokers) == 0 {
-		return nil, usagef("--brokers must name at least one broker")
+		return nil, cli.Usagef("--brokers must name at least one broker")
 	}
 	login, err := c.login.options()
 	if err != nil {
@@ -107,7 +106,7 @@ func (c *connection) access(waits *waitReporter) ([]kgo.Opt, error) {
 		return append(o, kgo.Dialer(c.dialer(nil, waits))), nil
 	}
 	if (c.tlsFiles.Cert.File == "") != (c.tlsFiles.Key.File == "") {
-		return nil, usagef("--tls-cert and --tls-key must be given together, as must ssl.keystore.certificate.chain and ssl.keystore.key")
+		return nil, cli.Usagef("--tls-cert and --tls-key must be given together, as must ssl.keystore.certificate.chain and ssl.keystore.key")
 	}
 	t, err := c.tlsFiles.Client()
 	if err != nil {
@@ -152,7 +151,7 @@ func (a *app) connect(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error)
 	base = append(base, kgo.WithHooks(&a.changes, &a.dials))
 	c, err := kgo.NewClient(append(base, opts...)...)
 	if err != nil {
-		return nil, usagef("%w", err)
+		return nil, cli.Usagef("%w", err)
 	}
 	within, cancel := a.withTimeout(ctx)
 	defer cancel()
@@ -213,10 +212,10 @@ func (a *app) within(ctx context.Context, f func(ctx context.Context) error) err
 		if err.Error() != context.DeadlineExceeded.Error() { // it says what is missing
 			cause = fmt.Errorf("%w: %w", cause, err)
 		}
-		if errors.As(err, new(*hintError)) { // it names the cause
+		if errors.As(err, new(*cli.HintError)) { // it names the cause
 			return cause
 		}
-		err = hintf(cause, waitLonger)
+		err = cli.Hintf(cause, waitLonger)
 	}
 	return err
 }
@@ -247,13 +246,11 @@ type login struct {
 	tokenFile    string
 }
 
-var mechanisms = []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"}
-
 func (l *login) addFlags(f *pflag.FlagSet, getenv func(string) string) {
 	l.password = getenv(passwordEnv)
 	f.StringVar(&l.user, "user", getenv(userEnv), "authenticate as this `user`; env "+userEnv+", and "+passwordEnv+" for the password")
 	f.StringVar(&l.passwordFile, "password-file", "", "`file` with the password of --user")
-	f.StringVar(&l.mechanism, "sasl-mechanism", "", "SASL mechanism: "+strings.Join(mechanisms, ", ")+" (default the SCRAM mechanism that the brokers support)")
+	f.StringVar(&l.mechanism, "sasl-mechanism", "", "SASL mechanism: "+strings.Join(settings.SASLMechanisms, ", ")+" (default the SCRAM mechanism that the brokers support)")
 	f.StringVar(&l.tokenFile, "token-file", "", "authenticate with the OAuth token in this `file`")
 }
 
@@ -261,33 +258,33 @@ func (l *login) addFlags(f *pflag.FlagSet, getenv func(string) string) {
 func (l *login) options() ([]kgo.Opt, error) {
 	if l.tokenFile != "" {
 		if l.user != "" || l.mechanism != "" {
-			return nil, usagef("--token-file cannot be combined with --user or --sasl-mechanism")
+			return nil, cli.Usagef("--token-file cannot be combined with --user or --sasl-mechanism")
 		}
-		if _, err := readSecret("--token-file", l.tokenFile, nil); err != nil {
+		if _, err := settings.ReadSecret("--token-file", l.tokenFile, nil); err != nil {
 			return nil, err
 		}
 		// The file is read for each connection, because the token may have been rotated.
 		return []kgo.Opt{kgo.SASL(oauth.Oauth(func(context.Context) (oauth.Auth, error) {
-			token, err := readSecret("--token-file", l.tokenFile, nil)
+			token, err := settings.ReadSecret("--token-file", l.tokenFile, nil)
 			return oauth.Auth{Token: token}, err
 		}))}, nil
 	}
 	if l.user == "" {
 		if l.passwordFile != "" || l.mechanism != "" {
-			return nil, usagef("--password-file and --sasl-mechanism require --user")
+			return nil, cli.Usagef("--password-file and --sasl-mechanism require --user")
 		}
 		return nil, nil
 	}
 	password := l.password
 	if l.passwordFile != "" {
 		var err error
-		password, err = readSecret("--password-file", l.passwordFile, nil)
+		password, err = settings.ReadSecret("--password-file", l.passwordFile, nil)
 		if err != nil {
 			return nil, err
 		}
 	}
 	if password == "" {
-		return nil, usagef("--user %s requires a password: use --password-file, or set %s", l.user, passwordEnv)
+		return nil, cli.Usagef("--user %s requires a password: use --password-file, or set %s", l.user, passwordEnv)
 	}
 	auth := scram.Auth{User: l.user, Pass: password}
 	all := map[string]sasl.Mechanism{
@@ -300,31 +297,9 @@ func (l *login) options() ([]kgo.Opt, error) {
 	}
 	m := all[strings.ToUpper(l.mechanism)]
 	if m == nil {
-		return nil, usagef("--sasl-mechanism %q must be %s", l.mechanism, strings.Join(mechanisms, ", "))
+		return nil, cli.Usagef("--sasl-mechanism %q must be %s", l.mechanism, strings.Join(settings.SASLMechanisms, ", "))
 	}
 	return []kgo.Opt{kgo.SASL(m)}, nil
-}
-
-// readSecret returns the content of a file without the trailing newline. The name "-" means stdin,
-// unless stdin is nil.
-func readSecret(flag, file string, stdin io.Reader) (_ string, err error) {
-	var text []byte
-	if file == "-" && stdin != nil {
-		text, err = textfile.ReadFrom(stdin, "stdin", textfile.SecretBytesMax)
-	} else {
-		text, err = textfile.Read(file, textfile.SecretBytesMax)
-	}
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", flag, err)
-	}
-	secret := strings.TrimRight(string(text), "\r\n")
-	switch {
-	case secret == "":
-		return "", usagef("%s %s is empty", flag, file)
-	case strings.ContainsAny(secret, "\r\n\x00"), !utf8.ValidString(secret):
-		return "", usagef("%s %s must be one line of text", flag, file)
-	}
-	return secret, nil
 }
 
 // newPassword reads a user's new password from a file or stdin, or prompts for it twice on a
@@ -332,12 +307,12 @@ func readSecret(flag, file string, stdin io.Reader) (_ string, err error) {
 func (a *app) newPassword(file string) (string, error) {
 	stdin, ok := a.stdin.(*os.File)
 	if file != "" || !ok || !term.IsTerminal(int(stdin.Fd())) {
-		return readSecret("--new-password-file", cmp.Or(file, "-"), a.stdin)
+		return settings.ReadSecret("--new-password-file", cmp.Or(file, "-"), a.stdin)
 	}
 	ask := func(prompt string) (string, error) {
-		fmt.Fprint(a.stderr, prompt)
+		fmt.Fprint(a.Stderr, prompt)
 		b, err := term.ReadPassword(int(stdin.Fd()))
-		fmt.Fprintln(a.stderr)
+		fmt.Fprintln(a.Stderr)
 		return string(b), err
 	}
 	password, err := ask("new password: ")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/test/addrtest"
 )
 
@@ -22,7 +23,7 @@ func TestConsoleOfInheritingNode(t *testing.T) {
 	start := func(flags ...string) (*child, string) {
 		p := startProcess(t, append([]string{"serve", "--json", "--dir", dir, "--node-id", "1", "--listen", addrs[0], "--raft-listen", addrs[1],
 			"--seeds", "1=" + addrs[1], "--console", "127.0.0.1:0"}, flags...)...)
-		var r ready
+		var r serve.Ready
 		require.NoError(t, json.Unmarshal([]byte(p.ready), &r))
 		return p, r.Console
 	}

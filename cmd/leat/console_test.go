@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -30,7 +31,7 @@ func TestConsole(t *testing.T) {
 	require.Regexp(t, `^http://127\.0\.0\.1:\d+/$`, r.Console)
 	produceOne(t, r.Listen, "orders", "two lamps")
 	other := startProcess(t, "console", "--json", "--brokers", r.Listen, "--listen", "127.0.0.1:0", "--read-only")
-	var at ready
+	var at serve.Ready
 	require.NoError(t, json.Unmarshal([]byte(other.ready), &at))
 	for _, url := range []string{r.Console, at.Console} {
 		status, body := get(t, http.DefaultClient, url+"records?topic=orders")
@@ -90,7 +91,7 @@ func TestConsoleLogin(t *testing.T) {
 	secret := passwordFile(t, "r00t")
 	p, r := startServe(t, "--in-memory", "--admin", "root", "--admin-password-file", secret, "--console", "127.0.0.1:0", "--console-login")
 	other := startProcess(t, "console", "--json", "--brokers", r.Listen, "--listen", "127.0.0.1:0", "--login")
-	var at ready
+	var at serve.Ready
 	require.NoError(t, json.Unmarshal([]byte(other.ready), &at))
 	for _, home := range []string{r.Console, at.Console} {
 		jar, err := cookiejar.New(nil)

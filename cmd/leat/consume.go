@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/recordjson"
 )
@@ -32,7 +34,7 @@ type consumeConfig struct {
 	format     string
 	decode     decodeConfig
 
-	batchBytesMax byteSize
+	batchBytesMax settings.ByteSize
 }
 
 func (a *app) consumeCommand() *cobra.Command {
@@ -74,14 +76,14 @@ func (a *app) consumeCommand() *cobra.Command {
 	return cmd
 }
 
-// recordWriter returns the function that prints a record in the selected format, or a usageError.
+// recordWriter returns the function that prints a record in the selected format, or a UsageError.
 func (a *app) recordWriter(c *consumeConfig, d *recordDecoder) (func(*bufio.Writer, *kgo.Record) error, error) {
 	switch {
 	case c.output != "raw" && c.output != "json":
-		return nil, usagef("--output %q must be raw or json; --format takes a template", c.output)
-	case c.format != "" && (a.json || c.output == "json"):
-		return nil, usagef("--format and JSON output are mutually exclusive")
-	case a.json || c.output == "json":
+		return nil, cli.Usagef("--output %q must be raw or json; --format takes a template", c.output)
+	case c.format != "" && (a.Json || c.output == "json"):
+		return nil, cli.Usagef("--format and JSON output are mutually exclusive")
+	case a.Json || c.output == "json":
 		return func(w *bufio.Writer, r *kgo.Record) error {
 			key, value := d.parts(r)
 			return recordjson.WriteRow(w, r, key, value, d.keyText(r))
@@ -89,7 +91,7 @@ func (a *app) recordWriter(c *consumeConfig, d *recordDecoder) (func(*bufio.Writ
 	case c.format != "":
 		f, err := parseFormat(c.format)
 		if err != nil {
-			return nil, usagef("--format %w", err)
+			return nil, cli.Usagef("--format %w", err)
 		}
 		return func(w *bufio.Writer, r *kgo.Record) error {
 			_, err := w.Write(f.appendTo(w.AvailableBuffer(), new(d.text(r))))
@@ -117,11 +119,11 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 	case err != nil:
 		return err
 	case c.exitAtEnd && c.follow:
-		return usagef("--exit-at-end and --follow are mutually exclusive")
+		return cli.Usagef("--exit-at-end and --follow are mutually exclusive")
 	case c.count < 0:
-		return usagef("--count must not be negative")
+		return cli.Usagef("--count must not be negative")
 	case c.group != "" && len(c.partitions) > 0:
-		return usagef("--group and --partition are mutually exclusive: the group assigns partitions")
+		return cli.Usagef("--group and --partition are mutually exclusive: the group assigns partitions")
 	}
 	if err := a.attach(ctx); err != nil {
 		return err
@@ -131,7 +133,7 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 	if c.count > 0 {
 		total = c.count
 	}
-	p := &recordPrinter{config: c, shapes: decoder.shapes, out: bufio.NewWriterSize(a.stdout, 64<<10), bar: a.progress(total, "records", a.stdout), isRead: watchReader(a.stdout),
+	p := &recordPrinter{config: c, shapes: decoder.shapes, out: bufio.NewWriterSize(a.Stdout, 64<<10), bar: a.progress(total, "records", a.Stdout), isRead: watchReader(a.Stdout),
 		budget: newDecodeBudget(c.batchBytesMax), timeout: a.client.timeout, stopped: a.dir.stopped != nil, waits: a.waits}
 	defer p.bar.end()
 	life, abandon := context.WithCancel(context.WithoutCancel(ctx))
@@ -179,7 +181,7 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 	if err != nil {
 		return nil, err
 	}
-	if printsKeys := a.json || c.output == "json" || c.format != ""; printsKeys {
+	if printsKeys := a.Json || c.output == "json" || c.format != ""; printsKeys {
 		if err := a.loadShapes(within, client, p.shapes, c.topics...); err != nil {
 			return nil, err
 		}
@@ -244,7 +246,7 @@ func checkNoGap(ctx context.Context, client *kgo.Client, group string, topics []
 	for _, o := range commits.Sorted() {
 		if start, ok := starts.Lookup(o.Topic, o.Partition); ok && 0 <= o.At && o.At < start.Offset {
 			gap := fmt.Errorf("topic %q partition %d: offsets [%d, %d) were deleted before group %q read them", o.Topic, o.Partition, o.At, start.Offset, group)
-			return hintf(gap, `to skip them, run "leat group reset"`)
+			return cli.Hintf(gap, `to skip them, run "leat group reset"`)
 		}
 	}
 	return err

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 )
@@ -39,11 +40,11 @@ const (
 func parseStart(offset, since string, now time.Time) (start, error) {
 	switch {
 	case offset != "" && since != "":
-		return start{}, usagef("--offset and --since are mutually exclusive")
+		return start{}, cli.Usagef("--offset and --since are mutually exclusive")
 	case since != "":
 		at, err := parseTime(since, now)
 		if err != nil {
-			return start{}, usagef("--since: %w", err)
+			return start{}, cli.Usagef("--since: %w", err)
 		}
 		return start{kind: fromTime, at: at}, nil
 	case offset == "" || offset == "earliest":
@@ -53,7 +54,7 @@ func parseStart(offset, since string, now time.Time) (start, error) {
 	}
 	n, err := strconv.ParseInt(offset, 10, 64)
 	if err != nil {
-		return start{}, usagef("--offset %q must be earliest, latest, an offset, or -N for the last N of each partition", offset)
+		return start{}, cli.Usagef("--offset %q must be earliest, latest, an offset, or -N for the last N of each partition", offset)
 	}
 	if n < 0 {
 		return start{kind: fromTail, offset: -n}, nil
@@ -134,7 +135,7 @@ func (s start) resolve(ctx context.Context, client *kgo.Client, partitions map[s
 		if err != nil {
 			err = fmt.Errorf("listing offsets by time: %w", err)
 			if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kerr.RequestTimedOut) || errors.Is(err, kerr.KafkaStorageError) {
-				err = hintf(err, tieredHint)
+				err = cli.Hintf(err, tieredHint)
 			}
 			return nil, err
 		}
@@ -236,10 +237,10 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 			case sp.emptySince.IsZero() || empty != sp.empty:
 				sp.emptySince, sp.empty = time.Now(), empty
 			case time.Since(sp.emptySince) > timeout:
-				return hintf(fmt.Errorf("topic %q partition %d: %w at offset %d for %v, but the end is at %d",
+				return cli.Hintf(fmt.Errorf("topic %q partition %d: %w at offset %d for %v, but the end is at %d",
 					topic, n, empty, sp.from, timeout, sp.to), tieredHint)
 			case empty == errNoRecords && time.Since(sp.emptySince) >= faultMax: // no response shows this fault
-				p.waits.warn(empty, hintf(fmt.Errorf("topic %q partition %d: %w at offset %d", topic, n, empty, sp.from), tieredHint))
+				p.waits.warn(empty, cli.Hintf(fmt.Errorf("topic %q partition %d: %w at offset %d", topic, n, empty, sp.from), tieredHint))
 			}
 			sp.moved = false
 			s.set(topic, n, sp)

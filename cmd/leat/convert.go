@@ -9,6 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/admin/bytesize"
 )
 
@@ -22,7 +25,7 @@ type converted struct {
 }
 
 func (a *app) convertCommand() *cobra.Command {
-	var keys keyFile
+	var keys settings.KeyFile
 	var cfg leat.ConvertConfig
 	cmd := &cobra.Command{
 		Use:   "convert FROM TO --dir-key-file FILE",
@@ -39,13 +42,13 @@ func (a *app) convertCommand() *cobra.Command {
 	}
 	a.addDirKeyFlag(cmd.Flags(), &keys, "FROM and TO")
 	cmd.Flags().BoolVar(&cfg.Decrypt, "decrypt", false, "do not encrypt TO")
-	hideInherited(cmd, "json")
+	cli.HideInherited(cmd, "json")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { // runE would merge two equal arguments
 		a.running = true
 		if keys == "" {
-			return usagef("--%s must name the keys to encrypt or decrypt with", dirKeyFlag)
+			return cli.Usagef("--%s must name the keys to encrypt or decrypt with", settings.DirKeyFlag)
 		}
-		source, err := keySource(keys)
+		source, err := serve.KeySource(keys)
 		if err != nil {
 			return err
 		}
@@ -56,7 +59,7 @@ func (a *app) convertCommand() *cobra.Command {
 }
 
 func (a *app) convert(ctx context.Context, cfg leat.ConvertConfig) (err error) {
-	if err := rejectLiteralDirectory("TO", cfg.To); err != nil {
+	if err := settings.RejectLiteralDirectory("TO", cfg.To); err != nil {
 		return err
 	}
 	out, bars := converted{Dir: cfg.To, Encrypted: !cfg.Decrypt}, a.stages()
@@ -67,20 +70,20 @@ func (a *app) convert(ctx context.Context, cfg leat.ConvertConfig) (err error) {
 	skipped, err := leat.Convert(ctx, cfg)
 	bars.end()
 	if errors.Is(err, leat.ErrLocked) {
-		return hintf(err, "stop the Log or node first")
+		return cli.Hintf(err, "stop the Log or node first")
 	} else if err != nil {
 		return err
 	}
-	out.Skipped = nonNil(skipped)
-	return a.print(out, func(w io.Writer) {
+	out.Skipped = cli.NonNil(skipped)
+	return a.Print(out, func(w io.Writer) {
 		verb, disposal := "encrypted", "delete the original, and wipe its disk if it was not encrypted"
 		if cfg.Decrypt {
 			verb, disposal = "decrypted", "delete the original"
 		}
-		fmt.Fprintf(w, "%s %s to %s\n", verb, bytesize.Format(out.Bytes), printable(cfg.To))
+		fmt.Fprintf(w, "%s %s to %s\n", verb, bytesize.Format(out.Bytes), cli.Printable(cfg.To))
 		for _, name := range skipped {
-			fmt.Fprintf(w, "not copied, because the Log does not need it: %s\n", printable(name))
+			fmt.Fprintf(w, "not copied, because the Log does not need it: %s\n", cli.Printable(name))
 		}
-		fmt.Fprintf(w, "move %s away, and put %s in its place; once the Log runs, %s\n", printable(cfg.From), printable(cfg.To), disposal)
+		fmt.Fprintf(w, "move %s away, and put %s in its place; once the Log runs, %s\n", cli.Printable(cfg.From), cli.Printable(cfg.To), disposal)
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -30,8 +31,8 @@ func TestDocumentedCopiesOmitAbortedRecords(t *testing.T) {
 	}
 	mustLeat(t, "", "consume", "t", "--read-committed", "--count", "1", "--brokers", brokers)
 
-	kafkaDir := filepath.Dir(tempFile(t, "meta.properties", ""))
-	texts := map[string]string{"help": mustLeat(t, "", "produce", "--help"), "hint": hintOf(rejectKafkaDirectory(kafkaDir))}
+	kafkaDir := filepath.Dir(testenv.File(t, "meta.properties", ""))
+	texts := map[string]string{"help": mustLeat(t, "", "produce", "--help"), "hint": failLeat(t, exitUsage, "serve", "--check", "--dir", kafkaDir)}
 	pages, err := filepath.Glob("../../docs/*/*.md")
 	require.NoError(t, err)
 	for _, page := range append(pages, "../../README.md") {

@@ -17,6 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/admin/inprocess"
 	"github.com/leatlog/leat/internal/directory/dirsocket"
 )
@@ -41,7 +44,7 @@ var readingCommands = map[string][]string{
 // directory is the data directory that a client command uses instead of brokers.
 type directory struct {
 	path, bucket, keyFile string
-	keys                  keyFile // of path
+	keys                  settings.KeyFile // of path
 
 	stopped *leat.Log    // the Log, if this process has opened it read-only
 	release func() error // closes it
@@ -81,14 +84,14 @@ func (a *app) attach(ctx context.Context) error {
 		}
 		err := fmt.Errorf("%s: %w", what, dialErr)
 		if errors.Is(dialErr, fs.ErrPermission) {
-			return hintf(err, "run this command as the user of the Log's process")
+			return cli.Hintf(err, "run this command as the user of the Log's process")
 		}
-		return hintf(err, "start the Log with %s; a stopped Log can only be read", socketAdvice)
+		return cli.Hintf(err, "start the Log with %s; a stopped Log can only be read", socketAdvice)
 	}
 	if what := needsRunningLog(a.command); what != "" {
 		return awaitSocket(fmt.Sprintf("%s needs a running Log, and none serves the socket of %s", what, d.path))
 	}
-	ln, err := d.open(ctx, slog.New(slog.NewTextHandler(escapingWriter{a.stderr}, &slog.HandlerOptions{Level: slog.LevelError})))
+	ln, err := d.open(ctx, slog.New(slog.NewTextHandler(cli.EscapingWriter{W: a.Stderr}, &slog.HandlerOptions{Level: slog.LevelError})))
 	if errors.Is(err, leat.ErrLocked) {
 		return awaitSocket(fmt.Sprintf("the Log in %s is running, but its socket is unavailable", d.path))
 	} else if err != nil {
@@ -112,14 +115,14 @@ func (d *directory) validate(flags *pflag.FlagSet) error {
 	switch {
 	case flags == nil:
 	case d.path == "" && flags.Changed("dir"): // an unset shell variable must not select the default brokers
-		return usagef("--dir must name a directory")
+		return cli.Usagef("--dir must name a directory")
 	case d.path == "" && d.bucket != "":
-		return usagef("--dir-bucket requires --dir")
+		return cli.Usagef("--dir-bucket requires --dir")
 	case d.bucket == "" && d.keyFile != "":
-		return usagef("--dir-bucket-key-file requires --dir-bucket")
+		return cli.Usagef("--dir-bucket-key-file requires --dir-bucket")
 	case d.path != "":
 		if i := slices.IndexFunc(brokerFlags, flags.Changed); i >= 0 {
-			return usagef("--dir and --%s are mutually exclusive: a directory needs no address or credentials", brokerFlags[i])
+			return cli.Usagef("--dir and --%s are mutually exclusive: a directory needs no address or credentials", brokerFlags[i])
 		}
 	}
 	return nil
@@ -143,13 +146,13 @@ func needsRunningLog(cmd *cobra.Command) string {
 // open opens the Log read-only, and serves it in this process until close.
 func (d *directory) open(ctx context.Context, logger *slog.Logger) (_ *inprocess.Listener, err error) {
 	cfg, releaseBucket := leat.Config{Dir: d.path, ReadOnly: true, Logger: logger}, func() {}
-	cfg.Encryption, err = keySource(d.keys)
+	cfg.Encryption, err = serve.KeySource(d.keys)
 	if err != nil {
 		return nil, err
 	}
 	if d.bucket != "" {
 		cfg.Remote = new(leat.RemoteConfig)
-		cfg.Remote.Bucket, releaseBucket, err = openBucket("--dir-bucket", d.bucket, keyFile(d.keyFile))
+		cfg.Remote.Bucket, releaseBucket, err = serve.OpenBucket("--dir-bucket", d.bucket, settings.KeyFile(d.keyFile))
 		if err != nil {
 			return nil, err
 		}
@@ -176,7 +179,7 @@ func (d *directory) close(err error) error {
 		return err
 	}
 	if d.bucket == "" && (errors.Is(err, kerr.KafkaStorageError) || hintOf(err) == tieredHint) {
-		err = hintf(err, "if the topic is tiered, set --dir-bucket")
+		err = cli.Hintf(err, "if the topic is tiered, set --dir-bucket")
 	}
 	if failed := d.release(); failed != nil {
 		return errors.Join(err, failed)

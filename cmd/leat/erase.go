@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
@@ -39,27 +40,27 @@ func (a *app) eraseCommand() *cobra.Command {
 	cmd.RunE = a.withConnection(func(ctx context.Context, client *kgo.Client, _ []string) error {
 		steps, bars := make(map[uint64]string), a.stages()
 		left, err := eraseapi.Run(ctx, a.pollErasure(client), func(p eraseapi.Progress) {
-			name := printable(p.Step)
+			name := cli.Printable(p.Step)
 			if p.Node != 0 {
 				name = fmt.Sprintf("node %d: %s", p.Node, name)
 			}
-			if isTerminal(a.stderr) {
+			if isTerminal(a.Stderr) {
 				bars.set(name, int64(p.Done), int64(p.Total))
 			} else if steps[p.Node] != name {
 				steps[p.Node] = name
-				fmt.Fprintln(a.stderr, name)
+				fmt.Fprintln(a.Stderr, name)
 			}
 		})
 		bars.end()
 		if err != nil {
 			return err
 		}
-		errs := []error{a.print(erasure{len(left.Failed) == 0, nonNil(left.Tombstones), nonNil(left.Postponed)}, func(w io.Writer) {
+		errs := []error{a.Print(erasure{len(left.Failed) == 0, cli.NonNil(left.Tombstones), cli.NonNil(left.Postponed)}, func(w io.Writer) {
 			if len(left.Failed) == 0 {
 				fmt.Fprintln(w, "deleted data is erased on all nodes")
 			}
 			for _, p := range left.Postponed {
-				fmt.Fprintf(w, "topic %s needs another erasure: %s\n", printable(p.Topic), printable(p.Reason))
+				fmt.Fprintf(w, "topic %s needs another erasure: %s\n", cli.Printable(p.Topic), cli.Printable(p.Reason))
 			}
 			if len(left.Tombstones) > 0 {
 				fmt.Fprintln(w, "these tombstones still have their keys; erase again after their time:")

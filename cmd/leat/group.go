@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/peer"
@@ -74,7 +75,7 @@ func describeMembers(ctx context.Context, adm *kadm.Client, group string) (admin
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		shares, failed := adm.DescribeShareGroups(ctx, group) // fails on brokers without share groups
 		if s, ok := shares[group]; failed == nil && ok && s.Err == nil {
-			return g, hintf(fmt.Errorf("group %q is a queue (share group), not a consumer group", group), `see "leat queue describe %s"`, group)
+			return g, cli.Hintf(fmt.Errorf("group %q is a queue (share group), not a consumer group", group), `see "leat queue describe %s"`, group)
 		}
 	}
 	return g, annotate(err, message, "group %q", group)
@@ -149,7 +150,7 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 		return nil, explainNoCoordinator(err)
 	}
 	g := &describedGroup{Group: group, State: d.State, Type: d.Type, Assignor: d.Assignor, Coordinator: d.Coordinator,
-		Members: nonNil(d.Members), Partitions: []groupPartition{}}
+		Members: cli.NonNil(d.Members), Partitions: []groupPartition{}}
 	owners, leaders := d.Owners(), make(map[base.TopicPartition]int32)
 	commits.Each(func(o kadm.OffsetResponse) { leaders[base.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = -1 })
 	for tp := range owners {
@@ -188,7 +189,7 @@ func explainNoCoordinator(err error) error {
 	if hintOf(err) != "" || !errors.As(err, new(*kadm.ShardErrors)) && !kerr.IsRetriable(err) {
 		return err
 	}
-	return hintf(err, "the group's coordinator is unavailable: \"leat cluster status\" shows whether nodes are down or the cluster has lost its quorum")
+	return cli.Hintf(err, "the group's coordinator is unavailable: \"leat cluster status\" shows whether nodes are down or the cluster has lost its quorum")
 }
 
 // findLeaders sets the leaders of partitions, and adds the other partitions of their topics. It returns
@@ -265,7 +266,7 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 		if len(groups) == 0 {
 			return errors.Join(errs...)
 		}
-		err := a.print(groups, func(w io.Writer) {
+		err := a.Print(groups, func(w io.Writer) {
 			for i, g := range groups {
 				if i > 0 {
 					fmt.Fprintln(w)
@@ -283,7 +284,7 @@ func (g *describedGroup) write(w io.Writer) {
 	if g.LagUnknown > 0 {
 		lag = fmt.Sprintf("at least %d (unknown for %d partitions)", g.Lag, g.LagUnknown)
 	}
-	fmt.Fprintf(w, "%s: %s (%s), %d members, lag %s, coordinator %d\n", printable(g.Group), printable(g.State), g.Type, len(g.Members), lag, g.Coordinator)
+	fmt.Fprintf(w, "%s: %s (%s), %d members, lag %s, coordinator %d\n", cli.Printable(g.Group), cli.Printable(g.State), g.Type, len(g.Members), lag, g.Coordinator)
 	if len(g.Partitions) > 0 {
 		fmt.Fprintln(w)
 		row(w, "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER")
@@ -358,7 +359,7 @@ func (a *app) groupListCommand() *cobra.Command {
 		groups = slices.DeleteFunc(groups, func(g listedGroup) bool {
 			return len(states) > 0 && !slices.ContainsFunc(states, func(s string) bool { return strings.EqualFold(s, g.State) })
 		})
-		return errors.Join(failed, a.print(groups, func(w io.Writer) {
+		return errors.Join(failed, a.Print(groups, func(w io.Writer) {
 			row(w, "GROUP", "STATE", "COORDINATOR")
 			for _, g := range groups {
 				row(w, g.Group, g.State, g.Coordinator)
@@ -473,7 +474,7 @@ func (a *app) groupDeleteCommand() *cobra.Command {
 			}
 			done = append(done, deletedGroup{r.Group, true})
 		}
-		err = a.print(done, func(w io.Writer) {
+		err = a.Print(done, func(w io.Writer) {
 			for _, g := range done {
 				row(w, "deleted "+g.Group)
 			}

@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 )
@@ -88,11 +90,11 @@ func (a *app) groupResetCommand() *cobra.Command {
 		if c.time != "" {
 			c.at, err = parseTime(c.time, time.Now())
 			if err != nil {
-				return usagef("--to-time: %w", err)
+				return cli.Usagef("--to-time: %w", err)
 			}
 		}
 		if c.offset < 0 {
-			return usagef("--to-offset must not be negative")
+			return cli.Usagef("--to-offset must not be negative")
 		}
 		_, err = c.chosen()
 		return err
@@ -112,10 +114,10 @@ func (c *resetConfig) chosen() (map[string][]int32, error) {
 			out[topic] = nil
 			continue
 		}
-		for _, s := range splitList(list) {
+		for _, s := range settings.SplitList(list) {
 			n, err := strconv.ParseInt(s, 10, 32)
 			if err != nil || n < 0 {
-				return nil, usagef("--topic %q must have the form topic or topic:partition,partition", t)
+				return nil, cli.Usagef("--topic %q must have the form topic or topic:partition,partition", t)
 			}
 			out[topic] = append(out[topic], int32(n))
 		}
@@ -131,7 +133,7 @@ func (a *app) groupReset(ctx context.Context, client *kgo.Client, group string, 
 	case err != nil:
 		return err
 	case len(g.Members) > 0:
-		return hintf(fmt.Errorf("group %q has %d active members, which would ignore the new offsets", group, len(g.Members)),
+		return cli.Hintf(fmt.Errorf("group %q has %d active members, which would ignore the new offsets", group, len(g.Members)),
 			"stop the members first; see \"leat group describe %s\"", group)
 	}
 	commits, err := committed(ctx, client, group)
@@ -158,7 +160,7 @@ func (a *app) groupReset(ctx context.Context, client *kgo.Client, group string, 
 			return fmt.Errorf("committing offsets of group %q: %w", group, err)
 		}
 	}
-	return a.print(r, func(w io.Writer) {
+	return a.Print(r, func(w io.Writer) {
 		row(w, "TOPIC", "PARTITION", "BEFORE", "AFTER")
 		for _, p := range r.Partitions {
 			row(w, p.Topic, p.Partition, formatOptional(p.Before), p.After)
@@ -213,7 +215,7 @@ func (c *resetConfig) resolve(ctx context.Context, client *kgo.Client, chosen ma
 			var ok bool
 			p.After, ok = c.reset.Offset(before, all[topic][n].from, all[topic][n].to, times[topic][n].from)
 			if !ok {
-				return nil, hintf(fmt.Errorf("topic %q partition %d: no committed offset to shift", topic, n),
+				return nil, cli.Hintf(fmt.Errorf("topic %q partition %d: no committed offset to shift", topic, n),
 					"specify only partitions with a committed offset, or use --to-offset")
 			}
 			out = append(out, p)

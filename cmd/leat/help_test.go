@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/assert"
+
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 )
 
 // eachCommand calls visit for every command that runs, with its arguments after the program's name.
@@ -32,7 +34,7 @@ func TestHelpListsEveryFlag(t *testing.T) {
 			}
 			// Without its other flags the command cannot start.
 			value := strings.Trim(f.DefValue, "[]")
-			if _, ok := f.Value.(*keyFile); ok {
+			if _, ok := f.Value.(*settings.KeyFile); ok {
 				value = "keys" // it rejects its default
 			}
 			r := leatIn(t, testContext(t), "", append(path, "--"+f.Name+"="+value)...)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/bucket"
@@ -59,8 +60,8 @@ var hints = []struct {
 
 // hintOf returns the advice for err, or "" if there is none.
 func hintOf(err error) string {
-	if h, ok := errors.AsType[*hintError](err); ok {
-		return h.hint
+	if h, ok := errors.AsType[*cli.HintError](err); ok {
+		return h.Hint
 	}
 	for _, h := range hints {
 		if errors.Is(err, h.err) {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/recordjson"
 	"github.com/leatlog/leat/internal/backup/archive"
@@ -23,7 +24,7 @@ type jsonOutput struct {
 	when  string // continues "--json prints an object"
 }
 
-var serveOutputs = []jsonOutput{{ready{}, "once clients can connect"}, {[]givenSetting{}, "if --check is set"}}
+var serveOutputs = []jsonOutput{{serve.Ready{}, "once clients can connect"}, {[]serve.GivenSetting{}, "if --check is set"}}
 
 var jobOutputs = []jsonOutput{{[]changedJob{}, "if you name jobs"}, {changedJobs{}, "if you select jobs with --state, --key or --all"}}
 

@@ -8,6 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // Another key cannot open existing data, and writing it to the file would destroy the right one.
@@ -16,8 +19,8 @@ func TestKeyFileErrorsAdviseNoOtherKey(t *testing.T) {
 	const advice = `(?i)generate|openssl|new key`
 	right, wrong := strings.Repeat("1", 64), strings.Repeat("2", 64)
 	dir, bucket := t.TempDir(), "file://"+filepath.ToSlash(t.TempDir())
-	rightFile := tempFile(t, "key", right)
-	stored, release, err := openBucket("--bucket", bucket, keyFile(rightFile))
+	rightFile := testenv.File(t, "key", right)
+	stored, release, err := serve.OpenBucket("--bucket", bucket, settings.KeyFile(rightFile))
 	require.NoError(t, err)
 	defer release()
 	l, err := leat.Open(t.Context(), leat.Config{Dir: dir, Encryption: leat.KeyFile(rightFile), Remote: &leat.RemoteConfig{Bucket: stored}})
@@ -25,10 +28,10 @@ func TestKeyFileErrorsAdviseNoOtherKey(t *testing.T) {
 	require.NoError(t, withTopicAndTable(t, l).Close())
 
 	for name, file := range map[string]string{
-		"joined lines": tempFile(t, "key", wrong+right+"\n"),
-		"truncated":    tempFile(t, "key", right[:60]),
-		"empty":        tempFile(t, "key", ""),
-		"wrong":        tempFile(t, "key", wrong),
+		"joined lines": testenv.File(t, "key", wrong+right+"\n"),
+		"truncated":    testenv.File(t, "key", right[:60]),
+		"empty":        testenv.File(t, "key", ""),
+		"wrong":        testenv.File(t, "key", wrong),
 		"missing":      filepath.Join(t.TempDir(), "key"),
 	} {
 		_, err := leat.Open(t.Context(), leat.Config{Dir: dir, Encryption: leat.KeyFile(file)})

@@ -15,6 +15,6 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)
 	a := newApp(os.Stdin, os.Stdout, os.Stderr, os.Getenv)
-	a.environ = os.Environ()
+	a.Environ = os.Environ()
 	os.Exit(a.run(ctx, os.Args[1:]))
 }

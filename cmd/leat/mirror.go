@@ -16,6 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/wire/mirrorstate"
 	"github.com/leatlog/leat/mirror"
@@ -36,7 +39,7 @@ type mirrorFlags struct {
 }
 
 func (f *mirrorFlags) add(a *app, cmd *cobra.Command, topicUsage string) {
-	f.target.addFlags(cmd.Flags(), a.getenv)
+	f.target.addFlags(cmd.Flags(), a.Getenv)
 	cmd.Flags().StringSliceVar(&f.topics, "topic", nil, topicUsage)
 	completeTopicFlag(cmd)
 }
@@ -50,10 +53,10 @@ func (f *mirrorFlags) parseTopics() error {
 			target = source
 		}
 		if source == "" || target == "" {
-			return usagef("--topic %q must be SOURCE or SOURCE=TARGET", pair)
+			return cli.Usagef("--topic %q must be SOURCE or SOURCE=TARGET", pair)
 		}
 		if was, ok := f.config.Topics[source]; ok && was != target {
-			return usagef("--topic %s has the targets %s and %s; each needs its own mirror", source, was, target)
+			return cli.Usagef("--topic %s has the targets %s and %s; each needs its own mirror", source, was, target)
 		}
 		f.config.Topics[source] = target
 	}
@@ -75,7 +78,7 @@ func (a *app) newMirror(ctx context.Context, f *mirrorFlags) (*mirror.Mirror, er
 	}
 	m, err := mirror.New(mirror.Remote(source...), mirror.Remote(target...), f.config)
 	if err != nil {
-		return nil, usagef("%s", strings.TrimPrefix(err.Error(), "mirror: "))
+		return nil, cli.Usagef("%s", strings.TrimPrefix(err.Error(), "mirror: "))
 	}
 	return m, nil
 }
@@ -102,18 +105,18 @@ func (a *app) withBothSides(ctx context.Context, f *mirrorFlags, use func(source
 func explainMirror(err error, name string) error {
 	switch {
 	case errors.Is(err, mirror.ErrNotCopied):
-		return hintf(err, "let the mirror catch up, for example with \"leat mirror run --exit-at-end\", and try again")
+		return cli.Hintf(err, "let the mirror catch up, for example with \"leat mirror run --exit-at-end\", and try again")
 	case errors.Is(err, mirror.ErrTargetChanged):
-		return hintf(err, "choose where to resume with \"leat group reset %s%s\"", mirrorstate.SourcePrefix, name)
+		return cli.Hintf(err, "choose where to resume with \"leat group reset %s%s\"", mirrorstate.SourcePrefix, name)
 	case errors.Is(err, mirror.ErrTargetRetention):
-		return hintf(err, "if the target should have only recent records, set --ignore-target-retention")
+		return cli.Hintf(err, "if the target should have only recent records, set --ignore-target-retention")
 	case errors.Is(err, mirror.ErrGroupAhead):
-		return hintf(err, "all other offsets are translated; to move these back, so that records repeat, set --rewind")
+		return cli.Hintf(err, "all other offsets are translated; to move these back, so that records repeat, set --rewind")
 	case errors.Is(err, kerr.MessageTooLarge):
-		return hintf(err, "raise max.message.bytes of the target topic, and try again")
+		return cli.Hintf(err, "raise max.message.bytes of the target topic, and try again")
 	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.GroupAuthorizationFailed),
 		errors.Is(err, kerr.ClusterAuthorizationFailed), errors.Is(err, kerr.TransactionalIDAuthorizationFailed):
-		return hintf(err, "access denied: check the ACLs of --user on the source, or of --target-user on the target")
+		return cli.Hintf(err, "access denied: check the ACLs of --user on the source, or of --target-user on the target")
 	}
 	return err
 }
@@ -152,7 +155,7 @@ func (a *app) mirrorRunCommand() *cobra.Command {
 	flags.BoolVar(&f.config.ExactlyOnce, "exactly-once", false, "copy in transactions, so that read_committed consumers see no duplicates")
 	flags.DurationVar(&f.config.DeleteAfter, "delete-after", 0, "delete records from the source this long after they were copied")
 	flags.BoolVar(&f.config.IgnoreTargetRetention, "ignore-target-retention", false, "also copy records that the target's retention will delete at once")
-	flags.Var((*byteSize)(&f.config.BytesPerSecond), "bytes-per-second", "limit the rate of keys, values and headers, such as 500KiB")
+	flags.Var((*settings.ByteSize)(&f.config.BytesPerSecond), "bytes-per-second", "limit the rate of keys, values and headers, such as 500KiB")
 	flags.DurationVar(&f.config.PollInterval, "poll-interval", 0, "shortest time between checks for new partitions and configs, up to 5m; saves traffic on a metered link")
 	flags.BoolVar(&exitAtEnd, "exit-at-end", false, "exit once the records that exist now are copied; exit with 1 if any is lost or rejected")
 	flags.StringVar(&metrics, "metrics", "", "serve Prometheus metrics at this `host:port`")
@@ -160,18 +163,18 @@ func (a *app) mirrorRunCommand() *cobra.Command {
 	cmd.RunE = a.runE(func(ctx context.Context, args []string) (err error) {
 		switch {
 		case len(f.topics) == 0:
-			return usagef("--topic is required")
+			return cli.Usagef("--topic is required")
 		case f.config.DeleteAfter < 0 || flags.Changed("delete-after") && f.config.DeleteAfter == 0:
-			return usagef("--delete-after must be positive")
+			return cli.Usagef("--delete-after must be positive")
 		case f.config.PollInterval < 0 || f.config.PollInterval > 5*time.Minute:
-			return usagef("--poll-interval must be from 0 to 5m")
+			return cli.Usagef("--poll-interval must be from 0 to 5m")
 		case f.config.BytesPerSecond < 0:
-			return usagef("--bytes-per-second must not be negative")
+			return cli.Usagef("--bytes-per-second must not be negative")
 		}
 		if err := f.parseTopics(); err != nil {
 			return err
 		}
-		bar := &mirrorProgress{stages: a.stages(), out: escapingWriter{a.stderr}}
+		bar := &mirrorProgress{stages: a.stages(), out: cli.EscapingWriter{W: a.Stderr}}
 		logger := slog.New(slog.NewTextHandler(bar, nil))
 		f.config.Name, f.config.Logger = args[0], logger
 		m, err := a.newMirror(ctx, &f)
@@ -184,12 +187,12 @@ func (a *app) mirrorRunCommand() *cobra.Command {
 			}
 		}
 		if metrics != "" {
-			var server *webServer
+			var server *serve.WebServer
 			server, err = serveMirrorMetrics(ctx, m, metrics, insecure, logger)
 			if err != nil {
 				return err
 			}
-			defer func() { err = errors.Join(err, server.close()) }()
+			defer func() { err = errors.Join(err, server.Close()) }()
 		}
 		if !exitAtEnd {
 			return m.Run(ctx)
@@ -199,19 +202,19 @@ func (a *app) mirrorRunCommand() *cobra.Command {
 	return cmd
 }
 
-func serveMirrorMetrics(ctx context.Context, m *mirror.Mirror, addr string, insecure bool, logger *slog.Logger) (*webServer, error) {
-	ln, err := new(serveTLS).listen("--metrics", addr, insecure)
+func serveMirrorMetrics(ctx context.Context, m *mirror.Mirror, addr string, insecure bool, logger *slog.Logger) (*serve.WebServer, error) {
+	ln, err := new(serve.TLS).Listen("--metrics", addr, insecure)
 	if err != nil {
-		if errors.As(err, new(*usageError)) && hintOf(err) != "" { // the hint names TLS flags of serve
-			err = hintf(errors.Unwrap(err), "set --insecure to allow plaintext connections from any host")
+		if errors.As(err, new(*cli.UsageError)) && hintOf(err) != "" { // the hint names TLS flags of serve
+			err = cli.Hintf(errors.Unwrap(err), "set --insecure to allow plaintext connections from any host")
 		}
 		return nil, err
 	}
-	registry, mux := newRegistry(), http.NewServeMux()
+	registry, mux := serve.NewRegistry(), http.NewServeMux()
 	registry.MustRegister(mirrorprom.NewCollector(m))
-	mux.Handle("GET /metrics", scrapeHandler(registry, logger))
-	server := startWeb(ctx, "metrics", ln, nil, "/metrics", mux, logger)
-	logger.Info("serving metrics", "url", server.url)
+	mux.Handle("GET /metrics", serve.ScrapeHandler(registry, logger))
+	server := serve.StartWeb(ctx, "metrics", ln, nil, "/metrics", mux, logger)
+	logger.Info("serving metrics", "url", server.Url)
 	return server, nil
 }
 
@@ -234,7 +237,7 @@ func (a *app) mirrorToEnd(ctx context.Context, m *mirror.Mirror, bar *mirrorProg
 	for _, p := range s.Partitions {
 		out.Lost, out.DeletionsMissing = out.Lost+p.Lost, out.DeletionsMissing || p.DeletionsMissing
 	}
-	err = a.print(out, func(w io.Writer) {
+	err = a.Print(out, func(w io.Writer) {
 		fmt.Fprintf(w, "copied %d records (%s) in %.1f s\n", out.Records, bytesize.Format(out.Bytes), out.Seconds)
 		if out.Skipped > 0 {
 			fmt.Fprintf(w, "skipped %d records that came from the target\n", out.Skipped)
@@ -245,9 +248,9 @@ func (a *app) mirrorToEnd(ctx context.Context, m *mirror.Mirror, bar *mirrorProg
 	case err != nil:
 		return err
 	case out.Lost > 0:
-		return hintf(fmt.Errorf("%d offsets were deleted from the source before they were copied", out.Lost), remedy, mirrorstate.SourcePrefix, s.Name)
+		return cli.Hintf(fmt.Errorf("%d offsets were deleted from the source before they were copied", out.Lost), remedy, mirrorstate.SourcePrefix, s.Name)
 	case out.DeletionsMissing:
-		return hintf(errors.New("compaction may have removed tombstones before they were copied"), remedy, mirrorstate.SourcePrefix, s.Name)
+		return cli.Hintf(errors.New("compaction may have removed tombstones before they were copied"), remedy, mirrorstate.SourcePrefix, s.Name)
 	}
 	return nil
 }

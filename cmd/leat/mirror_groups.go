@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
@@ -48,7 +49,7 @@ func (a *app) mirrorGroupsCommand() *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := args[0] // a group can have the mirror's name, which runE would remove
 		return a.runE(func(ctx context.Context, groups []string) error {
-			f.config.Name, f.config.Logger = name, slog.New(slog.NewTextHandler(escapingWriter{a.stderr}, nil))
+			f.config.Name, f.config.Logger = name, slog.New(slog.NewTextHandler(cli.EscapingWriter{W: a.Stderr}, nil))
 			if err := f.parseTopics(); err != nil {
 				return err
 			}
@@ -99,7 +100,7 @@ func (a *app) translateGroups(ctx context.Context, f *mirrorFlags, source, targe
 	if err != nil {
 		return err
 	}
-	return a.print(out, func(w io.Writer) {
+	return a.Print(out, func(w io.Writer) {
 		row(w, "GROUP", "TOPIC", "PARTITION", "OFFSET")
 		for _, o := range out {
 			row(w, o.Group, o.Topic, o.Partition, o.Offset)
@@ -120,11 +121,11 @@ func mirroredTopics(ctx context.Context, source *kadm.Client, name string) (map[
 	}
 	for _, topic := range slices.Sorted(maps.Keys(topics)) {
 		if topics[topic] == "" { // the group was reset; the source's name could be that of an unrelated topic
-			return nil, hintf(fmt.Errorf("group %q does not name the target of topic %q", group, topic), "run the mirror again, or set --topic")
+			return nil, cli.Hintf(fmt.Errorf("group %q does not name the target of topic %q", group, topic), "run the mirror again, or set --topic")
 		}
 	}
 	if len(topics) == 0 {
-		return nil, hintf(fmt.Errorf("group %q has no offsets", group), "check the name, and that --brokers is the mirror's source")
+		return nil, cli.Hintf(fmt.Errorf("group %q has no offsets", group), "check the name, and that --brokers is the mirror's source")
 	}
 	return topics, nil
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 )
 
 // targetConnection is the second connection of "leat mirror". It has the connection flags with the prefix --target-, and
@@ -49,20 +51,20 @@ func (t *targetConnection) addFlags(to *pflag.FlagSet, getenv func(string) strin
 	})
 }
 
-// access returns the target's options, or a usageError. source has the settings that both share.
+// access returns the target's options, or a UsageError. source has the settings that both share.
 func (t *targetConnection) access(source *connection, waits *waitReporter) ([]kgo.Opt, error) {
 	for own, shown := range t.shown {
 		own.Changed = shown.Changed
 	}
 	t.timeout, t.dial = source.timeout, source.dial
 	if len(t.brokers) == 0 && t.file == "" {
-		return nil, usagef("--target-brokers or --target-config is required")
+		return nil, cli.Usagef("--target-brokers or --target-config is required")
 	}
 	if err := t.applyFile(); err != nil {
 		return nil, t.explain(err)
 	}
 	if len(t.brokers) == 0 {
-		return nil, usagef("--target-config %s has no bootstrap.servers; add it, or set --target-brokers", t.file)
+		return nil, cli.Usagef("--target-config %s has no bootstrap.servers; add it, or set --target-brokers", t.file)
 	}
 	options, err := t.connection.access(waits)
 	return options, t.explain(err)
@@ -79,12 +81,12 @@ func (t *targetConnection) explain(err error) error {
 	}
 	out := errors.New("target: " + text)
 	if hint := hintOf(err); strings.Contains(hint, brokersEnv) { // the target has no default address
-		out = hintf(out, "check --target-brokers, or bootstrap.servers in --target-config")
+		out = cli.Hintf(out, "check --target-brokers, or bootstrap.servers in --target-config")
 	} else if hint != "" {
-		out = hintf(out, "%s", forTarget(hint))
+		out = cli.Hintf(out, "%s", forTarget(hint))
 	}
-	if errors.As(err, new(*usageError)) {
-		out = &usageError{out}
+	if errors.As(err, new(*cli.UsageError)) {
+		out = cli.Usagef("%w", out)
 	}
 	return out
 }

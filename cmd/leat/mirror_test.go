@@ -25,6 +25,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/test/certtest"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -196,31 +197,31 @@ func TestMirrorGroups(t *testing.T) {
 
 func TestMirrorUsageErrors(t *testing.T) {
 	withMirrorSides(t, func(t *testing.T, m mirrorSides) {
-		noServers, odd := tempFile(t, "hub.properties", "acks=all"), filepath.Join(t.TempDir(), "my--user", "LEAT_PASSWORD")
+		noServers, odd := testenv.File(t, "hub.properties", "acks=all"), filepath.Join(t.TempDir(), "my--user", "LEAT_PASSWORD")
 		const run, target = "run m --topic sales ", " --target-brokers " + mirrorTarget
 		for line, want := range map[string]string{
-			"run --topic sales" + target:                      "accepts 1 arg",
-			"run m" + target:                                  "--topic is required",
-			"run a/b --topic sales" + target:                  `name "a/b" must have`,
-			"run m --topic sales=" + target:                   "must be SOURCE or SOURCE=TARGET",
-			"run m --topic a=b,a=c" + target:                  "has the targets b and c",
-			"run m --topic a=c,b=c --exactly-once" + target:   "have the same target",
-			"groups m" + target:                               "requires at least 2",
-			"groups m billing":                                "--target-brokers or --target-config is required",
-			run:                                               "--target-brokers or --target-config is required",
-			run + "--delete-after 0" + target:                 "--delete-after must be positive",
-			run + "--poll-interval 1h" + target:               "--poll-interval must",
-			run + "--bytes-per-second -1" + target:            "--bytes-per-second",
-			run + "--metrics 0.0.0.0:0" + target:              "hint: set --insecure",
-			run + "--metrics nowhere" + target:                "must have the form host:port",
-			run + "--target-config " + noServers:              "--target-config " + noServers + " has no bootstrap.servers",
-			run + "--target-config " + odd:                    "--target-config: config file: open " + odd + ":",
-			run + "--target-user u" + target:                  "--target-user u requires a password: use --target-password-file, or set LEAT_TARGET_PASSWORD",
-			run + "--target-tls-cert c.pem" + target:          "--target-tls-cert and --target-tls-key must be given together",
-			run + "--target-token-file " + odd + target:       "--target-token-file: open " + odd + ":",
-			run + "--target-sasl-mechanism PLAIN" + target:    "--target-sasl-mechanism require --target-user",
-			run + "--user u --target-user u" + target:         ": --user u requires a password",
-			run + "--target-config " + tempFile(t, "e", "\n"): "or set --target-brokers",
+			"run --topic sales" + target:                          "accepts 1 arg",
+			"run m" + target:                                      "--topic is required",
+			"run a/b --topic sales" + target:                      `name "a/b" must have`,
+			"run m --topic sales=" + target:                       "must be SOURCE or SOURCE=TARGET",
+			"run m --topic a=b,a=c" + target:                      "has the targets b and c",
+			"run m --topic a=c,b=c --exactly-once" + target:       "have the same target",
+			"groups m" + target:                                   "requires at least 2",
+			"groups m billing":                                    "--target-brokers or --target-config is required",
+			run:                                                   "--target-brokers or --target-config is required",
+			run + "--delete-after 0" + target:                     "--delete-after must be positive",
+			run + "--poll-interval 1h" + target:                   "--poll-interval must",
+			run + "--bytes-per-second -1" + target:                "--bytes-per-second",
+			run + "--metrics 0.0.0.0:0" + target:                  "hint: set --insecure",
+			run + "--metrics nowhere" + target:                    "must have the form host:port",
+			run + "--target-config " + noServers:                  "--target-config " + noServers + " has no bootstrap.servers",
+			run + "--target-config " + odd:                        "--target-config: config file: open " + odd + ":",
+			run + "--target-user u" + target:                      "--target-user u requires a password: use --target-password-file, or set LEAT_TARGET_PASSWORD",
+			run + "--target-tls-cert c.pem" + target:              "--target-tls-cert and --target-tls-key must be given together",
+			run + "--target-token-file " + odd + target:           "--target-token-file: open " + odd + ":",
+			run + "--target-sasl-mechanism PLAIN" + target:        "--target-sasl-mechanism require --target-user",
+			run + "--user u --target-user u" + target:             ": --user u requires a password",
+			run + "--target-config " + testenv.File(t, "e", "\n"): "or set --target-brokers",
 		} {
 			r := m.run(mirrorSource, "", "mirror "+line)
 			status := exitUsage
@@ -245,7 +246,7 @@ type securedSide struct {
 func newSecuredSide(t *testing.T, log *leat.Log, user string) *securedSide {
 	authority := certtest.New(t)
 	cert, _, _ := authority.Sign(t)
-	s := &securedSide{ca: tempFile(t, "ca.pem", string(authority.PEM)), user: user, password: user + "-secret", seen: make(map[string]bool)}
+	s := &securedSide{ca: testenv.File(t, "ca.pem", string(authority.PEM)), user: user, password: user + "-secret", seen: make(map[string]bool)}
 	s.addr = leattest.ServeKafka(t, log, leat.WithKafkaTLS(&tls.Config{Certificates: []tls.Certificate{cert}}),
 		leat.WithKafkaAccess(leat.KafkaAccess{SuperUsers: []string{user}, Login: func(_ context.Context, l leat.KafkaLogin) (leat.KafkaIdentity, error) {
 			s.mu.Lock()
@@ -265,7 +266,7 @@ func (s *securedSide) hasSeen(other *securedSide) bool {
 }
 
 func (s *securedSide) properties(t *testing.T) string {
-	return tempFile(t, "client.properties", fmt.Sprintf("bootstrap.servers=%s\nsecurity.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location=%s\n"+
+	return testenv.File(t, "client.properties", fmt.Sprintf("bootstrap.servers=%s\nsecurity.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location=%s\n"+
 		"sasl.mechanism=PLAIN\n%susername=%q password=%q;\n", s.addr, filepath.ToSlash(s.ca), plainJAAS, s.user, s.password))
 }
 

@@ -23,9 +23,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/leattest"
@@ -348,10 +350,10 @@ func TestStartingNodeSaysWhatItWaitsFor(t *testing.T) {
 	addrs := addrtest.FreeN(t, 4)
 	testenv.NeedsCluster(t)
 	ctx, cancel := context.WithCancel(testContext(t))
-	p := &probes{serving: ctx}
+	p := &serve.Probes{Serving: ctx}
 	opened := make(chan error)
 	go func() {
-		_, err := leat.Open(ctx, leat.Config{InMemory: true, Health: &p.health, Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: addrs[0], ClientAddr: addrs[1],
+		_, err := leat.Open(ctx, leat.Config{InMemory: true, Health: &p.Health, Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: addrs[0], ClientAddr: addrs[1],
 			Seeds: map[uint64]string{1: addrs[0], 2: addrs[2], 3: addrs[3]}}})
 		opened <- err
 	}()
@@ -361,7 +363,7 @@ func TestStartingNodeSaysWhatItWaitsFor(t *testing.T) {
 	}()
 	readyz := func() string {
 		w := httptest.NewRecorder()
-		p.handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/readyz", nil))
+		p.Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/readyz", nil))
 		return w.Body.String()
 	}
 	require.Eventually(t, func() bool { return strings.Contains(readyz(), "starting: waiting to join the cluster") }, time.Minute, 20*time.Millisecond)
@@ -372,7 +374,7 @@ func TestStartingNodeSaysWhatItWaitsFor(t *testing.T) {
 
 func TestWrongAddressNamesCauseAndRemedy(t *testing.T) {
 	t.Parallel()
-	certFile, keyFile, _, _ := certificateFiles(t)
+	certFile, keyFile, _, _ := certtest.SelfSignedFiles(t)
 	plain, secure, free := leattest.ServeKafka(t, newLog(t)), serveTLSLog(t, certFile, keyFile), addrtest.FreeN(t, 1)[0]
 	web := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(web.Close)
@@ -384,7 +386,7 @@ func TestWrongAddressNamesCauseAndRemedy(t *testing.T) {
 		"needless TLS":    {"topic list --tls --brokers " + plain, plain + ": this listener does not use TLS", "omit --tls"},
 		"missing TLS":     {"topic list --brokers " + secure, secure + ": this listener requires TLS", "add --tls"},
 		"unknown CA":      {"topic list --tls --brokers " + secure, "certificate", "set --tls-ca"},
-		"needless login":  {"topic list --user u --password-file " + fileWith(t, "password", "p") + " --brokers " + plain, "cannot log in", "omit --user"},
+		"needless login":  {"topic list --user u --password-file " + testenv.File(t, "password", "p") + " --brokers " + plain, "cannot log in", "omit --user"},
 		"two seeds":       {"cluster status --brokers " + free + "," + secure, "nothing listens on this port; at " + secure, "add --tls"},
 		"mirror target":   {"mirror groups m g --topic t --brokers " + plain + " --target-brokers " + secure, "target: cannot reach a broker at " + secure, "add --target-tls"},
 	} {

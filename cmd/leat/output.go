@@ -2,46 +2,22 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
-	"text/tabwriter"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/term"
 
-	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
-
-// print prints v as JSON with --json. Otherwise it calls text, and aligns its tab-separated
-// columns. Names must be written with row or printable, which also escape tabs and newlines.
-func (p *process) print(v any, text func(w io.Writer)) error {
-	if p.json {
-		enc := p.jsonEncoder()
-		enc.SetIndent("", "  ")
-		return enc.Encode(v)
-	}
-	w := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
-	text(escapingWriter{w})
-	return w.Flush()
-}
-
-// jsonEncoder returns the encoder of all JSON output other than records, which package recordjson escapes alike.
-func (p *process) jsonEncoder() *json.Encoder {
-	enc := json.NewEncoder(escapingWriter{p.stdout})
-	enc.SetEscapeHTML(false)
-	return enc
-}
 
 // row writes cells of a table, quoting those that are not printable.
 func row(w io.Writer, cells ...any) {
@@ -49,7 +25,7 @@ func row(w io.Writer, cells ...any) {
 		if i > 0 {
 			fmt.Fprint(w, "\t")
 		}
-		fmt.Fprint(w, printable(fmt.Sprint(c)))
+		fmt.Fprint(w, cli.Printable(fmt.Sprint(c)))
 	}
 	fmt.Fprintln(w)
 }
@@ -66,50 +42,16 @@ func brokerIDs(ids []int32) string {
 	return strings.Join(s, ",")
 }
 
-// nonNil returns s, or an empty slice if s is nil, so that it encodes as [] in JSON.
-func nonNil[S ~[]E, E any](s S) S {
-	if s == nil {
-		return S{}
-	}
-	return s
-}
-
 // Clients choose group ids, member ids, client ids, user names and config values, and brokers
 // repeat them in error messages. None of that may control a terminal or forge a line of output.
-
-// isUnsafe reports whether r is a control or format character, or a line separator.
-func isUnsafe(r rune) bool { return !unicode.IsGraphic(r) }
-
-func isSafe(s string) bool { return utf8.ValidString(s) && !strings.ContainsFunc(s, isUnsafe) }
-
-// printable returns s, as a Go string literal if it has unsafe characters.
-func printable(s string) string {
-	if isSafe(s) {
-		return s
-	}
-	return strconv.QuoteToGraphic(s)
-}
-
-// escape is short for recordjson.Escape.
-func escape(s, keep string) string { return recordjson.Escape(s, keep) }
-
-// escapingWriter escapes unsafe characters other than newline and tab. A write must not end inside a character.
-type escapingWriter struct{ w io.Writer }
-
-func (e escapingWriter) Write(b []byte) (int, error) {
-	if _, err := io.WriteString(e.w, escape(string(b), "\n\t")); err != nil {
-		return 0, err
-	}
-	return len(b), nil
-}
 
 // errorText returns the message of err, escaped and without Kafka's generic texts. It keeps only the newlines that
 // errors.Join put between errors.
 func errorText(err error) string {
 	var causes []error
 	switch e := err.(type) {
-	case *flagError:
-		return nameFlags(errorText(e.err), e.dir)
+	case *serve.FlagError:
+		return serve.NameFlags(errorText(e.Err), e.Dir)
 	case interface{ Unwrap() []error }:
 		causes = e.Unwrap()
 	case interface{ Unwrap() error }:
@@ -126,12 +68,12 @@ func errorText(err error) string {
 			continue
 		}
 		if i == 0 || before != "\n" {
-			before = escape(before, "")
+			before = cli.Escape(before, "")
 		}
 		b.WriteString(before + errorText(cause))
 		rest = after
 	}
-	return b.String() + escape(rest, "")
+	return b.String() + cli.Escape(rest, "")
 }
 
 // progress is a progress bar that is shown only on a terminal. It is safe for concurrent use.
@@ -149,11 +91,11 @@ func isTerminal(stream any) bool {
 // progress starts a progress bar; total is -1 if unknown. The bar is hidden if stderr is not a
 // terminal, or if a stream in others is one, because its text would mix with the bar.
 func (a *app) progress(total int64, what string, others ...any) *progress {
-	if !isTerminal(a.stderr) || slices.ContainsFunc(others, isTerminal) {
+	if !isTerminal(a.Stderr) || slices.ContainsFunc(others, isTerminal) {
 		return &progress{end: func() {}}
 	}
 	bar := progressbar.NewOptions64(total,
-		progressbar.OptionSetWriter(a.stderr),
+		progressbar.OptionSetWriter(a.Stderr),
 		progressbar.OptionSetDescription(what),
 		progressbar.OptionShowCount(),
 		progressbar.OptionShowIts(),
@@ -213,5 +155,5 @@ func shellWord(s string) string {
 	if plainWord.MatchString(s) {
 		return s
 	}
-	return "'" + strings.ReplaceAll(escape(s, ""), "'", `'\''`) + "'"
+	return "'" + strings.ReplaceAll(cli.Escape(s, ""), "'", `'\''`) + "'"
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
@@ -120,7 +121,7 @@ func TestJSONOfRecordsEscapesControls(t *testing.T) {
 		{"table", "scan", "rows", "--prefix", "x", "--json"}, {"table", "get", "rows", unsafeName, "--json"},
 	} {
 		out := mustLeat(t, "", append(args, "--brokers", brokers)...)
-		require.True(t, isSafe(strings.TrimSuffix(out, "\n")), args)
+		require.True(t, cli.IsSafe(strings.TrimSuffix(out, "\n")), args)
 		got := parse[map[string]any](t, out)
 		require.True(t, got["key"] == unsafeName && got["value"] == value, args)
 	}
@@ -137,7 +138,7 @@ func TestCompletionOmitsUnsafeNames(t *testing.T) {
 
 func TestErrorTextKeepsOnlyJoinedLines(t *testing.T) {
 	t.Parallel()
-	err := fmt.Errorf("a\nb: %w (c\nd)", errors.Join(errors.New("e\nf"), hintf(errors.New("g"), "h")))
+	err := fmt.Errorf("a\nb: %w (c\nd)", errors.Join(errors.New("e\nf"), cli.Hintf(errors.New("g"), "h")))
 	require.Equal(t, `a\u000ab: e\u000af`+"\n"+`g (c\u000ad)`, errorText(err))
 }
 
@@ -146,10 +147,10 @@ func FuzzEscapingWriterKeepsJSON(f *testing.F) {
 	f.Add("é \U000e0001 \\\u0085 \xff")
 	f.Fuzz(func(t *testing.T, name string) {
 		var out strings.Builder
-		require.NoError(t, json.NewEncoder(escapingWriter{&out}).Encode(name))
-		require.True(t, isSafe(strings.TrimSuffix(out.String(), "\n")))
+		require.NoError(t, json.NewEncoder(cli.EscapingWriter{W: &out}).Encode(name))
+		require.True(t, cli.IsSafe(strings.TrimSuffix(out.String(), "\n")))
 		require.Equal(t, string([]rune(name)), parse[string](t, out.String()))
-		require.True(t, isSafe(printable(name)))
+		require.True(t, cli.IsSafe(cli.Printable(name)))
 	})
 }
 

@@ -15,6 +15,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 )
@@ -45,7 +47,7 @@ type produceConfig struct {
 	partition      int32    // -1: by key
 	emptyNull      bool
 	rate           float64
-	maxRecordBytes byteSize
+	maxRecordBytes settings.ByteSize
 	create         bool
 	offsets        bool
 }
@@ -100,38 +102,38 @@ func (a *app) produceCommand() *cobra.Command {
 	return cmd
 }
 
-// reader returns a recordReader for r, or a usageError.
+// reader returns a recordReader for r, or a UsageError.
 func (c *produceConfig) reader(r io.Reader) (*recordReader, error) {
 	delimiter, err := unescaped(c.delimiter)
 	if err != nil {
-		return nil, usagef("--delimiter: %w", err)
+		return nil, cli.Usagef("--delimiter: %w", err)
 	}
 	separator, err := unescaped(c.keySeparator)
 	if err != nil {
-		return nil, usagef("--key-separator: %w", err)
+		return nil, cli.Usagef("--key-separator: %w", err)
 	}
 	switch {
 	case delimiter == "":
-		return nil, usagef("--delimiter must not be empty")
+		return nil, cli.Usagef("--delimiter must not be empty")
 	case c.input != "lines" && c.input != "json":
-		return nil, usagef("--input %q must be lines or json", c.input)
+		return nil, cli.Usagef("--input %q must be lines or json", c.input)
 	case c.input == "json" && (separator != "" || c.emptyNull):
-		return nil, usagef("--key-separator and --empty-is-null require --input lines")
+		return nil, cli.Usagef("--key-separator and --empty-is-null require --input lines")
 	case separator != "" && c.hasKey:
-		return nil, usagef("--key and --key-separator are mutually exclusive")
+		return nil, cli.Usagef("--key and --key-separator are mutually exclusive")
 	case c.maxRecordBytes < 1 || c.maxRecordBytes > recordBytesMaxMax:
-		return nil, usagef("--max-record-bytes must be from 1 to %d", recordBytesMaxMax)
+		return nil, cli.Usagef("--max-record-bytes must be from 1 to %d", recordBytesMaxMax)
 	case c.partition < -1:
-		return nil, usagef("--partition must not be negative")
+		return nil, cli.Usagef("--partition must not be negative")
 	case c.rate < 0:
-		return nil, usagef("--rate must not be negative")
+		return nil, cli.Usagef("--rate must not be negative")
 	}
 	if !c.hasDelimiter && c.encoding != encodingBinary {
 		delimiter = "" // any line ending
 	}
 	r, err = decodeInput(r, c.encoding)
 	if err != nil {
-		return nil, usagef("--encoding %w", err)
+		return nil, cli.Usagef("--encoding %w", err)
 	}
 	rr := newRecordReader(r, delimiter, int(c.maxRecordBytes))
 	rr.json, rr.emptyNull = c.input == "json", c.emptyNull
@@ -157,7 +159,7 @@ func (c *produceConfig) recordHeaders() ([]kgo.RecordHeader, error) {
 	for _, h := range c.headers {
 		name, value, ok := strings.Cut(h, "=")
 		if !ok {
-			return nil, usagef("--header %q must have the form name=value", h)
+			return nil, cli.Usagef("--header %q must have the form name=value", h)
 		}
 		out = append(out, kgo.RecordHeader{Key: name, Value: []byte(value)})
 	}
@@ -208,13 +210,13 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 	}
 	key, err := rules.shape.Key(c.key)
 	if c.hasKey && err != nil {
-		return usagef("--key %q %w", c.key, err)
+		return cli.Usagef("--key %q %w", c.key, err)
 	}
 	batchBytes.Store(c.batchBytes(&rules))
 
 	p, others := production{topic: topic, reader: reader}, []any{a.stdin}
 	if c.offsets {
-		others = append(others, a.stdout)
+		others = append(others, a.Stdout)
 		p.report = func(r *kgo.Record) error {
 			if c.acks == "0" {
 				r.Offset = -1 // without a response, kgo counts from 0
@@ -239,7 +241,7 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 	}, newPace(c.rate))
 	p.bar.end()
 	if p.warning != "" {
-		fmt.Fprintf(a.stderr, "hint: %s\n", p.warning)
+		fmt.Fprintf(a.Stderr, "hint: %s\n", p.warning)
 	}
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		err = errInterrupted // run would replace the whole message, with its counts
@@ -251,7 +253,7 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 	if c.offsets {
 		return nil
 	}
-	return a.print(done, func(w io.Writer) { fmt.Fprintf(w, "stored %d records in %s\n", done.Records, topic) })
+	return a.Print(done, func(w io.Writer) { fmt.Fprintf(w, "stored %d records in %s\n", done.Records, topic) })
 }
 
 // batchBytes returns the batch size limit: enough for the largest record, but at most the topic's
@@ -295,11 +297,11 @@ func (p *producerFlags) add(cmd *cobra.Command) {
 	completeWords(cmd, "acks", "all", "1", "0")
 }
 
-// options returns the client's options, or a usageError.
+// options returns the client's options, or a UsageError.
 func (p *producerFlags) options() ([]kgo.Opt, error) {
 	i := slices.Index(compressionNames(), p.compression)
 	if i < 0 {
-		return nil, usagef("--compression %q must be one of %s", p.compression, strings.Join(compressionNames(), ", "))
+		return nil, cli.Usagef("--compression %q must be one of %s", p.compression, strings.Join(compressionNames(), ", "))
 	}
 	o := []kgo.Opt{kgo.ProducerBatchCompression(compressions[i].codec())}
 	switch p.acks {
@@ -310,7 +312,7 @@ func (p *producerFlags) options() ([]kgo.Opt, error) {
 	case "0":
 		return append(o, kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite()), nil
 	}
-	return nil, usagef("--acks %q must be all, 1 or 0", p.acks)
+	return nil, cli.Usagef("--acks %q must be all, 1 or 0", p.acks)
 }
 
 // stored is a record in the JSON output of produce --offsets.
@@ -502,10 +504,10 @@ func payloadBytes(r *kgo.Record) int64 {
 }
 
 func (a *app) printStored(r *kgo.Record) error {
-	if a.json {
-		return a.jsonEncoder().Encode(stored{r.Topic, r.Partition, r.Offset})
+	if a.Json {
+		return a.JsonEncoder().Encode(stored{r.Topic, r.Partition, r.Offset})
 	}
-	_, err := fmt.Fprintf(a.stdout, "%d\t%d\n", r.Partition, r.Offset)
+	_, err := fmt.Fprintf(a.Stdout, "%d\t%d\n", r.Partition, r.Offset)
 	return err
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 )
 
@@ -45,7 +46,7 @@ func (a *app) queueListCommand() *cobra.Command {
 			return failed
 		}
 		queues := admin.DescribeQueues(ctx, client, names)
-		return errors.Join(failed, queueFaults(queues), a.print(queues, func(w io.Writer) {
+		return errors.Join(failed, queueFaults(queues), a.Print(queues, func(w io.Writer) {
 			row(w, "QUEUE", "DEPTH", "IN FLIGHT", "DELAYED", "DEAD LETTERS", "OLDEST", "RETRYING", "SCHEDULED", "WORKERS", "PAUSED")
 			for _, q := range queues {
 				row(w, q.Name, knownCount(q.Depth), knownCount(q.InFlight), knownCount(q.Delayed), knownCount(q.DeadLetters), oldestAge(&q.QueueCounts),
@@ -92,7 +93,7 @@ func (a *app) queueDescribeCommand() *cobra.Command {
 		if len(queues) == 0 {
 			return failed
 		}
-		return errors.Join(failed, queueFaults(queues), a.print(queues, func(w io.Writer) {
+		return errors.Join(failed, queueFaults(queues), a.Print(queues, func(w io.Writer) {
 			for i, q := range queues {
 				if i > 0 {
 					fmt.Fprintln(w)
@@ -118,7 +119,7 @@ func describeQueues(ctx context.Context, client *kgo.Client, names []string) (qu
 		case err == nil:
 			queues = append(queues, q)
 		case errors.Is(err, kerr.GroupIDNotFound):
-			errs = append(errs, hintf(annotate(err, "", "queue %q", q.Name), `"leat queue list" shows the queues`))
+			errs = append(errs, cli.Hintf(annotate(err, "", "queue %q", q.Name), `"leat queue list" shows the queues`))
 		default:
 			errs = append(errs, annotate(err, "", "queue %q", q.Name))
 		}
@@ -127,9 +128,9 @@ func describeQueues(ctx context.Context, client *kgo.Client, names []string) (qu
 }
 
 func writeQueue(w io.Writer, q *admin.Queue) {
-	fmt.Fprintf(w, "%s: depth %s, dead letters %s", printable(q.Name), knownCount(q.Depth), knownCount(q.DeadLetters))
+	fmt.Fprintf(w, "%s: depth %s, dead letters %s", cli.Printable(q.Name), knownCount(q.Depth), knownCount(q.DeadLetters))
 	if q.DeadLetterTopic != "" {
-		fmt.Fprintf(w, " (topic %s)", printable(q.DeadLetterTopic))
+		fmt.Fprintf(w, " (topic %s)", cli.Printable(q.DeadLetterTopic))
 	}
 	if q.Dead > 0 {
 		fmt.Fprintf(w, ", %d dead and not yet moved", q.Dead)
@@ -153,7 +154,7 @@ func writeQueue(w io.Writer, q *admin.Queue) {
 
 func writeUnknown(w io.Writer, q *admin.Queue) {
 	for _, reason := range q.Unknown {
-		fmt.Fprintf(w, "unknown: queue %q: %s\n", q.Name, escape(reason, ""))
+		fmt.Fprintf(w, "unknown: queue %q: %s\n", q.Name, cli.Escape(reason, ""))
 	}
 }
 
@@ -243,9 +244,9 @@ func (a *app) redrive(ctx context.Context, client *kgo.Client, names []string) e
 			errs = append(errs, annotate(err, "", "queue %q", q.Name))
 		}
 	}
-	return errors.Join(append(errs, a.print(done, func(w io.Writer) {
+	return errors.Join(append(errs, a.Print(done, func(w io.Writer) {
 		for _, q := range done {
-			fmt.Fprintf(w, "redrove %d jobs of %s\n", q.Redriven, printable(q.Queue))
+			fmt.Fprintf(w, "redrove %d jobs of %s\n", q.Redriven, cli.Printable(q.Queue))
 		}
 	}))...)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -50,7 +51,7 @@ func (a *app) queueConfigCommand() *cobra.Command {
 		if err != nil {
 			return annotate(err, "", "queue %q", names[0])
 		}
-		return a.print(nonNil(settings), func(w io.Writer) {
+		return a.Print(cli.NonNil(settings), func(w io.Writer) {
 			row(w, "PROPERTY", "VALUE", "SOURCE")
 			for _, s := range settings {
 				row(w, s.Name, s.Value, map[bool]string{true: "default", false: "queue"}[s.Default])
@@ -93,7 +94,7 @@ func (a *app) changeEach(kind string, names []string, verb string, change func(n
 			done = append(done, map[string]any{kind: name, verb: true})
 		}
 	}
-	return errors.Join(append(errs, a.print(done, func(w io.Writer) {
+	return errors.Join(append(errs, a.Print(done, func(w io.Writer) {
 		for _, d := range done {
 			row(w, fmt.Sprint(verb, " ", d[kind]))
 		}

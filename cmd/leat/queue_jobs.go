@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/recordjson"
 	"github.com/leatlog/leat/internal/queue"
@@ -87,7 +88,7 @@ func (a *app) queueJobsCommand() *cobra.Command {
 		if err != nil {
 			return err
 		} else if req.Limit < 1 || req.Limit > queueapi.LimitMax {
-			return usagef("--limit %d must be from 1 to %d", req.Limit, queueapi.LimitMax)
+			return cli.Usagef("--limit %d must be from 1 to %d", req.Limit, queueapi.LimitMax)
 		}
 		return nil
 	}
@@ -109,7 +110,7 @@ func (a *app) queueJobsCommand() *cobra.Command {
 			r.Topic, r.Partition, r.Offset = j.Topic, &j.Partition, new(int64(j.Offset))
 			out.Jobs = append(out.Jobs, listedJob{j.JobID.String(), j.State, j.Attempts, j.LastError, admin.FormatMillis(j.Since), admin.FormatMillis(j.NextRun), r})
 		}
-		return errors.Join(failed, a.print(out, func(w io.Writer) { writeJobs(w, &page, shapes) }))
+		return errors.Join(failed, a.Print(out, func(w io.Writer) { writeJobs(w, &page, shapes) }))
 	})
 	return cmd
 }
@@ -185,7 +186,7 @@ func (a *app) queueRescheduleCommand() *cobra.Command {
 		}
 		req.At = t.UnixMilli()
 		if err != nil {
-			return usagef("--at %w", err)
+			return cli.Usagef("--at %w", err)
 		}
 		return nil
 	}
@@ -205,7 +206,7 @@ func (a *app) jobAction(cmd *cobra.Command, req *queueapi.Request, verb, deadVer
 		for _, arg := range distinct(args[1:]) {
 			id, err := admin.ParseJobID(arg)
 			if err != nil {
-				return usagef("%w", err)
+				return cli.Usagef("%w", err)
 			}
 			ids = append(ids, id)
 		}
@@ -222,7 +223,7 @@ func (a *app) jobAction(cmd *cobra.Command, req *queueapi.Request, verb, deadVer
 				done = append(done, changedJob{req.Job.String(), result.State, err == nil})
 			}
 		}
-		return errors.Join(append(errs, a.print(done, func(w io.Writer) {
+		return errors.Join(append(errs, a.Print(done, func(w io.Writer) {
 			for _, j := range done {
 				if j.Changed && j.Was == queue.Dead {
 					row(w, deadVerb+" the dead letter of "+j.Job)
@@ -246,13 +247,13 @@ func (a *app) change(ctx context.Context, client *kgo.Client, req *queueapi.Requ
 func withQueueHint(err error, name string) error {
 	switch {
 	case errors.Is(err, kerr.InvalidConfig):
-		return hintf(err, "--help shows examples")
+		return cli.Hintf(err, "--help shows examples")
 	case errors.Is(err, kerr.GroupIDNotFound):
-		return hintf(err, `"leat queue list" shows the queues`)
+		return cli.Hintf(err, `"leat queue list" shows the queues`)
 	case errors.Is(err, kerr.NonEmptyGroup):
-		return hintf(err, `stop the queue's workers first; "leat queue list" counts them`)
+		return cli.Hintf(err, `stop the queue's workers first; "leat queue list" counts them`)
 	case errors.Is(err, kerr.UnknownTopicOrPartition) && name != "":
-		return hintf(err, `"leat queue describe %s" shows its partitions`, shellWord(name))
+		return cli.Hintf(err, `"leat queue describe %s" shows its partitions`, shellWord(name))
 	}
 	return err
 }

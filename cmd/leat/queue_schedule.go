@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/recordjson"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -53,7 +54,7 @@ func (a *app) scheduleListCommand() *cobra.Command {
 		out := []listedSchedule{}
 		shapes := make(keyShapes)
 		for _, s := range all {
-			if a.json && s.Key != nil {
+			if a.Json && s.Key != nil {
 				if err := a.loadShapes(ctx, client, shapes, s.Topic); err != nil {
 					return err
 				}
@@ -65,7 +66,7 @@ func (a *app) scheduleListCommand() *cobra.Command {
 			}
 			out = append(out, l)
 		}
-		return a.print(out, func(w io.Writer) {
+		return a.Print(out, func(w io.Writer) {
 			row(w, "SCHEDULE", "TOPIC", "TICKS", "CATCH UP", "LAST", "NEXT", "VALUE", "ERROR")
 			for i, s := range all {
 				row(w, s.Name, s.Topic, admin.FormatTiming(s.Schedule), s.CatchUp, cmp.Or(out[i].Last, "-"), cmp.Or(out[i].Next, "-"), cell(s.Value), cmp.Or(s.Error, "-"))
@@ -97,13 +98,13 @@ func (a *app) scheduleSetCommand() *cobra.Command {
 	f.StringArrayVarP(&headers, "header", "H", nil, "add the header `name=value`; may be repeated")
 	cmd.PreRunE = func(_ *cobra.Command, args []string) error {
 		if s.Topic == "" || (s.Every == 0) == (s.Cron == "") {
-			return usagef("a schedule needs --topic, and either --every or --cron")
+			return cli.Usagef("a schedule needs --topic, and either --every or --cron")
 		}
 		s.Name, s.Value = args[0], []byte(value)
 		for _, h := range headers {
 			name, value, ok := strings.Cut(h, "=")
 			if !ok {
-				return usagef("--header %q must be name=value", h)
+				return cli.Usagef("--header %q must be name=value", h)
 			}
 			s.Headers = append(s.Headers, recordbatch.RecordHeader{Key: name, Value: []byte(value)})
 		}
@@ -117,7 +118,7 @@ func (a *app) scheduleSetCommand() *cobra.Command {
 			}
 			s.Key, err = shape.Key(key)
 			if err != nil {
-				return usagef("--key %q %w", key, err)
+				return cli.Usagef("--key %q %w", key, err)
 			}
 		}
 		return a.changeEach("schedule", names, "set", func(name string) error {

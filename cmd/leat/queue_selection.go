@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -28,7 +29,7 @@ type changedJobs struct {
 func parseState(flag string) (queue.State, error) {
 	state := queue.State(strings.ReplaceAll(flag, "-", "_"))
 	if state != "" && !slices.Contains(queueapi.States, state) {
-		return "", usagef("--state %q must be one of %v", flag, queueapi.States)
+		return "", cli.Usagef("--state %q must be one of %v", flag, queueapi.States)
 	}
 	return state, nil
 }
@@ -61,13 +62,13 @@ func (a *app) withSelection(cmd *cobra.Command, op queueapi.Op, verb, deadVerb s
 		case err != nil:
 			return err
 		case f.Changed("state") && state == "": // an unset shell variable must not select every state
-			return usagef("--state must name a state")
+			return cli.Usagef("--state must name a state")
 		case len(args) != 1:
-			return usagef("a selection takes one queue, and no jobs")
+			return cli.Usagef("a selection takes one queue, and no jobs")
 		case all == (req.State != "" || req.Key != nil):
-			return usagef("select with a --state, a --key or both, or else with --all")
+			return cli.Usagef("select with a --state, a --key or both, or else with --all")
 		case dead && req.State != "" && req.State != queue.Dead:
-			return usagef("--state %s selects no dead letters", state)
+			return cli.Usagef("--state %s selects no dead letters", state)
 		case dead:
 			req.State = queue.Dead
 		}
@@ -107,5 +108,5 @@ func (a *app) changeJobs(ctx context.Context, client *kgo.Client, req *queueapi.
 	for _, state := range queueapi.States {
 		out.ByState[state] = t.Changed[state]
 	}
-	return errors.Join(err, a.print(out, func(w io.Writer) { row(w, verb+" "+t.String()) }))
+	return errors.Join(err, a.Print(out, func(w io.Writer) { row(w, verb+" "+t.String()) }))
 }

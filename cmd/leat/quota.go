@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin/accessadmin"
 )
 
@@ -93,7 +94,7 @@ func (a *app) quotaListCommand() *cobra.Command {
 			}
 			out = append(out, l)
 		}
-		return a.print(out, func(w io.Writer) {
+		return a.Print(out, func(w io.Writer) {
 			row(w, "ENTITY", "QUOTA", "VALUE")
 			for i, q := range all {
 				for _, k := range quotaKeys {
@@ -129,12 +130,12 @@ func (a *app) quotaSetCommand() *cobra.Command {
 			}
 			op, err := accessadmin.QuotaOp(k.key, values[i])
 			if err != nil {
-				return usagef("--%s: %w", k.flag, err)
+				return cli.Usagef("--%s: %w", k.flag, err)
 			}
 			ops = append(ops, op)
 		}
 		if len(ops) == 0 {
-			return usagef("nothing to set: use --produce, --consume, --requests, --changes or --connections")
+			return cli.Usagef("nothing to set: use --produce, --consume, --requests, --changes or --connections")
 		}
 		return nil
 	}
@@ -157,7 +158,7 @@ func (a *app) quotaDeleteCommand() *cobra.Command {
 		case err != nil:
 			return err
 		case !found:
-			return hintf(fmt.Errorf("%s has no quota", accessadmin.FormatEntity(e.entity())), "\"leat quota list\" shows the quotas")
+			return cli.Hintf(fmt.Errorf("%s has no quota", accessadmin.FormatEntity(e.entity())), "\"leat quota list\" shows the quotas")
 		}
 		return a.printQuotaChange(e.entity(), "deleted the quotas of ")
 	})
@@ -165,5 +166,5 @@ func (a *app) quotaDeleteCommand() *cobra.Command {
 }
 
 func (a *app) printQuotaChange(e kadm.ClientQuotaEntity, done string) error {
-	return a.print(map[string]any{"altered": true}, func(w io.Writer) { row(w, done+accessadmin.FormatEntity(e)) })
+	return a.Print(map[string]any{"altered": true}, func(w io.Writer) { row(w, done+accessadmin.FormatEntity(e)) })
 }

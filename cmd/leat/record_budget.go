@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
@@ -48,13 +50,13 @@ type decodeBudget struct {
 var _ kgo.Decompressor = (*decodeBudget)(nil)
 
 // addBatchBytesFlag adds the flag whose value newDecodeBudget takes.
-func addBatchBytesFlag(f *pflag.FlagSet, batchBytesMax *byteSize) {
+func addBatchBytesFlag(f *pflag.FlagSet, batchBytesMax *settings.ByteSize) {
 	*batchBytesMax = defaultBatchBytesMax
 	f.Var(batchBytesMax, "max-batch-bytes", "fail on a compressed batch whose decoded records need more memory than this")
 }
 
 // newDecodeBudget returns a budget; batchBytesMax 0 is the default.
-func newDecodeBudget(batchBytesMax byteSize) *decodeBudget {
+func newDecodeBudget(batchBytesMax settings.ByteSize) *decodeBudget {
 	if batchBytesMax <= 0 {
 		batchBytesMax = defaultBatchBytesMax
 	}
@@ -76,7 +78,7 @@ func (b *decodeBudget) Decompress(src []byte, codec kgo.CompressionCodecType) ([
 	records, err := b.unpacker.Decompress(recordbatch.Codec(codec), src)
 	size := decodedSize(records)
 	if errors.Is(err, recordbatch.ErrDecompressedTooLarge) || size > b.batchBytesMax {
-		return nil, hintf(fmt.Errorf("decoded batch needs more than %s of memory", bytesize.Format(b.batchBytesMax)), "--max-batch-bytes raises the limit")
+		return nil, cli.Hintf(fmt.Errorf("decoded batch needs more than %s of memory", bytesize.Format(b.batchBytesMax)), "--max-batch-bytes raises the limit")
 	}
 	if err != nil {
 		return nil, err

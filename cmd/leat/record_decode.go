@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/admin/recordjson"
 )
 
@@ -18,12 +20,12 @@ const decodeWarningsMax = 100
 // decodeConfig holds the flags that decode Confluent's framing.
 type decodeConfig struct {
 	enabled  bool
-	registry registryConfig
+	registry settings.RegistryConfig
 }
 
 func (c *decodeConfig) addFlags(f *pflag.FlagSet) {
 	f.BoolVar(&c.enabled, "decode", false, "decode keys and values that are in Confluent's schema format, and print them as JSON; Avro and Protobuf need a schema registry")
-	c.registry.addFlags(f, "which implies --decode")
+	c.registry.AddFlags(f, "which implies --decode")
 }
 
 // recordDecoder decodes the records that a command prints. A nil recordDecoder decodes nothing. It is not safe
@@ -41,14 +43,14 @@ func (a *app) newRecordDecoder(ctx context.Context, c decodeConfig) (d *recordDe
 	if c == (decodeConfig{}) {
 		return &recordDecoder{shapes: make(keyShapes)}, func() {}, nil
 	}
-	c.registry.applyEnv(a.getenv)
-	registry, release, err := c.registry.open()
+	c.registry.ApplyEnv(a.Getenv)
+	registry, release, err := c.registry.Open()
 	if err != nil {
 		return nil, nil, err
 	}
 	ctx = context.WithoutCancel(ctx) // records that are printed after an interrupt are decoded too
 	decode := func(b []byte) recordjson.Decoded { return recordjson.Decode(ctx, registry, b) }
-	return &recordDecoder{decode: decode, shapes: make(keyShapes), stderr: a.stderr, warned: make(map[string]bool)}, release, nil
+	return &recordDecoder{decode: decode, shapes: make(keyShapes), stderr: a.Stderr, warned: make(map[string]bool)}, release, nil
 }
 
 // parts returns the decoded key and value.
@@ -94,7 +96,7 @@ func (d *recordDecoder) warn(r *kgo.Record, part string, err error) {
 		return
 	}
 	d.warned[err.Error()] = true
-	fmt.Fprintf(d.stderr, "warning: topic %q partition %d offset %d: printing the %s as bytes: %s\n", r.Topic, r.Partition, r.Offset, part, escape(err.Error(), ""))
+	fmt.Fprintf(d.stderr, "warning: topic %q partition %d offset %d: printing the %s as bytes: %s\n", r.Topic, r.Partition, r.Offset, part, cli.Escape(err.Error(), ""))
 	if len(d.warned) == decodeWarningsMax {
 		fmt.Fprintln(d.stderr, "warning: further reasons are not reported; --json has one for each record")
 	}

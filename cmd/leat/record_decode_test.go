@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/test/registrytest"
 	"github.com/leatlog/leat/leattest"
 )
@@ -116,7 +117,7 @@ func TestConsoleDecodes(t *testing.T) {
 	p, r := startServe(t, "--config", config)
 	produceFramed(t, r.Listen)
 	other := startProcess(t, "console", "--json", "--brokers", r.Listen, "--listen", "127.0.0.1:0", "--schema-registry", url, "--schema-registry-ca", ca)
-	var at ready
+	var at serve.Ready
 	require.NoError(t, json.Unmarshal([]byte(other.ready), &at))
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for _, home := range []string{r.Console, at.Console} {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin/recordjson"
 	"github.com/leatlog/leat/internal/base/textfile"
 	"github.com/leatlog/leat/internal/table/keyshape"
@@ -141,7 +142,7 @@ func (r *recordReader) isBlank(piece []byte) bool {
 }
 
 func (r *recordReader) tooLong() error {
-	return hintf(fmt.Errorf("%s is longer than %d bytes", r.position(r.read+1), r.bytesMax),
+	return cli.Hintf(fmt.Errorf("%s is longer than %d bytes", r.position(r.read+1), r.bytesMax),
 		"raise --max-record-bytes, or set --delimiter")
 }
 
@@ -187,7 +188,7 @@ func (r *recordReader) checkEncoding(piece []byte) error {
 			r.warning = r.position(1) + ` contains carriage returns; if they are line endings, use --delimiter '\r'`
 		}
 	case r.json:
-		return hintf(errors.New("is not UTF-8, which JSON requires"), "set --encoding, for example to latin1 or windows-1252")
+		return cli.Hintf(errors.New("is not UTF-8, which JSON requires"), "set --encoding, for example to latin1 or windows-1252")
 	default:
 		r.warning = r.position(r.read) + " is not UTF-8 and was stored unchanged; use --encoding latin1, windows-1252 or similar to convert " +
 			"it, or --encoding binary for binary data"

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -107,10 +108,10 @@ func TestCommandsWithFaultyResponses(t *testing.T) {
 func TestFindClusterWithFaultyResponses(t *testing.T) {
 	t.Parallel()
 	g := oneNode(t)
-	find := func(p *kafkatest.Proxy) (c serveConfig, err error) {
+	find := func(p *kafkatest.Proxy) (cluster []string, err error) {
 		a := &app{client: connection{brokers: []string{p.Addr()}, timeout: defaultTimeout}, waits: newWaitReporter()}
-		c.cluster.nodeID = 2
-		return c, c.findCluster(testContext(t), joinBrokers{query: a.queryCluster})
+		id, seeds, err := a.queryCluster(testContext(t), serve.JoiningNode{Id: 2})
+		return append(seeds, id), err
 	}
 	p := kafkatest.NewProxy(t, g.addr)
 	want, err := find(p)
@@ -118,7 +119,7 @@ func TestFindClusterWithFaultyResponses(t *testing.T) {
 	for _, f := range p.Faults() {
 		p.Inject(f)
 		if got, err := find(p); err == nil {
-			require.Equal(t, want.cluster, got.cluster, "%v", f)
+			require.Equal(t, want, got, "%v", f)
 		}
 	}
 }

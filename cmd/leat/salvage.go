@@ -13,6 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
+	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/engine"
@@ -44,11 +47,11 @@ func (a *app) salvageCommand() *cobra.Command {
 	f.StringVar(&d.keyFile, "dir-bucket-key-file", "", "`file` with the encryption keys of --dir-bucket")
 	f.BoolVar(&what.Execute, "execute", false, "accept the loss")
 	f.BoolVar(&what.Full, "full", false, "read every file, not only those recorded as damaged; implied if none is recorded")
-	hideInherited(cmd, "json")
+	cli.HideInherited(cmd, "json")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		a.warnOfClientFlags(cmd, "--dir")
 		if d.path == "" {
-			return usagef("--dir must name the data directory of a stopped Log")
+			return cli.Usagef("--dir must name the data directory of a stopped Log")
 		}
 		return d.validate(f)
 	}
@@ -57,13 +60,13 @@ func (a *app) salvageCommand() *cobra.Command {
 }
 
 func (a *app) salvage(ctx context.Context, d *directory, what leat.SalvageConfig) error {
-	keys, err := keySource(d.keys)
+	keys, err := serve.KeySource(d.keys)
 	if err != nil {
 		return err
 	}
-	cfg := leat.Config{Dir: d.path, Encryption: keys, Logger: slog.New(slog.NewTextHandler(escapingWriter{a.stderr}, nil))}
+	cfg := leat.Config{Dir: d.path, Encryption: keys, Logger: slog.New(slog.NewTextHandler(cli.EscapingWriter{W: a.Stderr}, nil))}
 	if d.bucket != "" {
-		b, release, err := openBucket("--dir-bucket", d.bucket, keyFile(d.keyFile))
+		b, release, err := serve.OpenBucket("--dir-bucket", d.bucket, settings.KeyFile(d.keyFile))
 		if err != nil {
 			return err
 		}
@@ -73,17 +76,17 @@ func (a *app) salvage(ctx context.Context, d *directory, what leat.SalvageConfig
 	found, err := leat.Salvage(ctx, cfg, what)
 	switch {
 	case errors.Is(err, leat.ErrLocked):
-		return hintf(err, "stop the Log or node first")
+		return cli.Hintf(err, "stop the Log or node first")
 	case errors.Is(err, leat.ErrRemote) && d.bucket == "":
-		return hintf(err, "the directory has tiered records: set --dir-bucket")
+		return cli.Hintf(err, "the directory has tiered records: set --dir-bucket")
 	case err != nil:
 		return err
 	}
 	r := newSalvaged(found, what.Execute)
-	if err := a.print(r, func(w io.Writer) { r.write(w, d.path) }); err != nil || !r.Loss || r.Executed {
+	if err := a.Print(r, func(w io.Writer) { r.write(w, d.path) }); err != nil || !r.Loss || r.Executed {
 		return err
 	}
-	return hintf(errLossNotAccepted, "restore a backup of a time before the damage, or accept the loss by repeating this command with --execute")
+	return cli.Hintf(errLossNotAccepted, "restore a backup of a time before the damage, or accept the loss by repeating this command with --execute")
 }
 
 // salvaged is the output of salvage.

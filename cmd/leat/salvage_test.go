@@ -87,7 +87,7 @@ func TestStandaloneServerExitsAfterStopForDamage(t *testing.T) {
 	_, _ = kadm.NewClient(client).DeleteRecords(testContext(t), first)
 	leatIn(t, testContext(t), "", "erase", "--dir", dir, "--timeout", "2s")
 	require.Equal(t, exitFailed, server.await(t), server.diagnostics())
-	require.Contains(t, server.diagnostics(), "hint: "+restartHint)
+	require.Contains(t, server.diagnostics(), "hint: restart the server, which salvages the damaged file")
 
 	server = startProcess(t, args...)
 	mustLeat(t, "new\n", "produce", "orders", "--dir", dir)

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
@@ -217,7 +218,7 @@ func (s *scenario) run(t *testing.T, ctx context.Context, g target, p *kafkatest
 		}
 	}
 	r := run(ctx, s.line, append(flags, "--brokers", p.Addr())...)
-	if isSafe(name) {
+	if cli.IsSafe(name) {
 		r.stdout = strings.ReplaceAll(r.stdout, name, "NAME")
 	}
 	r.stdout = p.RestoreAddrs(r.stdout)

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/certtest"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // unitSetting returns the words of a setting of the systemd unit.
@@ -64,8 +65,8 @@ func TestServeExitStatusOfClusterSettings(t *testing.T) {
 
 	ca := certtest.New(t)
 	_, cert, key := ca.Sign(t, func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Hour) })
-	pem := tempFile(t, "node.pem", string(cert)+string(key))
-	fail(exitFailed, second+" --in-memory --tls-cert "+pem+" --tls-key "+pem+" --raft-tls-ca "+tempFile(t, "ca.pem", string(ca.PEM)), "not valid before")
+	pem := testenv.File(t, "node.pem", string(cert)+string(key))
+	fail(exitFailed, second+" --in-memory --tls-cert "+pem+" --tls-key "+pem+" --raft-tls-ca "+testenv.File(t, "ca.pem", string(ca.PEM)), "not valid before")
 	fail(exitFailed, second+" --in-memory --token-keys "+dir+"/missing.json", "missing.json")
 
 	require.NoError(t, log.Close())

@@ -4,10 +4,8 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -17,7 +15,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -40,7 +37,7 @@ func startService(t *testing.T, environ ...string) *service {
 	s := &service{child: &child{cmd: exec.Command(os.Args[0], "serve")}}
 	s.socket, err = net.ListenPacket("unixgram", filepath.Join(dir, "notify"))
 	require.NoError(t, err)
-	s.cmd.Env = append(environ, asProgramEnv+"=1", notifySocketEnv+"="+s.socket.LocalAddr().String())
+	s.cmd.Env = append(environ, asProgramEnv+"=1", "NOTIFY_SOCKET="+s.socket.LocalAddr().String())
 	s.cmd.Stdout, s.cmd.Stderr = &s.stdout, s.child
 	require.NoError(t, s.cmd.Start())
 	t.Cleanup(func() {
@@ -143,20 +140,6 @@ func testReload(t *testing.T, listener func(addr, file string) []string) {
 	require.Zero(t, s.end(t, syscall.SIGTERM), s.diagnostics())
 	require.Equal(t, 1, strings.Count(s.diagnostics(), "TLS reload failed"), s.diagnostics())
 	s.awaitState(t, "STOPPING=1\n")
-}
-
-func TestReportStateSendsEachChangeOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		states := []error{errors.New("a"), errors.New("a"), errors.New("b\nREADY=1"), nil}
-		var sent []string
-		reportState(ctx, func(context.Context) (err error) {
-			err, states = states[0], states[1:]
-			return err
-		}, func(state string) { sent = append(sent, state) })
-		require.Equal(t, []string{"STATUS=a", "STATUS=b; READY=1", "READY=1\nSTATUS=serving", "STOPPING=1\nSTATUS=shutting down"}, sent)
-	})
 }
 
 func TestServeWarnsOfRepeatedListen(t *testing.T) {

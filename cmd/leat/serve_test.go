@@ -1,16 +1,10 @@
 package main
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"fmt"
 	"io"
-	"math/big"
 	"net"
 	"net/http"
 	"os"
@@ -24,13 +18,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
+	"github.com/leatlog/leat/internal/test/certtest"
 )
 
 // startServe starts "leat serve --json" on free ports with args.
-func startServe(t testing.TB, args ...string) (*child, ready) {
+func startServe(t testing.TB, args ...string) (*child, serve.Ready) {
 	t.Helper()
 	p := startProcess(t, append([]string{"serve", "--json", "--listen", "127.0.0.1:0"}, args...)...)
-	var r ready
+	var r serve.Ready
 	require.NoError(t, json.Unmarshal([]byte(p.ready), &r), p.ready)
 	return p, r
 }
@@ -130,35 +126,10 @@ func TestServeMetrics(t *testing.T) {
 	require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
 }
 
-// certificateFiles writes a self-signed certificate for 127.0.0.1, and its key.
-func certificateFiles(t testing.TB) (certFile, keyFile string, cert tls.Certificate, pool *x509.CertPool) {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	require.NoError(t, err)
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	require.NoError(t, err)
-	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	require.NoError(t, err)
-	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})
-	dir := t.TempDir()
-	certFile, keyFile = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
-	require.NoError(t, os.WriteFile(certFile, certPEM, 0o600))
-	require.NoError(t, os.WriteFile(keyFile, keyPEM, 0o600))
-	cert, err = tls.X509KeyPair(certPEM, keyPEM)
-	require.NoError(t, err)
-	pool = x509.NewCertPool()
-	require.True(t, pool.AppendCertsFromPEM(certPEM))
-	return certFile, keyFile, cert, pool
-}
-
 // TestServeTLS serves Kafka clients and metrics with mTLS on a non-loopback address.
 func TestServeTLS(t *testing.T) {
 	t.Parallel()
-	certFile, keyFile, cert, pool := certificateFiles(t)
+	certFile, keyFile, cert, pool := certtest.SelfSignedFiles(t)
 	p, r := startServe(t, "--in-memory", "--listen", "0.0.0.0:0", "--metrics", "0.0.0.0:0",
 		"--tls-cert", certFile, "--tls-key", keyFile, "--tls-client-ca", certFile)
 	_, port, err := net.SplitHostPort(r.Listen)
@@ -177,7 +148,7 @@ func TestServeTLS(t *testing.T) {
 	require.Error(t, err, "without a certificate")
 
 	// After the files are replaced, new connections use and require the new certificate.
-	newCert, newKey, cert, pool := certificateFiles(t)
+	newCert, newKey, cert, pool := certtest.SelfSignedFiles(t)
 	later := time.Now().Add(time.Minute)
 	for from, to := range map[string]string{newCert: certFile, newKey: keyFile} {
 		require.NoError(t, os.Chtimes(from, later, later))
@@ -235,7 +206,7 @@ func TestServeConfigFile(t *testing.T) {
 
 func TestServeRejectsInvalidFlags(t *testing.T) {
 	t.Parallel()
-	certFile, keyFile, _, _ := certificateFiles(t)
+	certFile, keyFile, _, _ := certtest.SelfSignedFiles(t)
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer taken.Close()

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -32,7 +33,7 @@ func runInBackground(t *testing.T, args ...string) *background {
 	return b
 }
 
-func (b *background) ready(t *testing.T) (r ready) {
+func (b *background) ready(t *testing.T) (r serve.Ready) {
 	b.stdout.Await(t, "\n")
 	require.NoError(t, json.Unmarshal([]byte(b.stdout.String()), &r))
 	return r

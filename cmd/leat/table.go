@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/wire/tableapi"
@@ -47,10 +48,10 @@ func (f *keyFlags) add(cmd *cobra.Command) {
 	completeWords(cmd, "key-encoding", string(admin.AutoKeys), string(admin.TextKeys), string(admin.HexKeys), string(admin.Base64Keys))
 }
 
-// validate returns a usageError for an unknown encoding.
+// validate returns a UsageError for an unknown encoding.
 func (f *keyFlags) validate() error {
 	if err := f.encoding.Validate(); err != nil {
-		return usagef("--key-encoding %w", err)
+		return cli.Usagef("--key-encoding %w", err)
 	}
 	return nil
 }
@@ -75,7 +76,7 @@ func (a *app) rowPrinter(topic, format string, keys admin.Keys, d *recordDecoder
 		_, err := fmt.Fprintln(w, text(r))
 		return err
 	}
-	if a.json || format != "" {
+	if a.Json || format != "" {
 		var err error
 		write, err = a.recordWriter(&consumeConfig{output: "raw", format: format}, d)
 		if err != nil {
@@ -83,7 +84,7 @@ func (a *app) rowPrinter(topic, format string, keys admin.Keys, d *recordDecoder
 		}
 	}
 	d.shapes[topic] = keys.Shape
-	out := bufio.NewWriterSize(a.stdout, 64<<10)
+	out := bufio.NewWriterSize(a.Stdout, 64<<10)
 	return func(rows []tableapi.Row) error {
 		for _, row := range rows {
 			r := &kgo.Record{Topic: topic, Partition: row.Partition, Offset: int64(row.Offset), Timestamp: time.UnixMilli(row.Timestamp), Key: row.Key, Value: row.Value}
@@ -118,20 +119,20 @@ func (a *app) withTable(ctx context.Context, topic string, flags *keyFlags, f fu
 
 // explainTableError adds the topic and advice to an error, which may be nil.
 func explainTableError(topic string, err error) error {
-	_, isUsage := errors.AsType[*usageError](err)
+	_, isUsage := errors.AsType[*cli.UsageError](err)
 	if isUsage {
 		return err
 	}
 	err = annotate(err, "", "topic %q", topic)
 	switch {
 	case errors.Is(err, admin.ErrNotTable):
-		return hintf(err, `a table has cleanup.policy=compact and leat.table=true; "leat consume" reads any topic`)
+		return cli.Hintf(err, `a table has cleanup.policy=compact and leat.table=true; "leat consume" reads any topic`)
 	case errors.Is(err, admin.ErrNoTables):
-		return hintf(err, `"leat consume --exit-at-end" reads the topic's records from any broker`)
+		return cli.Hintf(err, `"leat consume --exit-at-end" reads the topic's records from any broker`)
 	case errors.Is(err, kerr.ThrottlingQuotaExceeded):
-		return hintf(err, `increase --timeout to wait longer; "leat quota list" shows the quotas`)
+		return cli.Hintf(err, `increase --timeout to wait longer; "leat quota list" shows the quotas`)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, kerr.RequestTimedOut):
-		return hintf(err, "increase --timeout to wait longer")
+		return cli.Hintf(err, "increase --timeout to wait longer")
 	}
 	return err
 }
@@ -174,12 +175,12 @@ func (a *app) tableGet(ctx context.Context, topic, keyText string, flags *tableF
 	return a.withTable(ctx, topic, &flags.keyFlags, func(table *admin.Table, keys admin.Keys) error {
 		key, err := keys.Key(keyText)
 		if err != nil {
-			return usagef("key %q %w", keyText, err)
+			return cli.Usagef("key %q %w", keyText, err)
 		}
 		printRows, err := a.rowPrinter(topic, flags.format, keys, decoder, func(r *kgo.Record) string {
 			value := string(decoder.text(r).Value)
-			if isTerminal(a.stdout) {
-				return escape(value, "\n\t")
+			if isTerminal(a.Stdout) {
+				return cli.Escape(value, "\n\t")
 			}
 			return value
 		})
@@ -244,7 +245,7 @@ func (a *app) tableScan(ctx context.Context, topic string, c *scanConfig) error 
 		return err
 	}
 	if c.limit < 0 {
-		return usagef("--limit must not be negative")
+		return cli.Usagef("--limit must not be negative")
 	}
 	decoder, release, err := a.newRecordDecoder(ctx, c.decode)
 	if err != nil {
@@ -262,7 +263,7 @@ func (a *app) tableScan(ctx context.Context, topic string, c *scanConfig) error 
 			if !keys.IsText() {
 				key = keys.Format(r.Key)
 			}
-			return printable(key) + "\t" + printable(string(text.Value))
+			return cli.Printable(key) + "\t" + cli.Printable(string(text.Value))
 		})
 		if err != nil {
 			return err
@@ -271,12 +272,12 @@ func (a *app) tableScan(ctx context.Context, topic string, c *scanConfig) error 
 	})
 }
 
-// keyRange returns the keys that satisfy --prefix, --from and --to together, or a usageError.
+// keyRange returns the keys that satisfy --prefix, --from and --to together, or a UsageError.
 func (c *scanConfig) keyRange(syntax admin.Keys) (tableapi.Range, error) {
 	bound := func(flag, text string, parse func(string) ([]byte, error)) ([]byte, error) {
 		key, err := parse(text)
 		if err != nil {
-			return nil, usagef("%s %q %w", flag, text, err)
+			return nil, cli.Usagef("%s %q %w", flag, text, err)
 		}
 		return key, nil
 	}
@@ -287,13 +288,13 @@ func (c *scanConfig) keyRange(syntax admin.Keys) (tableapi.Range, error) {
 		return tableapi.Range{}, err
 	}
 	if len(to) > 0 && bytes.Compare(from, to) > 0 {
-		return tableapi.Range{}, usagef("--from must not be above --to, even with --reverse")
+		return tableapi.Range{}, cli.Usagef("--from must not be above --to, even with --reverse")
 	}
 	if syntax.Shape.String() == keyshape.JSON && (c.from != "" || c.to != "" || c.reverse) {
-		return tableapi.Range{}, usagef("--from, --to and --reverse need ordered keys, but the table's are JSON; to compare their text, set --key-encoding text")
+		return tableapi.Range{}, cli.Usagef("--from, --to and --reverse need ordered keys, but the table's are JSON; to compare their text, set --key-encoding text")
 	}
 	if len(from) > 0 && !bytes.HasPrefix(from, prefix) || len(to) > 0 && !bytes.HasPrefix(to, prefix) {
-		return tableapi.Range{}, usagef("--from and --to must start with --prefix")
+		return tableapi.Range{}, cli.Usagef("--from and --to must start with --prefix")
 	}
 	keys := leat.Prefix(prefix)
 	if bytes.Compare(from, keys.From) > 0 {

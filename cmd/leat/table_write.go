@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 )
 
@@ -69,10 +70,10 @@ func (a *app) tableWrite(ctx context.Context, topic, keyText string, value []byt
 	}
 	key, err := flags.encoding.Keys(shape).Key(keyText)
 	if err != nil {
-		return usagef("key %q %w", keyText, err)
+		return cli.Usagef("key %q %w", keyText, err)
 	}
 	if err := shape.Check(key); err != nil && value != nil {
-		return usagef("key %q: %w", keyText, err)
+		return cli.Usagef("key %q: %w", keyText, err)
 	}
 	if value == nil {
 		row, err := table.Get(ctx, key)
@@ -98,5 +99,5 @@ func (a *app) tableWrite(ctx context.Context, topic, keyText string, value []byt
 	if value == nil {
 		verb = "deleted"
 	}
-	return a.print(stored{topic, r.Partition, r.Offset}, func(w io.Writer) { fmt.Fprintf(w, "%s %s in %s\n", verb, printable(keyText), topic) })
+	return a.Print(stored{topic, r.Partition, r.Offset}, func(w io.Writer) { fmt.Fprintf(w, "%s %s in %s\n", verb, cli.Printable(keyText), topic) })
 }

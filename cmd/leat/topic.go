@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 )
@@ -37,7 +38,7 @@ func (a *app) topicCommand() *cobra.Command {
 func property(flag, s string) (name, value string, err error) {
 	name, value, ok := strings.Cut(s, "=")
 	if !ok || name == "" {
-		return "", "", usagef("--%s %q must have the form property=value, such as retention.ms=86400000", flag, s)
+		return "", "", cli.Usagef("--%s %q must have the form property=value, such as retention.ms=86400000", flag, s)
 	}
 	return name, value, nil
 }
@@ -118,7 +119,7 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 		if topics == nil {
 			return failed
 		}
-		err := a.print(topics, func(w io.Writer) {
+		err := a.Print(topics, func(w io.Writer) {
 			for i := range topics {
 				if i > 0 {
 					fmt.Fprintln(w)
@@ -163,7 +164,7 @@ func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]
 			unknown.add(err)
 			t.Partitions = append(t.Partitions, describedPartition{
 				Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
-				Replicas: nonNil(p.Replicas), InSync: nonNil(p.ISR), Offline: nonNil(p.OfflineReplicas),
+				Replicas: cli.NonNil(p.Replicas), InSync: cli.NonNil(p.ISR), Offline: cli.NonNil(p.OfflineReplicas),
 				LogStartOffset: start, HighWatermark: end,
 			})
 		}
@@ -187,7 +188,7 @@ func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]
 }
 
 func (t *describedTopic) write(w io.Writer, allConfigs bool) {
-	fmt.Fprintf(w, "%s: %d partitions, id %s\n\n", printable(t.Name), len(t.Partitions), t.ID)
+	fmt.Fprintf(w, "%s: %d partitions, id %s\n\n", cli.Printable(t.Name), len(t.Partitions), t.ID)
 	row(w, "PARTITION", "LEADER", "REPLICAS", "IN SYNC", "LOG START", "HIGH WATERMARK")
 	for _, p := range t.Partitions {
 		leader := fmt.Sprint(p.Leader)
@@ -254,7 +255,7 @@ func (a *app) topicCreateCommand() *cobra.Command {
 	properties := make(map[string]*string)
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if (partitions < 1 && partitions != -1) || (replicationFactor < 1 && replicationFactor != -1) {
-			return usagef("--partitions and --replication-factor must be at least 1, or -1 for the broker default")
+			return cli.Usagef("--partitions and --replication-factor must be at least 1, or -1 for the broker default")
 		}
 		for _, c := range configs {
 			name, value, err := property("config", c)
@@ -291,7 +292,7 @@ func (a *app) topicCreateCommand() *cobra.Command {
 				awaitTopics(ctx, adm, []string{t.Name}, func(d kadm.TopicDetail) bool { return !errors.Is(d.Err, kerr.UnknownTopicOrPartition) })
 			}
 		}
-		err = a.print(done, func(w io.Writer) {
+		err = a.Print(done, func(w io.Writer) {
 			for _, t := range done {
 				switch {
 				case t.Created:
@@ -364,7 +365,7 @@ func (a *app) topicAlterCommand() *cobra.Command {
 	var changes []kadm.AlterConfig
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if !f.Changed("partitions") && len(set)+len(remove) == 0 {
-			return usagef("nothing to alter: use --partitions, --config or --delete-config")
+			return cli.Usagef("nothing to alter: use --partitions, --config or --delete-config")
 		}
 		for _, s := range set {
 			name, value, err := property("config", s)
@@ -398,7 +399,7 @@ func (a *app) topicAlterCommand() *cobra.Command {
 		for _, t := range topics {
 			done = append(done, alteredTopic{t, !dryRun})
 		}
-		err := a.print(done, func(w io.Writer) {
+		err := a.Print(done, func(w io.Writer) {
 			for _, t := range done {
 				if dryRun {
 					row(w, "would alter "+t.Name)
@@ -445,7 +446,7 @@ func addPartitions(ctx context.Context, adm *kadm.Client, n int, dryRun bool, to
 	}
 	for _, d := range found {
 		if len(d.Partitions) >= n {
-			return hintf(fmt.Errorf("topic %q has %d partitions and cannot be changed to %d", d.Topic, len(d.Partitions), n),
+			return cli.Hintf(fmt.Errorf("topic %q has %d partitions and cannot be changed to %d", d.Topic, len(d.Partitions), n),
 				"partitions can only be added")
 		}
 	}
@@ -508,7 +509,7 @@ func (a *app) topicDeleteCommand() *cobra.Command {
 			done = append(done, deletedTopic{r.Topic, !missing})
 			awaitTopics(ctx, adm, []string{r.Topic}, func(d kadm.TopicDetail) bool { return d.Err != nil })
 		}
-		err = a.print(done, func(w io.Writer) {
+		err = a.Print(done, func(w io.Writer) {
 			for _, t := range done {
 				if t.Deleted {
 					row(w, "deleted "+t.Name)

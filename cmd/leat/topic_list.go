@@ -54,9 +54,9 @@ func (a *app) topicListCommand() *cobra.Command {
 		}
 		topics, unknown := listTopics(ctx, adm, details)
 		for _, err := range unknown {
-			fmt.Fprintf(a.stderr, "warning: %s\n", errorText(err))
+			fmt.Fprintf(a.Stderr, "warning: %s\n", errorText(err))
 		}
-		err := a.print(topics, func(w io.Writer) {
+		err := a.Print(topics, func(w io.Writer) {
 			row(w, "TOPIC", "PARTITIONS", "REPLICAS", "SIZE", "RETENTION")
 			for _, t := range topics {
 				size := "-"

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/table/keyshape"
 )
 
@@ -70,7 +71,7 @@ func (t *topicRules) check(r *kgo.Record, now time.Time) error {
 		return annotate(kerr.MessageTooLarge, fmt.Sprintf("record needs %d bytes, max.message.bytes is %d", n, t.batchBytesMax), "topic %q", t.topic)
 	}
 	if t.needsKeys && r.Key == nil {
-		return hintf(annotate(kerr.InvalidRecord, "record has no key, which a compacted topic requires", "topic %q", t.topic),
+		return cli.Hintf(annotate(kerr.InvalidRecord, "record has no key, which a compacted topic requires", "topic %q", t.topic),
 			"use --key-separator to split lines into key and value, or --key to set one key for all records")
 	}
 	if err := t.shape.Check(r.Key); err != nil && r.Key != nil && r.Value != nil {
@@ -84,7 +85,7 @@ func (t *topicRules) check(r *kgo.Record, now time.Time) error {
 			"message.timestamp.after.max.ms allow", "topic %q", t.topic)
 	}
 	if at := r.Timestamp; !time.Unix(0, at.UnixNano()).Equal(at) { // kgo encodes it by way of its nanoseconds
-		return hintf(fmt.Errorf("timestamp %s is outside the years 1678 to 2261", at.UTC().Format(timeFormat)),
+		return cli.Hintf(fmt.Errorf("timestamp %s is outside the years 1678 to 2261", at.UTC().Format(timeFormat)),
 			"correct the timestamp, or remove the field to use the current time")
 	}
 	return nil

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin"
 )
 
@@ -51,30 +52,30 @@ func (a *app) unreachable(ctx context.Context, err error) error {
 	case a.client.local != nil:
 		return wrapped
 	case errors.Is(err, kerr.SaslAuthenticationFailed) && a.client.login.tokenFile != "":
-		return hintf(rejected, "check the token in --token-file")
+		return cli.Hintf(rejected, "check the token in --token-file")
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
-		return hintf(rejected, "check --user and --password-file")
+		return cli.Hintf(rejected, "check --user and --password-file")
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
-		return hintf(rejected, "the brokers use a different SASL mechanism; see --sasl-mechanism")
+		return cli.Hintf(rejected, "the brokers use a different SASL mechanism; see --sasl-mechanism")
 	case errors.Is(err, kerr.IllegalSaslState):
-		return hintf(rejected, "the brokers do not use SASL: omit --user")
+		return cli.Hintf(rejected, "the brokers do not use SASL: omit --user")
 	case errors.As(err, new(x509.HostnameError)):
-		return hintf(wrapped, "connect to a name that the broker's certificate lists, or issue a certificate for this one")
+		return cli.Hintf(wrapped, "connect to a name that the broker's certificate lists, or issue a certificate for this one")
 	case errors.As(err, new(*tls.CertificateVerificationError)), strings.Contains(err.Error(), "remote error: tls:"):
-		return hintf(wrapped, "set --tls-ca to the CA that signed the broker's certificate, and --tls-cert to the client certificate")
+		return cli.Hintf(wrapped, "set --tls-ca to the CA that signed the broker's certificate, and --tls-cert to the client certificate")
 	}
 	if causes, hints := a.client.diagnose(ctx); len(causes) > 0 {
 		// The text of err is kgo's guess at the cause, so the last verb wraps it without printing it.
-		return hintf(fmt.Errorf("cannot reach a broker at %s%.0w", strings.Join(causes, "; at "), err), "%s", strings.Join(hints, ". "))
+		return cli.Hintf(fmt.Errorf("cannot reach a broker at %s%.0w", strings.Join(causes, "; at "), err), "%s", strings.Join(hints, ". "))
 	}
 	if isClosedByPeer(err) {
-		return hintf(wrapped, "the broker closed the connection: it may require SASL (--user) or a client certificate (--tls-cert), "+
+		return cli.Hintf(wrapped, "the broker closed the connection: it may require SASL (--user) or a client certificate (--tls-cert), "+
 			"be at its limit of connections, or not be a Kafka listener")
 	}
 	if isTimeout(err) {
-		return hintf(wrapped, waitLonger)
+		return cli.Hintf(wrapped, waitLonger)
 	}
-	return hintf(wrapped, "check that the address is that of a Kafka listener; "+otherAddress)
+	return cli.Hintf(wrapped, "check that the address is that of a Kafka listener; "+otherAddress)
 }
 
 // diagnose probes the seed brokers. It returns "address: cause" for each one whose fault is clear, and the distinct remedies.
@@ -145,7 +146,7 @@ func (d *dialTracker) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration
 			d.outages = make(map[int32]*outage)
 		}
 		addr := net.JoinHostPort(broker.Host, strconv.Itoa(int(broker.Port)))
-		name := fmt.Sprintf("broker %d at %s", broker.NodeID, printable(addr))
+		name := fmt.Sprintf("broker %d at %s", broker.NodeID, cli.Printable(addr))
 		d.outages[broker.NodeID] = &outage{broker: name, since: time.Now(), err: fmt.Errorf(outageAdvice, name)}
 	case d.waits != nil && time.Since(o.since) >= faultMax:
 		d.waits.warn(o.err, o.err)
@@ -165,8 +166,8 @@ func (d *dialTracker) explain(err error) error {
 		brokers = append(brokers, d.outages[id].broker)
 	}
 	advice := fmt.Sprintf(outageAdvice, strings.Join(brokers, ", "))
-	if own, ok := errors.AsType[*hintError](err); ok && own.hint != waitLonger {
-		advice = own.hint + "; " + advice
+	if own, ok := errors.AsType[*cli.HintError](err); ok && own.Hint != waitLonger {
+		advice = own.Hint + "; " + advice
 	}
-	return hintf(err, "%s", advice)
+	return cli.Hintf(err, "%s", advice)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/admin/accessadmin"
 )
 
@@ -42,7 +43,7 @@ func (a *app) userListCommand() *cobra.Command {
 		for _, u := range all {
 			users = append(users, listedUser{u.Name, u.Mechanisms})
 		}
-		return a.print(users, func(w io.Writer) {
+		return a.Print(users, func(w io.Writer) {
 			row(w, "USER", "MECHANISMS")
 			for _, u := range users {
 				row(w, u.User, strings.Join(u.Mechanisms, ", "))
@@ -91,7 +92,7 @@ func (a *app) userDeleteCommand() *cobra.Command {
 	cmd.RunE = a.withClient(func(ctx context.Context, c *kgo.Client, args []string) error {
 		err := accessadmin.DeleteUser(ctx, c, args[0])
 		if errors.Is(err, kerr.ResourceNotFound) {
-			err = hintf(err, "\"leat user list\" shows the users")
+			err = cli.Hintf(err, "\"leat user list\" shows the users")
 		}
 		if err != nil {
 			return fmt.Errorf("user %q: %w", args[0], err)
@@ -102,5 +103,5 @@ func (a *app) userDeleteCommand() *cobra.Command {
 }
 
 func (a *app) printUserChange(user, done string) error {
-	return a.print(map[string]any{"user": user, done: true}, func(w io.Writer) { row(w, done+" "+user) })
+	return a.Print(map[string]any{"user": user, done: true}, func(w io.Writer) { row(w, done+" "+user) })
 }

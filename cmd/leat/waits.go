@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
 )
 
 const (
@@ -25,9 +27,9 @@ const (
 )
 
 var (
-	errConnectionClosed = hintf(errors.New("the broker closes the connection without a response"),
+	errConnectionClosed = cli.Hintf(errors.New("the broker closes the connection without a response"),
 		"the broker may be at its limit of connections or memory, or be restarting; its log has the cause")
-	errSilence = hintf(errors.New("no response yet"), "the broker may be overloaded, suspended or cut off, or wait for other brokers or members")
+	errSilence = cli.Hintf(errors.New("no response yet"), "the broker may be overloaded, suspended or cut off, or wait for other brokers or members")
 )
 
 // waitReporter says on stderr why a command waits. kgo retries most faults without a word, so it watches the connections
@@ -76,7 +78,7 @@ func (w *waitReporter) warnLocked(cause, err error) {
 	w.warned[cause] = time.Now()
 	text := "warning: still waiting: " + errorText(err) + "\n"
 	if hint := hintOf(err); hint != "" {
-		text += "hint: " + escape(hint, "") + "\n"
+		text += "hint: " + cli.Escape(hint, "") + "\n"
 	}
 	fmt.Fprint(w.stderr, text)
 }
@@ -180,9 +182,9 @@ func (w *waitReporter) explain(err error) error {
 	}
 	gaveUp := isTimeout(err) || errors.As(err, new(*stallError)) || errors.Is(err, kgo.ErrRecordTimeout) || errors.Is(err, kgo.ErrRecordRetries) ||
 		errors.Is(err, kerr.KafkaStorageError) // kgo drops the broker's message
-	own, hasHint := errors.AsType[*hintError](err)
-	if !gaveUp || oldest.err == nil || hasHint && own.hint != waitLonger {
+	own, hasHint := errors.AsType[*cli.HintError](err)
+	if !gaveUp || oldest.err == nil || hasHint && own.Hint != waitLonger {
 		return err
 	}
-	return hintf(fmt.Errorf("%w; the command waited for %w", err, oldest.err), "%s", cmp.Or(hintOf(oldest.err), waitLonger))
+	return cli.Hintf(fmt.Errorf("%w; the command waited for %w", err, oldest.err), "%s", cmp.Or(hintOf(oldest.err), waitLonger))
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -112,7 +113,7 @@ func TestRPCAllowsNonMembersOnlyHelloAndJoin(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, call(c.Parts.Joiner.ClusterID(), rpc.KindHeartbeat, string(beat)))
 		for _, foreign := range []string{"", "another"} {
-			require.NoError(t, call(foreign, rpc.KindHello, `{"node":2}`))
+			require.NoError(t, call(foreign, rpc.KindHello, fmt.Sprintf(`{"node":2,"max_version":%d}`, raftmeta.MetadataVersionMax)))
 			require.ErrorContains(t, call(foreign, rpc.KindHeartbeat, string(beat)), "must belong to cluster")
 			for kind := range uint8(math.MaxUint8) {
 				if kind != rpc.KindHello && kind != rpc.KindJoin {

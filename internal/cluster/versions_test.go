@@ -45,7 +45,9 @@ func TestFeaturesWaitForANodeOfAnOldRelease(t *testing.T) {
 				worker, err = l.NewWorker(ctx, "q", []string{"mails"})
 				return err
 			}},
-			{core.RowExpiryVersion, func() error { return create("expiring", leat.TopicConfig{Table: true, RowTTL: time.Hour}) }},
+			{core.RowExpiryVersion, func() error {
+				return create("expiring", leat.TopicConfig{Table: true, CleanupPolicy: leat.Compact, RowTTL: time.Hour})
+			}},
 			{core.JobControlVersion, func() error { return l.AlterQueue(ctx, "q", func(c *leat.QueueConfig) { c.Paused = true }) }},
 			{raftmeta.MetadataVersionMax, func() error { return l.FinalizeUpgrade(ctx) }},
 		} {

@@ -65,7 +65,8 @@ func TestNodesAuthenticateWithSecret(t *testing.T) {
 		require.Zero(t, c.RoundTrip(kmsg.NewPtrApiVersionsRequest()).(*kmsg.ApiVersionsResponse).ErrorCode)
 		return 0
 	}
-	require.EqualValues(t, kafkatype.SASLAuthenticationFailed, enter(""), "there is no secret")
+	// The client rejects an empty password. HMAC pads its key with zeros, so this one is equivalent.
+	require.EqualValues(t, kafkatype.SASLAuthenticationFailed, enter("\x00"), "there is no secret")
 	require.NoError(t, fc.book.MakeSecret(t.Context()))
 	require.EqualValues(t, kafkatype.SASLAuthenticationFailed, enter("x"))
 	require.Zero(t, enter(fc.book.Secret()))

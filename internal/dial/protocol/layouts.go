@@ -38,6 +38,8 @@ func (c *coder) layout(p any) bool {
 		c.fields(&v.Op, &v.Group, &v.State, &v.Page, &v.Limit, &v.Key, &v.All, &v.Job, &v.At, &v.Topic, &v.Schedule)
 	case *queueapi.Response:
 		c.fields(&v.Jobs, &v.Schedules, &v.Next, &v.State, &v.Totals)
+	case *queueapi.Totals:
+		c.fields(&v.Changed, new(int64), &v.Examined, &v.Uncertain) // the second position is unused
 	default:
 		return false
 	}

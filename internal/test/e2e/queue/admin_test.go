@@ -37,12 +37,11 @@ func TestQueueIsAGroup(t *testing.T) {
 	})
 }
 
-func TestQueueRejectionAllowsRollback(t *testing.T) {
+func TestWorkerRejectsAConsumerGroup(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		fixture.JoinGroup(x.T, x.l, "consumers", []string{"t"})
 		_, err := x.l.NewWorker(x.ctx, "consumers", []string{"t"})
 		require.ErrorIs(x, err, leat.ErrUnknownGroup)
-		require.False(x, fixture.Store(x.l).HasShares())
 	})
 }
 

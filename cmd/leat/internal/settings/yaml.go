@@ -1,0 +1,110 @@
+package settings
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/internal/admin/bytesize"
+)
+
+func parseYAML(file string, text []byte, names Names) ([]Setting, error) {
+	var doc yaml.Node
+	dec := yaml.NewDecoder(bytes.NewReader(text))
+	switch err := dec.Decode(&doc); {
+	case errors.Is(err, io.EOF):
+		return nil, nil // empty file
+	case err != nil:
+		return nil, yamlError(file, err)
+	}
+	switch err := dec.Decode(new(yaml.Node)); {
+	case errors.Is(err, io.EOF):
+	case err != nil:
+		return nil, yamlError(file, err)
+	default:
+		return nil, cli.Usagef("%s has more than one YAML document", file)
+	}
+	m := doc.Content[0]
+	if isNull(m) {
+		return nil, nil
+	}
+	if m.Kind == yaml.SequenceNode {
+		return nil, cli.Usagef("%s:%d: must be lines of the form \"name: value\" or one JSON object, not a YAML list or JSON array", file, m.Line)
+	}
+	if m.Kind != yaml.MappingNode {
+		return nil, cli.Usagef("%s:%d: %s", file, m.Line, adviceYAML)
+	}
+	var out []Setting
+	lines := make(map[string]int) // by name
+	size := 0
+	for i := 0; i+1 < len(m.Content); i += 2 {
+		key, value := m.Content[i], m.Content[i+1]
+		s := Setting{Name: key.Value, Line: key.Line, IsYAML: true}
+		s.Form, s.Values = valuesOf(value)
+		if err := names.checkYAMLValue(file, s, value); err != nil {
+			return nil, err
+		}
+		if first, twice := lines[s.Name]; twice {
+			return nil, s.Problem(file, "already set on line %d", first)
+		}
+		lines[s.Name] = s.Line
+		size += len(cmp.Or(value.Alias, value).Content)
+		for _, v := range s.Values {
+			size += len(v)
+		}
+		if size > 2*FileBytesMax {
+			return nil, s.Problem(file, "aliases expand the file to more than %s", bytesize.Format(2*FileBytesMax))
+		}
+		out = append(out, s)
+	}
+	return out, nil
+}
+
+const adviceYAML = `YAML needs one "name: value" on each line, with a space after the colon; a file of name=value must be named *.properties`
+
+func yamlError(file string, err error) error {
+	return cli.Usagef("%s: invalid YAML: %s; %s", file, Abridge(strings.TrimPrefix(err.Error(), "yaml: "), MessageRunesMax), adviceYAML)
+}
+
+func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
+
+// valuesOf returns the form and the values of a YAML node.
+func valuesOf(n *yaml.Node) (Form, []string) {
+	isScalar := func(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && !isNull(n) }
+	if n.Kind == yaml.AliasNode {
+		n = n.Alias
+	}
+	var values []string
+	switch {
+	case isNull(n):
+		return Null, nil
+	case isScalar(n):
+		return Scalar, []string{n.Value}
+	case n.Kind == yaml.SequenceNode:
+		for _, item := range n.Content {
+			switch {
+			case isScalar(item):
+				values = append(values, item.Value)
+			case item.Kind == yaml.MappingNode && len(item.Content) == 2 && isScalar(item.Content[1]): // - retention.ms: 1000
+				values = append(values, item.Content[0].Value+"="+item.Content[1].Value)
+			default:
+				return Other, nil
+			}
+		}
+		return List, values
+	case n.Kind == yaml.MappingNode:
+		for i := 0; i+1 < len(n.Content); i += 2 {
+			if !isScalar(n.Content[i+1]) {
+				return Other, nil
+			}
+			values = append(values, n.Content[i].Value+"="+n.Content[i+1].Value)
+		}
+		return Map, values
+	}
+	return Other, nil
+}

@@ -1,6 +1,0 @@
-//go:build !linux || !cgo
-
-package main
-
-// tuneMalloc does nothing without glibc.
-func tuneMalloc() {}
