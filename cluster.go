@@ -383,5 +383,5 @@ func Recover(ctx context.Context, cfg Config, what RecoverConfig) (Recovery, err
 		return Recovery{}, err
 	}
 	cfg = cfg.withDefaults()
-	return detach(ctx, func() (Recovery, error) { return recoverNode(ctx, cfg, what) }, nil)
+	return detached(ctx, func() (Recovery, error) { return recoverNode(ctx, cfg, what) }, nil)
 }

@@ -96,7 +96,7 @@ func Convert(ctx context.Context, cfg ConvertConfig) (skipped []string, err erro
 	if err := cmp.Or(contextError(ctx), err); err != nil {
 		return nil, err
 	}
-	return detach(ctx, func() ([]string, error) {
+	return detached(ctx, func() ([]string, error) {
 		keys, err := cfg.Encryption.load(ctx)
 		if err != nil {
 			return nil, err

@@ -147,7 +147,7 @@ func Restore(ctx context.Context, b Bucket, dir string, at time.Time, opts ...Re
 			opt(&o)
 		}
 	}
-	_, err := detach(ctx, func() (any, error) { return nil, restore(ctx, b, dir, at, o) }, nil)
+	_, err := detached(ctx, func() (any, error) { return nil, restore(ctx, b, dir, at, o) }, nil)
 	return err
 }
 
@@ -242,7 +242,7 @@ func DescribeBackup(ctx context.Context, b Bucket) (BackupInfo, error) {
 	if err := checkBucket(ctx, b); err != nil {
 		return BackupInfo{}, err
 	}
-	return detach(ctx, func() (BackupInfo, error) { return describeBackup(ctx, b) }, nil)
+	return detached(ctx, func() (BackupInfo, error) { return describeBackup(ctx, b) }, nil)
 }
 
 func describeBackup(ctx context.Context, b Bucket) (BackupInfo, error) {

@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin/accessadmin"
-	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/internal/adminclient/accessadmin"
+	"github.com/leatlog/leat/internal/adminclient/recordjson"
 )
 
 // The operations and resource types that the forms offer. Stored ACLs may use others that Kafka

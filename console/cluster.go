@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -25,7 +25,7 @@ type clusterData struct {
 	Nodes      []*node
 	Drains     bool
 	Versions   map[int32]string // of leat, by node
-	Transfers  []admin.Transfer
+	Transfers  []adminclient.Transfer
 	Buckets    bool // a node has a bucket
 	LastBackup *properties.Backup
 }
@@ -46,7 +46,7 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 	}
 	d := clusterData{Now: s, Nodes: s.Nodes}
 	var wg sync.WaitGroup
-	found, errs := make([][]admin.Transfer, len(d.Nodes)), make([]error, len(d.Nodes))
+	found, errs := make([][]adminclient.Transfer, len(d.Nodes)), make([]error, len(d.Nodes))
 	nodeCtx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	for i, n := range d.Nodes {
@@ -54,23 +54,25 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 		if errs[i] == nil && !n.Down && n.Drains {
 			wg.Go(func() {
 				var values map[string]string
-				values, errs[i] = admin.OwnProperties(nodeCtx, client, n.ID, properties.Transfers)
+				values, errs[i] = adminclient.OwnProperties(nodeCtx, client, n.ID, properties.Transfers)
 				if errs[i] == nil {
-					found[i], errs[i] = admin.TransfersTo(n.ID, values)
+					found[i], errs[i] = adminclient.TransfersTo(n.ID, values)
 				}
 			})
 		}
 	}
 	wg.Wait()
 	d.Transfers = slices.Concat(found...)
-	slices.SortFunc(d.Transfers, func(a, b admin.Transfer) int { return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.Shard, b.Shard)) })
+	slices.SortFunc(d.Transfers, func(a, b adminclient.Transfer) int {
+		return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.Shard, b.Shard))
+	})
 	d.Versions = nodeVersions(d.Nodes)
 	gaps := slices.Clone(s.Gaps)
 	for i, n := range d.Nodes {
 		if errs[i] != nil {
 			gaps = append(gaps, fmt.Sprintf("The transfers to node %d are unknown: %v", n.ID, errs[i]))
 		}
-		d.Buckets, d.LastBackup = d.Buckets || n.Remote != nil, admin.LaterBackup(d.LastBackup, n.LastBackup)
+		d.Buckets, d.LastBackup = d.Buckets || n.Remote != nil, adminclient.LaterBackup(d.LastBackup, n.LastBackup)
 		d.Drains = d.Drains || n.Drains && len(d.Nodes) > 1
 	}
 	return c.render(w, r, "cluster", http.StatusOK, page{Title: "Cluster", Section: "cluster", Live: s.refreshSeconds(), Data: &d, Gaps: gaps})
@@ -78,7 +80,7 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 
 // nodeVersions returns the version of each node, or "unknown".
 func nodeVersions(nodes []*node) map[int32]string {
-	reported := make(map[int32]admin.Health)
+	reported := make(map[int32]adminclient.Health)
 	for _, n := range nodes {
 		if !n.Down && n.HealthErr == nil {
 			reported[n.ID] = n.Health
@@ -86,7 +88,7 @@ func nodeVersions(nodes []*node) map[int32]string {
 	}
 	versions := make(map[int32]string)
 	for _, n := range nodes {
-		versions[n.ID] = cmp.Or(admin.VersionOf(n.ID, reported), "unknown")
+		versions[n.ID] = cmp.Or(adminclient.VersionOf(n.ID, reported), "unknown")
 	}
 	return versions
 }
@@ -113,7 +115,7 @@ func drainStates(ctx context.Context, client *kgo.Client, nodes []*node) error {
 	for i, n := range nodes {
 		ids[i] = n.ID
 	}
-	resp, err := askNodes(ctx, client, nodes, admin.DescribeNodesRequest(admin.DrainProperties, ids...))
+	resp, err := askNodes(ctx, client, nodes, adminclient.DescribeNodesRequest(adminclient.DrainProperties, ids...))
 	if err != nil {
 		return err
 	}
@@ -130,7 +132,7 @@ func drainStates(ctx context.Context, client *kgo.Client, nodes []*node) error {
 		if at < 0 || res.ErrorCode != 0 {
 			continue
 		}
-		nodes[at].DrainState = admin.ParseDrainState(admin.Values(res.Configs))
+		nodes[at].DrainState = adminclient.ParseDrainState(adminclient.Values(res.Configs))
 	}
 	return err
 }
@@ -154,7 +156,7 @@ func (c *Console) drain(ctx context.Context, w http.ResponseWriter, r *http.Requ
 		return c.ask(w, r, "cluster", question{Title: fmt.Sprintf("Drain node %d?", n.ID), Button: "Drain the node", Back: "cluster",
 			Effects: []string{"Its replicas will be copied to the other nodes, and then deleted from this node. Canceling the drain does not move them back."}})
 	}
-	req := admin.SetNodeRequest(n.ID, properties.Draining, draining)
+	req := adminclient.SetNodeRequest(n.ID, properties.Draining, draining)
 	result, err := askNodes(ctx, client, s.Nodes, req)
 	if err != nil || len(result.(*kmsg.IncrementalAlterConfigsResponse).Resources) == 0 {
 		return changeError(fmt.Sprintf("Draining node %d", n.ID), cmp.Or(err, errIncomplete), "")

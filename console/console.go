@@ -19,8 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/admin/inprocess"
+	"github.com/leatlog/leat/internal/adminclient"
+	"github.com/leatlog/leat/internal/adminclient/inprocess"
 	"github.com/leatlog/leat/internal/base/statelog"
 )
 
@@ -172,7 +172,7 @@ func (c *Console) clientOptions() []kgo.Opt {
 		kgo.RetryTimeout(requestTimeout),
 		kgo.MetadataMinAge(changePause), // pages read metadata right after changing it
 		kgo.MetadataMaxAge(time.Hour),   // kgo's maximum; an idle console needs no metadata
-		kgo.RecordPartitioner(admin.PartitionByChoice(kgo.StickyKeyPartitioner(nil))),
+		kgo.RecordPartitioner(adminclient.PartitionByChoice(kgo.StickyKeyPartitioner(nil))),
 		kgo.ProducerBatchMaxBytes(formBytesMax),
 		kgo.BrokerMaxWriteBytes(2 * formBytesMax),
 		kgo.ProducerLinger(0),
@@ -211,7 +211,7 @@ func newClient(opts []kgo.Opt) (*kgo.Client, error) {
 	if !ok {
 		return plain, nil
 	}
-	dial = admin.FailSilent(dial, len(plain.SeedBrokers()), probeTimeout, shunTime)
+	dial = adminclient.FailSilent(dial, len(plain.SeedBrokers()), probeTimeout, shunTime)
 	plain.Close()
 	return kgo.NewClient(append(opts, kgo.DialTLSConfig(nil), kgo.Dialer(dial))...)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
@@ -40,13 +40,13 @@ func (c *Console) newDecoder(each recordFunc) *decoder {
 
 // partition passes on the committed records of a span, and advances the span.
 func (d *decoder) partition(ctx context.Context, s *span, p *kmsg.FetchResponseTopicPartition) error {
-	batches := admin.NewBatches(p)
+	batches := adminclient.NewBatches(p)
 	for s.from < s.to && !d.ended && batches.Next() {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		batch := batches.Batch()
-		if admin.IsLegacy(batch) {
+		if adminclient.IsLegacy(batch) {
 			if err := d.legacy(ctx, s, batch); err != nil {
 				return err
 			}

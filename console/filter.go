@@ -9,7 +9,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/internal/adminclient/recordjson"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 

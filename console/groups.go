@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
@@ -67,7 +67,7 @@ type groupLine struct {
 type groupData struct {
 	Group   *group
 	State   string
-	Members []admin.Member
+	Members []adminclient.Member
 	Lines   []groupLine
 	Paging  paging
 	Chart   chart
@@ -77,15 +77,15 @@ type groupData struct {
 }
 
 // describe describes a classic or KIP-848 group.
-func (c *Console) describe(ctx context.Context, g *group) (admin.Group, error) {
+func (c *Console) describe(ctx context.Context, g *group) (adminclient.Group, error) {
 	adm, err := c.admin()
 	if err != nil {
-		return admin.Group{}, err
+		return adminclient.Group{}, err
 	}
-	d, err := admin.DescribeConsumerGroup(ctx, adm, g.Name)
+	d, err := adminclient.DescribeConsumerGroup(ctx, adm, g.Name)
 	// DescribeGroups would report no members for an existing KIP-848 group.
 	if err != nil && (!strings.EqualFold(g.Type, "consumer") || errors.Is(err, kerr.GroupIDNotFound)) {
-		d, _, err = admin.DescribeClassicGroup(ctx, adm, g.Name)
+		d, _, err = adminclient.DescribeClassicGroup(ctx, adm, g.Name)
 	}
 	if err != nil {
 		return d, c.explainDenied(fmt.Errorf("describing group %q: %w", g.Name, err), access.OnGroup(kmsg.ACLOperationDescribe, g.Name))
@@ -248,7 +248,7 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 }
 
 // resetKinds maps the values of the reset form to kinds.
-var resetKinds = map[string]admin.ResetKind{"oldest": admin.ToEarliest, "newest": admin.ToLatest, "offset": admin.ToOffset, "shift": admin.ShiftBy, "time": admin.ToTime}
+var resetKinds = map[string]adminclient.ResetKind{"oldest": adminclient.ToEarliest, "newest": adminclient.ToLatest, "offset": adminclient.ToOffset, "shift": adminclient.ShiftBy, "time": adminclient.ToTime}
 
 // previewReset renders the effect of a reset, with a form that commits exactly those offsets.
 func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *http.Request, s *snapshot, g *group) error {
@@ -266,18 +266,18 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 		}
 	}
 	kind, known := resetKinds[f.Get("to")]
-	reset := admin.Reset{Kind: kind}
-	var times admin.Offsets
+	reset := adminclient.Reset{Kind: kind}
+	var times adminclient.Offsets
 	var err error
 	switch {
 	case !known:
 		return invalid("to", "Choose a position to reset to.")
-	case kind == admin.ToOffset, kind == admin.ShiftBy:
+	case kind == adminclient.ToOffset, kind == adminclient.ShiftBy:
 		reset.N, err = strconv.ParseInt(strings.TrimSpace(f.Get("number")), 10, 64)
 		if err != nil {
 			return invalid("number", "%q is not an integer.", f.Get("number"))
 		}
-	case kind == admin.ToTime:
+	case kind == adminclient.ToTime:
 		at, err := parseTime(f.Get("time"))
 		if err != nil {
 			return err

@@ -7,7 +7,7 @@ import (
 	"net/url"
 	"strconv"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -23,7 +23,7 @@ type jobAddress struct {
 }
 
 func parseJobAddress(q url.Values) (jobAddress, error) {
-	id, err := admin.ParseJobID(q.Get("job"))
+	id, err := adminclient.ParseJobID(q.Get("job"))
 	if err != nil {
 		return jobAddress{}, badRequest("The %v.", err)
 	}
@@ -101,7 +101,7 @@ func (c *Console) job(w http.ResponseWriter, r *http.Request) error {
 //
 // The queue's copy comes first, because it outlives the topic's retention. The topic has the record of a
 // finished job, and of a dead letter that was stored without a copy.
-func (c *Console) withJobRecord(ctx context.Context, id queueapi.JobID, listed *admin.FoundJob, use func(*recordbatch.Record)) error {
+func (c *Console) withJobRecord(ctx context.Context, id queueapi.JobID, listed *adminclient.FoundJob, use func(*recordbatch.Record)) error {
 	hasCopy := listed != nil && (listed.Key != nil || listed.Value != nil || len(listed.Headers) > 0)
 	if hasCopy {
 		use(recordOfJob(&listed.Job))

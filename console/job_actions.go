@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -25,7 +25,7 @@ var jobActions = map[string]struct {
 // jobChanged returns the confirmation of an action. It uses only what it can check, because anyone can make up an address.
 func jobChanged(did, job, was string) string {
 	action, ok := jobActions[did]
-	id, err := admin.ParseJobID(job)
+	id, err := adminclient.ParseJobID(job)
 	switch state := queue.State(was); {
 	case !ok || err != nil || !slices.Contains(queueapi.States, state):
 		return ""
@@ -67,7 +67,7 @@ func (c *Console) changeJob(r *http.Request) (id queueapi.JobID, was queue.State
 	if !ok {
 		return id, "", badRequest("The form names no action.")
 	}
-	id, err = admin.ParseJobID(strings.TrimSpace(f.Get("job")))
+	id, err = adminclient.ParseJobID(strings.TrimSpace(f.Get("job")))
 	if err != nil {
 		return id, "", invalid("job", "The %v.", err)
 	}
@@ -101,7 +101,7 @@ func (c *Console) operate(r *http.Request, what string, req *queueapi.Request) (
 		return queueapi.Response{}, err
 	}
 	defer c.invalidate()
-	result, err := admin.Operate(ctx, client, req)
+	result, err := adminclient.Operate(ctx, client, req)
 	return result, queueChangeError(what, err)
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -25,16 +25,16 @@ var lookupOrder = []queue.State{queue.Blocked, queue.Scheduled, queue.Retrying, 
 
 var errLookupStopped = errors.New("the queue has too many jobs to search them all; open the job from the job list")
 
-func (c *Console) newJobSearch(group string, limit int, match func(*queueapi.Job) bool) admin.JobSearch {
-	return admin.JobSearch{Group: group, Match: match, Limit: limit, JobsMax: cmp.Or(c.searchedJobsMax, searchedJobsMax), Until: time.Now().Add(jobSearchTime)}
+func (c *Console) newJobSearch(group string, limit int, match func(*queueapi.Job) bool) adminclient.JobSearch {
+	return adminclient.JobSearch{Group: group, Match: match, Limit: limit, JobsMax: cmp.Or(c.searchedJobsMax, searchedJobsMax), Until: time.Now().Add(jobSearchTime)}
 }
 
 // listJobs returns one page of a job list.
-func (c *Console) listJobs(ctx context.Context, client *kgo.Client, l jobList) (found admin.FoundJobs, err error) {
+func (c *Console) listJobs(ctx context.Context, client *kgo.Client, l jobList) (found adminclient.FoundJobs, err error) {
 	if l.Search == "" {
-		listed, err := admin.Jobs(ctx, client, queueapi.Request{Group: l.Queue, State: l.State, Page: l.Page, Limit: rowsMax})
+		listed, err := adminclient.Jobs(ctx, client, queueapi.Request{Group: l.Queue, State: l.State, Page: l.Page, Limit: rowsMax})
 		for _, job := range listed.Jobs {
-			found.Jobs = append(found.Jobs, admin.FoundJob{Job: job, Page: l.Page})
+			found.Jobs = append(found.Jobs, adminclient.FoundJob{Job: job, Page: l.Page})
 		}
 		found.Examined, found.Next = len(listed.Jobs), listed.Next
 		return found, err
@@ -52,20 +52,20 @@ func (c *Console) listJobs(ctx context.Context, client *kgo.Client, l jobList) (
 		return key.contains(text)
 	})
 	search.State, search.Page = l.State, l.Page
-	found, err = admin.SearchJobs(ctx, client, search)
+	found, err = adminclient.SearchJobs(ctx, client, search)
 	return found, cmp.Or(err, unknown)
 }
 
 // mayListJobs reports whether the user may list a queue's jobs, apart from its dead letters.
 func mayListJobs(ctx context.Context, client *kgo.Client, group string) bool {
-	_, err := admin.Operate(ctx, client, &queueapi.Request{Op: queueapi.ListJobs, Group: group, State: queue.InFlight, Limit: 1})
+	_, err := adminclient.Operate(ctx, client, &queueapi.Request{Op: queueapi.ListJobs, Group: group, State: queue.InFlight, Limit: 1})
 	return !isJobListRejected(err)
 }
 
 // jobLookup is the result of findJob.
 type jobLookup struct {
-	job *admin.FoundJob // nil if it was not found
-	gap error           // why the queue may have the job, although it was not found
+	job *adminclient.FoundJob // nil if it was not found
+	gap error                 // why the queue may have the job, although it was not found
 }
 
 // findJob searches a queue for one job, because the brokers cannot describe a job by its id.
@@ -81,7 +81,7 @@ func (c *Console) findJob(ctx context.Context, client *kgo.Client, at jobAddress
 	// A link from the list says where the job was. Starting there finds it even behind a million other jobs.
 	if at.SeenState != "" {
 		search.State, search.Page = at.SeenState, at.SeenPage
-		found, err := admin.SearchJobs(ctx, client, search)
+		found, err := adminclient.SearchJobs(ctx, client, search)
 		if len(found.Jobs) > 0 {
 			return jobLookup{job: &found.Jobs[0]}, nil
 		}
@@ -92,7 +92,7 @@ func (c *Console) findJob(ctx context.Context, client *kgo.Client, at jobAddress
 	// Each state has its own search, so that a long backlog does not hide the jobs in other states.
 	for _, state := range lookupOrder {
 		search.State, search.Page = state, ""
-		found, err := admin.SearchJobs(ctx, client, search)
+		found, err := adminclient.SearchJobs(ctx, client, search)
 		onlyLettersDenied := state == queue.Dead && isDenied(err) // the other states were allowed
 		switch {
 		case len(found.Jobs) > 0:
@@ -111,5 +111,5 @@ func (c *Console) findJob(ctx context.Context, client *kgo.Client, at jobAddress
 // isJobListRejected reports whether a listing failed as a whole, and would fail again.
 func isJobListRejected(err error) bool {
 	return isDenied(err) || errors.Is(err, kerr.GroupIDNotFound) || errors.Is(err, kerr.InvalidGroupID) || errors.Is(err, kerr.InvalidConfig) ||
-		errors.Is(err, admin.ErrNoQueueOperations)
+		errors.Is(err, adminclient.ErrNoQueueOperations)
 }

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -65,7 +65,7 @@ func (c *Console) changeSelection(w http.ResponseWriter, r *http.Request) error 
 		return err
 	}
 	began := time.Now()
-	now, err := admin.ChangeJobs(r.Context(), client, &req, func(ctx context.Context) (context.Context, context.CancelFunc) {
+	now, err := adminclient.ChangeJobs(r.Context(), client, &req, func(ctx context.Context) (context.Context, context.CancelFunc) {
 		return requestContext(r.WithContext(ctx))
 	}, func(queueapi.Totals) bool { return time.Since(began) < cmp.Or(c.selectionTime, selectionTime) })
 	c.invalidate()

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -20,7 +20,7 @@ type jobTab struct {
 func jobTabs(ctx context.Context, client *kgo.Client, name string) (tabs []jobTab, gaps []string) {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	q := admin.DescribeQueues(ctx, client, []string{name})[0]
+	q := adminclient.DescribeQueues(ctx, client, []string{name})[0]
 	dead := sum(q.Dead, q.DeadLetters) // the tab also lists the jobs on their way to the dead letter topic
 	counts := map[queue.State]int64{queue.InFlight: q.InFlight, queue.Retrying: q.Retrying, queue.Dead: dead,
 		queue.Blocked: q.Blocked, queue.Scheduled: q.Scheduled, queue.Ready: q.Ready}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -68,7 +68,7 @@ type jobStatus struct {
 }
 
 func newJobStatus(j *queueapi.Job) *jobStatus {
-	s := &jobStatus{State: j.State, Attempts: j.Attempts, Error: j.LastError, Due: admin.FormatMillis(j.NextRun),
+	s := &jobStatus{State: j.State, Attempts: j.Attempts, Error: j.LastError, Due: adminclient.FormatMillis(j.NextRun),
 		Waits: j.State == queue.Ready || j.State == queue.Retrying || j.State == queue.Scheduled}
 	if j.Since != -1 {
 		s.For = formatSpan(time.Since(time.UnixMilli(j.Since)))

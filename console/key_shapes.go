@@ -5,8 +5,8 @@ import (
 	"context"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/internal/adminclient"
+	"github.com/leatlog/leat/internal/adminclient/recordjson"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/table/keyshape"
 )
@@ -17,7 +17,7 @@ func (c *Console) keyShape(ctx context.Context, topic string) (keyshape.Shape, e
 	if err != nil {
 		return keyshape.Shape{}, err
 	}
-	return admin.KeyShape(ctx, client, topic, probeTimeout)
+	return adminclient.KeyShape(ctx, client, topic, probeTimeout)
 }
 
 // parseKey returns the key that a form's field "key" stands for. Only a tombstone may have a key that the table rejects.
@@ -58,7 +58,7 @@ func (rr *recordReader) read(ctx context.Context, topic string, r *recordbatch.R
 	from := topic
 	for name, value := range r.AllHeaders() {
 		_, known := rr.shapes[string(value)]
-		if string(name) == leat.DeadLetterTopicHeader && f.topics[topic].key == nil && (known || len(rr.shapes) < admin.KeyShapesMax) {
+		if string(name) == leat.DeadLetterTopicHeader && f.topics[topic].key == nil && (known || len(rr.shapes) < adminclient.KeyShapesMax) {
 			from = string(value)
 		}
 	}

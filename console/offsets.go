@@ -5,13 +5,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 )
 
-// listOffsets is admin.ListOffsets for all partitions of topics.
-func listOffsets(ctx context.Context, client *kgo.Client, topics []*topic, time int64, committed bool) admin.Offsets {
-	return admin.ListOffsets(ctx, client, func(yield func(base.TopicPartition, int32) bool) {
+// listOffsets is adminclient.ListOffsets for all partitions of topics.
+func listOffsets(ctx context.Context, client *kgo.Client, topics []*topic, time int64, committed bool) adminclient.Offsets {
+	return adminclient.ListOffsets(ctx, client, func(yield func(base.TopicPartition, int32) bool) {
 		for _, t := range topics {
 			for _, p := range t.Partitions {
 				if !yield(base.TopicPartition{Topic: t.Name, Partition: p.Number}, p.Leader) {

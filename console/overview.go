@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 )
 
 // listedMax is how many topics, groups, queues and nodes the overview lists.
@@ -16,11 +16,11 @@ type overviewData struct {
 	Now     *snapshot
 	Alerts  []alert
 	Charts  []chart
-	Topics  []*topic       // with the most records
-	Groups  []*group       // with the highest lag
-	Queues  []*admin.Queue // with the most dead letters, and then the deepest
-	Nodes   []*node        // the first few; nodes that are down appear in Alerts
-	Count   int            // number of non-internal topics
+	Topics  []*topic             // with the most records
+	Groups  []*group             // with the highest lag
+	Queues  []*adminclient.Queue // with the most dead letters, and then the deepest
+	Nodes   []*node              // the first few; nodes that are down appear in Alerts
+	Count   int                  // number of non-internal topics
 	Records int64
 	Bytes   int64
 	Rate    float64
@@ -50,7 +50,7 @@ func (c *Console) overview(w http.ResponseWriter, r *http.Request) error {
 	d.Groups = slices.Clone(s.Groups)
 	slices.SortStableFunc(d.Groups, byLag)
 	d.Groups = d.Groups[:min(len(d.Groups), listedMax)]
-	d.Queues = slices.SortedStableFunc(slices.Values(s.Queues), func(a, b *admin.Queue) int {
+	d.Queues = slices.SortedStableFunc(slices.Values(s.Queues), func(a, b *adminclient.Queue) int {
 		return cmp.Or(cmp.Compare(b.DeadLetters, a.DeadLetters), cmp.Compare(b.Depth, a.Depth))
 	})
 	d.Queues = d.Queues[:min(len(d.Queues), listedMax)]

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -20,7 +20,7 @@ var queueNotices = map[string]string{
 }
 
 // changeQueue handles the forms of the queue page.
-func (c *Console) changeQueue(ctx context.Context, w http.ResponseWriter, r *http.Request, q *admin.Queue) error {
+func (c *Console) changeQueue(ctx context.Context, w http.ResponseWriter, r *http.Request, q *adminclient.Queue) error {
 	client, err := c.connect()
 	if err != nil {
 		return err
@@ -32,7 +32,7 @@ func (c *Console) changeQueue(ctx context.Context, w http.ResponseWriter, r *htt
 	case "":
 		return c.redrive(ctx, w, r, q)
 	case "pause", "resume":
-		err = queueChangeError("Changing the queue", admin.PauseQueue(ctx, client, q.Name, action == "pause"))
+		err = queueChangeError("Changing the queue", adminclient.PauseQueue(ctx, client, q.Name, action == "pause"))
 	case "set":
 		name := f.Get("property")
 		value := exactValue(name, f.Get("value"))
@@ -40,7 +40,7 @@ func (c *Console) changeQueue(ctx context.Context, w http.ResponseWriter, r *htt
 			return c.askQueueSetting(ctx, w, r, q, name, value)
 		}
 		change := map[string]*string{name: &value}
-		err = queueChangeError("Changing the setting", admin.AlterQueue(ctx, client, q.Name, change))
+		err = queueChangeError("Changing the setting", adminclient.AlterQueue(ctx, client, q.Name, change))
 	case "detach":
 		_, err = c.operate(r, "Detaching the topic", &queueapi.Request{Op: queueapi.DetachTopic, Group: q.Name, Topic: strings.TrimSpace(f.Get("topic"))})
 	case "delete":
@@ -60,7 +60,7 @@ func (c *Console) changeQueue(ctx context.Context, w http.ResponseWriter, r *htt
 }
 
 // askQueueSetting shows the new value of a setting, and the jobs that it can cost.
-func (c *Console) askQueueSetting(ctx context.Context, w http.ResponseWriter, r *http.Request, q *admin.Queue, name, value string) error {
+func (c *Console) askQueueSetting(ctx context.Context, w http.ResponseWriter, r *http.Request, q *adminclient.Queue, name, value string) error {
 	d := queueData{Queue: q}
 	c.readSettings(ctx, &d)
 	now := make(map[string]string)
@@ -95,7 +95,7 @@ func (c *Console) askQueueSetting(ctx context.Context, w http.ResponseWriter, r 
 func (c *Console) readSettings(ctx context.Context, d *queueData) {
 	client, err := c.connect()
 	if err == nil {
-		d.Settings, err = admin.QueueSettings(ctx, client, d.Queue.Name)
+		d.Settings, err = adminclient.QueueSettings(ctx, client, d.Queue.Name)
 	}
 	d.SettingsErr = errortext.Wrap(err, "")
 	if isDenied(err) {

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 )
 
 // queuesData is the data of the queue list page.
 type queuesData struct {
-	Queues []*admin.Queue
+	Queues []*adminclient.Queue
 	Paging paging
 	Err    error
 }
@@ -33,11 +33,11 @@ func (c *Console) queues(w http.ResponseWriter, r *http.Request) error {
 
 // queueData is the data of the queue page.
 type queueData struct {
-	Queue       *admin.Queue
-	Partitions  []admin.QueuePartition
+	Queue       *adminclient.Queue
+	Partitions  []adminclient.QueuePartition
 	Paging      paging
 	Topics      []string
-	Settings    []admin.QueueSetting
+	Settings    []adminclient.QueueSetting
 	SettingsErr error
 }
 
@@ -52,7 +52,7 @@ func (c *Console) queue(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	at, ok := slices.BinarySearchFunc(s.Queues, name, func(q *admin.Queue, name string) int { return strings.Compare(q.Name, name) })
+	at, ok := slices.BinarySearchFunc(s.Queues, name, func(q *adminclient.Queue, name string) int { return strings.Compare(q.Name, name) })
 	switch {
 	case !ok && s.GroupsErr != nil:
 		return unavailable(s.GroupsErr, "It is unknown whether queue %q exists.", name)
@@ -88,7 +88,7 @@ func noQueue(name string) error {
 	return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("Queue %q does not exist.", name), todo: "It may have been deleted. See the Queues page."}
 }
 
-func (c *Console) redrive(ctx context.Context, w http.ResponseWriter, r *http.Request, q *admin.Queue) error {
+func (c *Console) redrive(ctx context.Context, w http.ResponseWriter, r *http.Request, q *adminclient.Queue) error {
 	client, err := c.connect()
 	if err != nil {
 		return err
@@ -106,7 +106,7 @@ func (c *Console) redrive(ctx context.Context, w http.ResponseWriter, r *http.Re
 }
 
 // formatOldest formats how long the oldest ready job has waited.
-func formatOldest(c admin.QueueCounts) string {
+func formatOldest(c adminclient.QueueCounts) string {
 	switch {
 	case c.OldestSeconds < 0:
 		return "unknown"

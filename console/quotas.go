@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin/accessadmin"
-	"github.com/leatlog/leat/internal/admin/bytesize"
+	"github.com/leatlog/leat/internal/adminclient/accessadmin"
+	"github.com/leatlog/leat/internal/adminclient/bytesize"
 )
 
 // quotaLimit is one limit of a quota, for the form and the list.

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 )
 
@@ -134,10 +134,10 @@ func (c *Console) followLeaders(ctx context.Context, topic string, spans []*span
 // fetch sends one Fetch request to leader, and advances the spans. It returns errIncomplete if no
 // span advances although records may remain.
 func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leader int32, spans []*span, wait time.Duration, d *decoder) error {
-	req := admin.Fetch{Topic: t.Name, TopicID: t.ID, MaxBytes: fetchBytes, PartitionMaxBytes: partitionBytes, MaxWait: wait, Committed: true, Retry: true}
+	req := adminclient.Fetch{Topic: t.Name, TopicID: t.ID, MaxBytes: fetchBytes, PartitionMaxBytes: partitionBytes, MaxWait: wait, Committed: true, Retry: true}
 	byNumber := make(map[int32]*span, len(spans))
 	for _, s := range spans {
-		req.From = append(req.From, admin.Position{Partition: s.partition.Number, Offset: s.from})
+		req.From = append(req.From, adminclient.Position{Partition: s.partition.Number, Offset: s.from})
 		byNumber[s.partition.Number] = s
 	}
 	partitions, err := req.Send(ctx, client, leader)

@@ -19,7 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
@@ -175,7 +175,7 @@ func (c *Console) scanOf(ctx context.Context, t *topic, q *recordsQuery) (*scan,
 
 // sortNewestFirst sorts partitions by their newest records. After an error the order is approximate.
 func sortNewestFirst(ctx context.Context, client *kgo.Client, t *topic, partitions []*partition) error {
-	times := listOffsets(ctx, client, []*topic{{Name: t.Name, Partitions: partitions}}, admin.Newest, false)
+	times := listOffsets(ctx, client, []*topic{{Name: t.Name, Partitions: partitions}}, adminclient.Newest, false)
 	slices.SortStableFunc(partitions, func(a, b *partition) int {
 		return int(max(min(times.Of(t.Name, b.Number).Time-times.Of(t.Name, a.Number).Time, 1), -1))
 	})

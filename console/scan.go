@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
@@ -124,16 +124,16 @@ func (s *scan) locate(ctx context.Context, places []*cursor) error {
 	asked := s.topicOf(places)
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	written := listOffsets(ctx, client, asked, admin.Latest, false) // first, or new records would seem to wait
-	stable := listOffsets(ctx, client, asked, admin.Latest, true)
-	var began admin.Offsets
+	written := listOffsets(ctx, client, asked, adminclient.Latest, false) // first, or new records would seem to wait
+	stable := listOffsets(ctx, client, asked, adminclient.Latest, true)
+	var began adminclient.Offsets
 	if !s.since.IsZero() {
 		// Times before 1970 would be mistaken for the special negative timestamps.
 		began = listOffsets(ctx, client, asked, max(s.since.UnixMilli(), 0), false)
 	}
 	for _, p := range places {
 		s.total -= p.guess()
-		end, from := stable.Of(s.topic.Name, p.partition.Number), admin.Listed{}
+		end, from := stable.Of(s.topic.Name, p.partition.Number), adminclient.Listed{}
 		if began != nil {
 			from = began.Of(s.topic.Name, p.partition.Number)
 		}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -36,7 +36,7 @@ func newScheduleRow(s *queueapi.ScheduleInfo, key readableKey) scheduleRow {
 		typed = key.text
 	}
 	fits := func(b []byte) bool { return utf8.Valid(b) && oneLine(string(b)) == string(b) }
-	r := scheduleRow{ScheduleInfo: *s, Ticks: admin.FormatTiming(s.Schedule), LastTick: admin.FormatMillis(s.Last), NextTick: admin.FormatMillis(s.Next),
+	r := scheduleRow{ScheduleInfo: *s, Ticks: adminclient.FormatTiming(s.Schedule), LastTick: adminclient.FormatMillis(s.Last), NextTick: adminclient.FormatMillis(s.Next),
 		Preview: newPreview(s.Value), Editable: fits(typed) && fits(s.Value) && len(s.Headers) == 0, KeyText: string(typed), ValueText: string(s.Value)}
 	r.EmptyKey, r.NullValue = s.Key != nil && len(s.Key) == 0, s.Value == nil
 	if s.CatchUp {
@@ -59,7 +59,7 @@ func (c *Console) schedules(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	q := r.URL.Query()
-	listed, err := admin.Operate(ctx, client, &queueapi.Request{Op: queueapi.ListSchedules, Page: q.Get("page")})
+	listed, err := adminclient.Operate(ctx, client, &queueapi.Request{Op: queueapi.ListSchedules, Page: q.Get("page")})
 	if err != nil {
 		return unavailable(err, "The schedules are unknown.")
 	}

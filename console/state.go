@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -59,18 +59,18 @@ type snapshot struct {
 	At         time.Time
 	Cluster    string
 	Controller int32
-	Nodes      []*node        // sorted by id
-	Topics     []*topic       // sorted by name
-	Groups     []*group       // sorted by name
-	Queues     []*admin.Queue // sorted by name
-	GroupsErr  error          // why Groups and Queues may be incomplete
-	NodesErr   error          // why Nodes may lack fenced nodes or drain states
-	Gaps       []string       // see gaps
+	Nodes      []*node              // sorted by id
+	Topics     []*topic             // sorted by name
+	Groups     []*group             // sorted by name
+	Queues     []*adminclient.Queue // sorted by name
+	GroupsErr  error                // why Groups and Queues may be incomplete
+	NodesErr   error                // why Nodes may lack fenced nodes or drain states
+	Gaps       []string             // see gaps
 
 	hidden *wire.HiddenPartitions // nil if the brokers do not report it
 	topics map[string]*topic
 	groups map[string]*group
-	lags   admin.Lags
+	lags   adminclient.Lags
 	slow   time.Time     // when log start offsets and disk usage were fetched
 	asked  time.Time     // when it was fetched; At is later if nothing has changed since
 	took   time.Duration // how long fetching took
@@ -95,8 +95,8 @@ func (s *snapshot) renewed() *snapshot {
 func (s *snapshot) refreshSeconds() int { return min(max(int(s.took/(20*time.Millisecond)), 2), 5) }
 
 type node struct {
-	admin.DrainState
-	admin.Health
+	adminclient.DrainState
+	adminclient.Health
 	ID                int32
 	Addr, Rack        string
 	Down, Controller  bool
@@ -146,7 +146,7 @@ func (p *partition) Replicas() []int32 { return p.on.replicas }
 func (p *partition) ISR() []int32      { return p.on.inSync }
 
 // Records returns an upper bound on the number of records, or unknown.
-func (p *partition) Records() int64 { return admin.Lag(0, p.Start, p.End) }
+func (p *partition) Records() int64 { return adminclient.Lag(0, p.Start, p.End) }
 
 // Behind reports whether the partition is under-replicated.
 func (p *partition) Behind() bool { return len(p.on.inSync) < len(p.on.replicas) }

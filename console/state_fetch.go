@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/admin/inprocess"
+	"github.com/leatlog/leat/internal/adminclient"
+	"github.com/leatlog/leat/internal/adminclient/inprocess"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -26,7 +26,7 @@ import (
 func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, error) {
 	at := time.Now()
 	s := &snapshot{At: at, asked: at, topics: make(map[string]*topic), groups: make(map[string]*group)}
-	m, err := admin.DescribeCluster(ctx, client, probeTimeout, 0)
+	m, err := adminclient.DescribeCluster(ctx, client, probeTimeout, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -43,13 +43,13 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 	ctx, cancel := context.WithTimeout(whole, nodeTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	var starts, ends admin.Offsets
+	var starts, ends adminclient.Offsets
 	var dirs []kgo.ResponseShard
 	var down []*node
-	wg.Go(func() { ends = listOffsets(ctx, client, s.Topics, admin.Latest, false) })
+	wg.Go(func() { ends = listOffsets(ctx, client, s.Topics, adminclient.Latest, false) })
 	asksSlow := before == nil || s.At.Sub(before.slow) >= slowFreshness || !before.hasSlowFor(s)
 	if asksSlow {
-		wg.Go(func() { starts = listOffsets(ctx, client, s.Topics, admin.Earliest, false) })
+		wg.Go(func() { starts = listOffsets(ctx, client, s.Topics, adminclient.Earliest, false) })
 		wg.Go(func() {
 			dirs = s.askAll(ctx, client, func() kmsg.Request { return kmsg.NewPtrDescribeLogDirsRequest() })
 		})
@@ -67,7 +67,7 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 	// Afterwards, because waiting for a leader would delay the connection's other requests.
 	ctx, cancel = context.WithTimeout(whole, nodeTimeout)
 	defer cancel()
-	s.Queues = admin.DescribeQueues(ctx, client, queues)
+	s.Queues = adminclient.DescribeQueues(ctx, client, queues)
 	if err := whole.Err(); err != nil {
 		return nil, err
 	}
@@ -97,12 +97,12 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 	return s, nil
 }
 
-func askHealth(ctx context.Context, client *kgo.Client, node int32) (admin.Health, error) {
-	values, err := admin.OwnProperties(ctx, client, node, admin.HealthProperties...)
+func askHealth(ctx context.Context, client *kgo.Client, node int32) (adminclient.Health, error) {
+	values, err := adminclient.OwnProperties(ctx, client, node, adminclient.HealthProperties...)
 	if err != nil {
-		return admin.Health{}, err
+		return adminclient.Health{}, err
 	}
-	return admin.ParseHealth(values)
+	return adminclient.ParseHealth(values)
 }
 
 // askAll sends a request to each of the nodes concurrently. It does not wait for those that are unreachable.
@@ -122,7 +122,7 @@ func (s *snapshot) askAll(ctx context.Context, client *kgo.Client, request func(
 
 // addOffsets sets the offsets of the partitions and the totals. If starts is nil, it keeps the
 // current log start offsets.
-func (t *topic) addOffsets(starts, ends admin.Offsets) {
+func (t *topic) addOffsets(starts, ends adminclient.Offsets) {
 	if t.Err != nil {
 		t.Records, t.Bytes, t.ends = unknown, unknown, unknown
 	}
@@ -139,7 +139,7 @@ func (t *topic) addOffsets(starts, ends admin.Offsets) {
 	}
 }
 
-func newNode(b admin.Node) *node {
+func newNode(b adminclient.Node) *node {
 	n := &node{ID: b.ID, Addr: hostPort(b.Host, b.Port), Rack: wire.String(b.Rack), Leaders: b.Leaders, Replicas: b.Replicas,
 		Bytes: unknown, Total: unknown, Usable: unknown}
 	if n.Addr == inprocess.Addr {
@@ -283,12 +283,12 @@ func (s *snapshot) hideIncompleteCounts() {
 }
 
 // downNodes returns the fenced nodes. It returns no error if the brokers cannot list them.
-func downNodes(ctx context.Context, m *admin.Cluster) (down []*node, err error) {
+func downNodes(ctx context.Context, m *adminclient.Cluster) (down []*node, err error) {
 	fenced, err := m.Fenced(ctx)
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
 		return nil, nil
-	case errors.Is(err, admin.ErrNoResult):
+	case errors.Is(err, adminclient.ErrNoResult):
 		return nil, errIncomplete
 	}
 	for _, b := range fenced {
@@ -315,7 +315,7 @@ func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) (queues []
 		s.GroupsErr = cmp.Or(s.GroupsErr, kerr.ErrorForCode(resp.ErrorCode))
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
-			if g.ProtocolType == admin.ShareGroup {
+			if g.ProtocolType == adminclient.ShareGroup {
 				queues = append(queues, g.Group)
 			} else if _, twice := s.groups[g.Group]; !twice {
 				s.groups[g.Group] = &group{Name: g.Group, State: g.GroupState, Type: g.GroupType, Err: errIncomplete, commits: make(commits)}

@@ -7,13 +7,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 )
 
 // countLag sets the topics and the lag of each group.
 func (s *snapshot) countLag(ctx context.Context, client *kgo.Client) {
-	var behind []admin.Unread
+	var behind []adminclient.Unread
 	for _, g := range s.Groups {
 		g.Topics = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(g.Topics, maps.Keys(g.commits)))))
 		for _, name := range g.Topics {
@@ -32,7 +32,7 @@ func (s *snapshot) countLag(ctx context.Context, client *kgo.Client) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	s.lags = admin.CountLags(ctx, client, behind)
+	s.lags = adminclient.CountLags(ctx, client, behind)
 	for _, g := range s.Groups {
 		if g.Err != nil || g.membersErr != nil {
 			g.Lag = unknown
@@ -65,8 +65,8 @@ func (s *snapshot) lagIn(g *group, topic string) (lag int64) {
 }
 
 // unread returns the group's position in a partition.
-func (g *group) unread(topic string, p *partition) admin.Unread {
-	u := admin.Unread{TopicPartition: base.TopicPartition{Topic: topic, Partition: p.Number}, Leader: p.Leader, Committed: -1, Start: p.Start, End: p.End}
+func (g *group) unread(topic string, p *partition) adminclient.Unread {
+	u := adminclient.Unread{TopicPartition: base.TopicPartition{Topic: topic, Partition: p.Number}, Leader: p.Leader, Committed: -1, Start: p.Start, End: p.End}
 	if at, ok := g.commits.of(u.TopicPartition); ok {
 		u.Committed = at
 	}

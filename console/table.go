@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 )
 
 // tableCheckTimeout bounds how long the records page waits to learn whether its topic is a table.
@@ -23,10 +23,10 @@ const tableCheckTimeout = time.Second
 type tableData struct {
 	Topic    *topic
 	Key      string // as typed
-	Encoding admin.KeyEncoding
-	Keys     admin.Keys  // set once the table is known
-	Exact    bool        // Key is a whole key, and not a prefix
-	Row      *recordData // of a whole key; nil if it has none
+	Encoding adminclient.KeyEncoding
+	Keys     adminclient.Keys // set once the table is known
+	Exact    bool             // Key is a whole key, and not a prefix
+	Row      *recordData      // of a whole key; nil if it has none
 
 	Rows           []row
 	Previous, Next string // URLs of the adjacent pages; "" for none
@@ -40,7 +40,7 @@ func (c *Console) table(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	d := tableData{Topic: t, Key: q.Get("key"), Encoding: cmp.Or(admin.KeyEncoding(q.Get("encoding")), admin.AutoKeys),
+	d := tableData{Topic: t, Key: q.Get("key"), Encoding: cmp.Or(adminclient.KeyEncoding(q.Get("encoding")), adminclient.AutoKeys),
 		Exact: q.Has("key") && q.Get("match") != "prefix"} // the empty key is a key
 	p := page{Title: t.Name + ": rows", Section: "topics", Data: &d}
 	rejected, err := c.readRows(ctx, &d, q)
@@ -75,7 +75,7 @@ func (c *Console) readRows(ctx context.Context, d *tableData, q url.Values) (rej
 	if err != nil {
 		return nil, err
 	}
-	table := admin.NewTable(client, d.Topic.Name, requestTimeout)
+	table := adminclient.NewTable(client, d.Topic.Name, requestTimeout)
 	d.Keys, err = table.Keys(ctx, d.Encoding)
 	if err != nil {
 		return nil, c.tableError(d.Topic, err)
@@ -88,7 +88,7 @@ func (c *Console) readRows(ctx context.Context, d *tableData, q url.Values) (rej
 }
 
 // readKey reads the row of a key, or the rows of a prefix. A row may be as large as a decompressed batch, so it counts as a large batch.
-func (c *Console) readKey(ctx context.Context, table *admin.Table, d *tableData, key []byte, q url.Values) error {
+func (c *Console) readKey(ctx context.Context, table *adminclient.Table, d *tableData, key []byte, q url.Values) error {
 	keys, start, err := pageRange(key, q)
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ func (c *Console) readKey(ctx context.Context, table *admin.Table, d *tableData,
 // rowReader returns a reader that does not ask again for a shape that the page has.
 func (c *Console) rowReader(d *tableData) *recordReader {
 	reader := c.newRecordReader()
-	if d.Encoding == admin.AutoKeys {
+	if d.Encoding == adminclient.AutoKeys {
 		reader.shapes[d.Topic.Name] = askedShape{shape: d.Keys.Shape}
 	}
 	return reader
@@ -125,9 +125,9 @@ func (c *Console) tableError(t *topic, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, admin.ErrNotTable):
+	case errors.Is(err, adminclient.ErrNotTable):
 		return &pageError{status: http.StatusBadRequest, text: fmt.Sprintf("Topic %s is not a table.", t.Name), todo: search}
-	case errors.Is(err, admin.ErrNoTables):
+	case errors.Is(err, adminclient.ErrNoTables):
 		return &pageError{status: http.StatusBadGateway, text: fmt.Sprintf("The brokers cannot read the rows of topic %s.", t.Name), todo: "They are not leat, or an earlier version of leat. " + search}
 	case errors.Is(err, kerr.ThrottlingQuotaExceeded):
 		return &pageError{status: http.StatusTooManyRequests, text: "The quota for reading is used up.", todo: "Try again later.", err: err}
@@ -145,5 +145,5 @@ func (c *Console) isTable(ctx context.Context, t *topic) bool {
 	ctx, cancel := context.WithTimeout(ctx, tableCheckTimeout)
 	defer cancel()
 	client, err := c.connect()
-	return err == nil && admin.NewTable(client, t.Name, requestTimeout).Check(ctx) == nil
+	return err == nil && adminclient.NewTable(client, t.Name, requestTimeout).Check(ctx) == nil
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
 
@@ -37,7 +37,7 @@ func pageRange(prefix []byte, q url.Values) (keys tableapi.Range, boundary []byt
 }
 
 // browse sets the rows of a page, in key order, and the links to the adjacent pages.
-func (c *Console) browse(ctx context.Context, table *admin.Table, d *tableData, keys tableapi.Range, start []byte) error {
+func (c *Console) browse(ctx context.Context, table *adminclient.Table, d *tableData, keys tableapi.Range, start []byte) error {
 	var last, end []byte // end is the boundary at which the scan stops, if more rows follow
 	reader := c.rowReader(d)
 	err := table.Scan(ctx, keys, rowsMax+1, func(rows []tableapi.Row) error {
@@ -48,7 +48,7 @@ func (c *Console) browse(ctx context.Context, table *admin.Table, d *tableData, 
 			}
 			r := reader.read(ctx, d.Topic.Name, &rows[i].Record)
 			shown := r.row(rows[i].Partition)
-			if d.Encoding != admin.AutoKeys { // as the user types keys
+			if d.Encoding != adminclient.AutoKeys { // as the user types keys
 				shown.Key = newPreview([]byte(d.Keys.Format(r.Key)))
 				shown.Key.Bytes = len(r.Key)
 			}

@@ -5,10 +5,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 )
 
 func TestGapsIncludeUnknownDeadLetters(t *testing.T) {
-	s := &snapshot{Queues: []*admin.Queue{{Name: "known"}, {Name: "mailer", DeadLetters: unknown, Unknown: []string{"no leader"}}}}
+	s := &snapshot{Queues: []*adminclient.Queue{{Name: "known"}, {Name: "mailer", DeadLetters: unknown, Unknown: []string{"no leader"}}}}
 	require.Contains(t, s.gaps(), "It is unknown whether these queues have dead letters: mailer: no leader")
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin/accessadmin"
+	"github.com/leatlog/leat/internal/adminclient/accessadmin"
 )
 
 // formatMechanisms abbreviates a list of mechanisms: SCRAM-SHA-256, -512.

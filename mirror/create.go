@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
@@ -62,7 +62,7 @@ func (c *cluster) create(ctx context.Context, name string, sources []*topic) (*t
 		}
 		resp, err := request[*kmsg.CreateTopicsResponse](ctx, c.admin, req)
 		if err != nil || len(resp.Topics) == 0 {
-			return cmp.Or(err, admin.ErrNoResult)
+			return cmp.Or(err, adminclient.ErrNoResult)
 		}
 		if err := kerr.ErrorForCode(resp.Topics[0].ConfigErrorCode); err != nil {
 			return fmt.Errorf("DescribeConfigs: %w", err)

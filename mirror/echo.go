@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -32,7 +32,7 @@ type echoes struct {
 
 // echoReader reads the target during one chunk.
 type echoReader struct {
-	bounds  *admin.Bounds
+	bounds  *adminclient.Bounds
 	readers map[int32]*reader
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin/inprocess"
+	"github.com/leatlog/leat/internal/adminclient/inprocess"
 	"github.com/leatlog/leat/internal/base"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -142,7 +142,7 @@ func (f *fetcher) finish(result *fetch) (chunks []*chunk) {
 			err = kerr.ErrorForCode(p.ErrorCode)
 			c.cursor.rest.fetched += len(p.RecordBatches)
 		default:
-			err, s.epoch = admin.ErrNoResult, 0
+			err, s.epoch = adminclient.ErrNoResult, 0
 		}
 		if err != nil {
 			c.failed, c.cursor.fetchFailed = f.source.partitionError(t, n, err), true

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 )
 
 const (
@@ -38,7 +38,7 @@ func slowestTime(bytes int) time.Duration {
 // All connections may share one deep queue, in which small messages wait behind a large one. So a response that keeps
 // arriving extends the deadlines of the others, and a large request outlasts their timeouts until the broker responds again.
 type link struct {
-	next admin.DialFunc
+	next adminclient.DialFunc
 
 	mu     sync.Mutex
 	conns  map[*linkConn]bool
@@ -46,7 +46,9 @@ type link struct {
 	slowAt time.Time   // when data of a slow response last arrived
 }
 
-func newLink(dial admin.DialFunc) *link { return &link{next: dial, conns: make(map[*linkConn]bool)} }
+func newLink(dial adminclient.DialFunc) *link {
+	return &link{next: dial, conns: make(map[*linkConn]bool)}
+}
 
 func (l *link) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := l.connect(ctx, network, addr)

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -38,17 +38,17 @@ func partitionsOf(topics ...*topic) (all []base.TopicPartition) {
 }
 
 // bounds lists the log start offsets and high watermarks of topics.
-func (c *cluster) bounds(ctx context.Context, topics ...*topic) admin.Bounds {
+func (c *cluster) bounds(ctx context.Context, topics ...*topic) adminclient.Bounds {
 	ctx, cancel := context.WithTimeout(ctx, c.link.requestTimeout())
 	defer cancel()
-	return admin.ListBounds(ctx, c.admin.Client, leadersOf(topics...))
+	return adminclient.ListBounds(ctx, c.admin.Client, leadersOf(topics...))
 }
 
-// offsetsAt lists the offsets of partitions for a timestamp; see admin.ListOffsets.
-func (c *cluster) offsetsAt(ctx context.Context, leaders iter.Seq2[base.TopicPartition, int32], timestamp int64) admin.Offsets {
+// offsetsAt lists the offsets of partitions for a timestamp; see adminclient.ListOffsets.
+func (c *cluster) offsetsAt(ctx context.Context, leaders iter.Seq2[base.TopicPartition, int32], timestamp int64) adminclient.Offsets {
 	ctx, cancel := context.WithTimeout(ctx, c.link.requestTimeout())
 	defer cancel()
-	return admin.ListOffsets(ctx, c.admin.Client, leaders, timestamp, false)
+	return adminclient.ListOffsets(ctx, c.admin.Client, leaders, timestamp, false)
 }
 
 // commit is a committed offset.
@@ -95,7 +95,7 @@ func (c *cluster) committed(ctx context.Context, group string, partitions []base
 	}
 	for _, tp := range partitions {
 		if _, ok := all[tp]; !ok {
-			all[tp] = commit{offset: -1, err: c.groupError(group, cmp.Or(err, admin.ErrNoResult))}
+			all[tp] = commit{offset: -1, err: c.groupError(group, cmp.Or(err, adminclient.ErrNoResult))}
 		}
 	}
 	return all
@@ -118,7 +118,7 @@ func (c *cluster) fetchOffsets(ctx context.Context, group string, partitions []b
 		req.Groups, req.RequireStable = append(req.Groups, asked), true
 		resp, err := c.admin.offsetFetch(ctx, req)
 		if err != nil || len(resp.Groups) == 0 {
-			return cmp.Or(err, admin.ErrNoResult)
+			return cmp.Or(err, adminclient.ErrNoResult)
 		}
 		if err := kerr.ErrorForCode(resp.Groups[0].ErrorCode); err != nil {
 			return err
@@ -153,7 +153,7 @@ func (c *client) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) 
 			}
 			c.coordinators.Delete(group)
 		}
-		resp, err = nil, admin.ErrNoResult
+		resp, err = nil, adminclient.ErrNoResult
 		for _, shard := range c.RequestSharded(ctx, req) {
 			resp, _ = shard.Resp.(*kmsg.OffsetFetchResponse)
 			err = shard.Err
@@ -182,7 +182,7 @@ func (c *cluster) commit(ctx context.Context, req *kmsg.OffsetCommitRequest, off
 	resp, err := request[*kmsg.OffsetCommitResponse](ctx, c.admin, req)
 	failed := make(map[base.TopicPartition]error, len(offsets))
 	for tp := range offsets {
-		failed[tp] = cmp.Or(err, admin.ErrNoResult)
+		failed[tp] = cmp.Or(err, adminclient.ErrNoResult)
 	}
 	if err == nil {
 		for _, t := range resp.Topics {

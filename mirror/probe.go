@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
@@ -113,15 +113,15 @@ func (p probe) recordAt(ctx context.Context, offset int64, committed bool) (*rec
 }
 
 // end lists the partition's last stable offset if committed is set, and otherwise its high watermark.
-func (p probe) end(ctx context.Context, committed bool) admin.Listed {
-	return p.offsetAt(ctx, admin.Latest, committed)
+func (p probe) end(ctx context.Context, committed bool) adminclient.Listed {
+	return p.offsetAt(ctx, adminclient.Latest, committed)
 }
 
-func (p probe) offsetAt(ctx context.Context, timestamp int64, committed bool) admin.Listed {
+func (p probe) offsetAt(ctx context.Context, timestamp int64, committed bool) adminclient.Listed {
 	ctx, cancel := context.WithTimeout(ctx, p.link.requestTimeout())
 	defer cancel()
 	leader := map[base.TopicPartition]int32{p.topic.partition(p.partition): p.topic.leaders[p.partition]}
-	return admin.ListOffsets(ctx, p.admin.Client, maps.All(leader), timestamp, committed).Of(p.topic.name, p.partition)
+	return adminclient.ListOffsets(ctx, p.admin.Client, maps.All(leader), timestamp, committed).Of(p.topic.name, p.partition)
 }
 
 // scan calls each for the committed records in [from, to), until it returns false. It waits for open transactions.
@@ -136,10 +136,10 @@ func (p probe) scan(ctx context.Context, from, to int64, each func(*recordbatch.
 			}
 			r = newReader(data, from, buffer)
 			if len(data.RecordBatches) == 0 {
-				return p.wrap(admin.ErrNoResult)
+				return p.wrap(adminclient.ErrNoResult)
 			}
 			return nil
-		}, admin.ErrNoResult)
+		}, adminclient.ErrNoResult)
 		if err != nil {
 			return err
 		}
@@ -149,7 +149,7 @@ func (p probe) scan(ctx context.Context, from, to int64, each func(*recordbatch.
 			}
 		}
 		if r.err != nil || r.next == from {
-			return p.wrap(cmp.Or(r.err, admin.ErrNoResult))
+			return p.wrap(cmp.Or(r.err, adminclient.ErrNoResult))
 		}
 		from = r.next
 	}
@@ -161,7 +161,7 @@ func (p probe) fetch(ctx context.Context, from int64, bytes int32, committed boo
 	if leader < 0 {
 		return nil, p.wrap(kerr.LeaderNotAvailable)
 	}
-	f := admin.Fetch{Topic: p.topic.name, TopicID: p.topic.wireID, From: []admin.Position{{Partition: p.partition, Offset: from}},
+	f := adminclient.Fetch{Topic: p.topic.name, TopicID: p.topic.wireID, From: []adminclient.Position{{Partition: p.partition, Offset: from}},
 		MaxBytes: bytes, PartitionMaxBytes: bytes, MaxWait: fetchWait, Committed: committed, Retry: true, Lookup: p.lookup}
 	got, err := f.Send(ctx, p.admin.Client, leader)
 	// A quota makes the response empty, and kgo waits for its throttle time before the next request.

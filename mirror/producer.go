@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
@@ -317,7 +317,7 @@ func (p *producer) commitOffsets(ctx context.Context, offsets map[base.TopicPart
 	}
 	resp, err := request[*kmsg.TxnOffsetCommitResponse](ctx, p.client, req)
 	if err != nil || len(resp.Topics) == 0 {
-		return cmp.Or(err, admin.ErrNoResult)
+		return cmp.Or(err, adminclient.ErrNoResult)
 	}
 	for _, t := range resp.Topics {
 		for _, one := range t.Partitions {

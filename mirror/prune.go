@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
@@ -24,7 +24,7 @@ const pruneInterval = time.Minute
 // because the target may have lost their records.
 func (c *copier) prune(ctx context.Context) {
 	errs, before := make(map[*cursor]error), make(map[*cursor]int64)
-	starts := make(map[*route]admin.Offsets)
+	starts := make(map[*route]adminclient.Offsets)
 	for _, cur := range c.cursors {
 		if !cur.running {
 			continue
@@ -79,7 +79,7 @@ func (c *copier) prune(ctx context.Context) {
 			if one, ok := deleted.Lookup(cur.Topic, cur.Partition); ok {
 				errs[cur] = cmp.Or(one.Err, errs[cur])
 			} else if cur.running {
-				errs[cur] = cmp.Or(err, admin.ErrNoResult)
+				errs[cur] = cmp.Or(err, adminclient.ErrNoResult)
 			}
 		}
 	}
@@ -121,7 +121,7 @@ func (c *copier) spareRecreated(ctx context.Context, before map[*cursor]int64, e
 // checkKept returns ErrTargetRetention if the target has not kept the copies of a cursor's originals. That is stored,
 // because a higher limit removes the evidence, but brings no copy back. It checks the spans that are due, and those that
 // may still await the retention check. starts caches the log starts of the targets.
-func (c *copier) checkKept(ctx context.Context, cur *cursor, checkTime time.Duration, starts map[*route]admin.Offsets) error {
+func (c *copier) checkKept(ctx context.Context, cur *cursor, checkTime time.Duration, starts map[*route]adminclient.Offsets) error {
 	if c.cfg.IgnoreTargetRetention {
 		return nil
 	}
@@ -140,7 +140,7 @@ func (c *copier) checkKept(ctx context.Context, cur *cursor, checkTime time.Dura
 			continue
 		}
 		if starts[r] == nil {
-			starts[r] = c.target.offsetsAt(ctx, leadersOf(r.target), admin.Earliest)
+			starts[r] = c.target.offsetsAt(ctx, leadersOf(r.target), adminclient.Earliest)
 		}
 		start := starts[r].Of(r.target.name, int32(span.To))
 		if start.Err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/wire/errortext"
@@ -118,7 +118,7 @@ func (c *cluster) unfinishedJobs(ctx context.Context, partitions []base.TopicPar
 		}
 	}
 	if described < len(queues)*len(partitions) {
-		return nil, fmt.Errorf("DescribeShareGroupOffsets: %w", admin.ErrNoResult)
+		return nil, fmt.Errorf("DescribeShareGroupOffsets: %w", adminclient.ErrNoResult)
 	}
 	return jobs, nil
 }
@@ -127,10 +127,10 @@ func (c *cluster) unfinishedJobs(ctx context.Context, partitions []base.TopicPar
 func (c *cluster) listQueues(ctx context.Context) ([]string, error) {
 	queues, covered, isLeat := make(map[string]bool), make(map[int32]bool), false
 	err := c.admin.bounded(ctx, func(ctx context.Context) (failed error) {
-		for _, shard := range c.admin.RequestSharded(ctx, peer.NewListGroupsRequest(nil, []string{admin.ShareGroup})) {
+		for _, shard := range c.admin.RequestSharded(ctx, peer.NewListGroupsRequest(nil, []string{adminclient.ShareGroup})) {
 			resp, ok := shard.Resp.(*kmsg.ListGroupsResponse)
 			if !ok || shard.Err != nil {
-				failed = cmp.Or(failed, shard.Err, admin.ErrNoResult)
+				failed = cmp.Or(failed, shard.Err, adminclient.ErrNoResult)
 				continue
 			}
 			if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
@@ -143,7 +143,7 @@ func (c *cluster) listQueues(ctx context.Context) ([]string, error) {
 				covered[n] = true
 			}
 			for _, g := range resp.Groups {
-				if g.ProtocolType == admin.ShareGroup { // earlier versions ignore the filter
+				if g.ProtocolType == adminclient.ShareGroup { // earlier versions ignore the filter
 					queues[g.Group] = true
 				}
 			}

@@ -3,13 +3,13 @@ package mirror
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 // reader iterates over the committed records of one partition in a Fetch response. It decompresses one batch at a time.
 type reader struct {
-	batches *admin.Batches
+	batches *adminclient.Batches
 	buffer  *recordbatch.Decompressor
 	it      recordbatch.Iterator
 	inBatch bool
@@ -21,7 +21,7 @@ type reader struct {
 
 // newReader returns a reader of the records from an offset. They stay valid when buffer is used again.
 func newReader(p *kmsg.FetchResponseTopicPartition, from int64, buffer *recordbatch.Decompressor) *reader {
-	return &reader{batches: admin.NewBatches(p), buffer: buffer, next: from}
+	return &reader{batches: adminclient.NewBatches(p), buffer: buffer, next: from}
 }
 
 // read returns the next record, or nil at the end or after an error. The next call overwrites the struct.
@@ -78,7 +78,7 @@ func (r *reader) skipTo(offset int64) {
 
 // endOf returns the offset after the complete batches of a response, and at least from.
 func endOf(p *kmsg.FetchResponseTopicPartition, from int64) int64 {
-	for batches := admin.NewBatches(p); batches.Next(); {
+	for batches := adminclient.NewBatches(p); batches.Next(); {
 		if h, err := recordbatch.ParseHeader(batches.Batch()); err == nil { // a reader reports the error
 			from = max(from, int64(h.NextOffset()))
 		}

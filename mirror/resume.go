@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
@@ -26,7 +26,7 @@ type resumption struct {
 // are committed also while the target is unreachable. It returns the cursors that have not failed.
 func (c *copier) readCommits(ctx context.Context, cursors []*cursor) (all []*resumption) {
 	topics := topicsOf(cursors, func(r *route) *topic { return r.source })
-	commits, starts := c.source.committed(ctx, c.member.group, partitionsOf(topics...)), c.source.offsetsAt(ctx, leadersOf(topics...), admin.Earliest)
+	commits, starts := c.source.committed(ctx, c.member.group, partitionsOf(topics...)), c.source.offsetsAt(ctx, leadersOf(topics...), adminclient.Earliest)
 	isCopying := make(map[string]bool)
 	for tp := range leadersOf(topics...) { // a faulty response may name other topics too
 		s, r := mirrorstate.Decode(commits[tp].offset, commits[tp].metadata), c.routes[tp.Topic]
@@ -80,7 +80,7 @@ const copyTime = fetchWait + windowTime
 //
 // A link that large records fill may break before all are verified, which voids the proofs. The cursors then resume in
 // groups that grow while the link keeps up, and some are left to a later survey, so that the others copy meanwhile.
-func (c *copier) resumeAll(ctx context.Context, all []*resumption, ends admin.Offsets, surveyed time.Time) {
+func (c *copier) resumeAll(ctx context.Context, all []*resumption, ends adminclient.Offsets, surveyed time.Time) {
 	unusable := make(map[*route]error)
 	for _, one := range all {
 		if _, ok := unusable[one.route]; !ok {
@@ -124,7 +124,7 @@ func (c *copier) byBacklog(all []*resumption) (parts [2][]*resumption) {
 }
 
 // resumeEach resumes cursors in parallel, or fails them. unusable has the errors of their routes.
-func (c *copier) resumeEach(ctx context.Context, all []*resumption, ends admin.Offsets, unusable map[*route]error) {
+func (c *copier) resumeEach(ctx context.Context, all []*resumption, ends adminclient.Offsets, unusable map[*route]error) {
 	errs := inParallel(all, func(one *resumption) error {
 		if err := cmp.Or(c.leaderError(one.cursor, ends), unusable[one.route]); err != nil {
 			return err
@@ -147,7 +147,7 @@ func (c *copier) resumeEach(ctx context.Context, all []*resumption, ends admin.O
 }
 
 // leaderError returns the error of a target partition that a cursor writes to. It would hold up the rounds of all others.
-func (c *copier) leaderError(cur *cursor, ends admin.Offsets) error {
+func (c *copier) leaderError(cur *cursor, ends adminclient.Offsets) error {
 	target := cur.route.target
 	if cur.lacksPartition() {
 		return cmp.Or(cur.route.addErr, c.target.partitionError(target, cur.Partition, kerr.UnknownTopicOrPartition))
@@ -190,7 +190,7 @@ func (c *copier) readStored(ctx context.Context, r *route) error {
 
 // resume sets a cursor's state to the latest checkpoint that fits the source, and checks it against the target. It
 // changes nothing but that cursor.
-func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) error {
+func (c *copier) resume(ctx context.Context, r *resumption, ends adminclient.Offsets) error {
 	if err := c.verifyStop(ctx, r.cursor); err != nil {
 		return err
 	}
@@ -323,7 +323,7 @@ const markersMax = 4
 
 // earlierCopy returns the source offset of the last record in the target partition, or -1 if that is not a copy from the
 // cursor's partition. Another mirror may have made it, so it can show a loss, but cannot replace a checkpoint.
-func (c *copier) earlierCopy(ctx context.Context, cur *cursor, ends admin.Offsets) (int64, error) {
+func (c *copier) earlierCopy(ctx context.Context, cur *cursor, ends adminclient.Offsets) (int64, error) {
 	target := cur.route.target
 	n := cur.Partition % target.partitions()
 	end, p := ends.Of(target.name, n).At, c.target.probe(target, n)

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
@@ -78,7 +78,7 @@ func (c *copier) readCheckInterval(ctx context.Context) (longest time.Duration, 
 	}
 	resp, err := request[*kmsg.DescribeConfigsResponse](ctx, c.target.admin, req)
 	if err != nil || len(resp.Resources) < max(len(req.Resources), 1) {
-		return 0, cmp.Or(err, admin.ErrNoResult)
+		return 0, cmp.Or(err, adminclient.ErrNoResult)
 	}
 	for _, broker := range resp.Resources {
 		if err := kerr.ErrorForCode(broker.ErrorCode); err != nil {

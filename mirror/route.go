@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
@@ -90,7 +90,7 @@ func (c *copier) addPartitions(ctx context.Context, r *route) error {
 	req.TimeoutMillis, req.Topics = int32(silenceTimeout.Milliseconds()), []kmsg.CreatePartitionsRequestTopic{{Topic: name, Count: count}}
 	resp, err := request[*kmsg.CreatePartitionsResponse](ctx, c.target.admin, req)
 	if err != nil || len(resp.Topics) == 0 {
-		return c.target.topicError(name, cmp.Or(err, admin.ErrNoResult))
+		return c.target.topicError(name, cmp.Or(err, adminclient.ErrNoResult))
 	}
 	switch err = errortext.OfCode(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage); {
 	case err == nil:

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire/mirrorstate"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -124,7 +124,7 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 			return nil // the next survey follows at once
 		}
 	}
-	ends := c.target.offsetsAt(ctx, leadersOf(slices.Compact(slices.SortedFunc(slices.Values(all), byName))...), admin.Latest)
+	ends := c.target.offsetsAt(ctx, leadersOf(slices.Compact(slices.SortedFunc(slices.Values(all), byName))...), adminclient.Latest)
 	for _, cur := range c.cursors {
 		if !cur.running {
 			continue
@@ -237,7 +237,7 @@ func (c *copier) checkOtherCluster(ctx context.Context) error {
 	req.Groups = []string{c.member.group}
 	resp, err := request[*kmsg.DescribeGroupsResponse](ctx, c.target.admin, req)
 	if err != nil || len(resp.Groups) == 0 {
-		return cmp.Or(err, admin.ErrNoResult)
+		return cmp.Or(err, adminclient.ErrNoResult)
 	}
 	if err := kerr.ErrorForCode(resp.Groups[0].ErrorCode); kerr.IsRetriable(err) { // the source would have and show the group
 		return err

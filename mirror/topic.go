@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -95,7 +95,7 @@ func (c *cluster) list(ctx context.Context, names []string) (map[string]*topic, 
 	all := make(map[string]*topic, len(names))
 	for _, name := range names {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-		all[name] = &topic{name: name, err: c.topicError(name, admin.ErrNoResult)}
+		all[name] = &topic{name: name, err: c.topicError(name, adminclient.ErrNoResult)}
 	}
 	resp, err := request[*kmsg.MetadataResponse](ctx, c.admin, req)
 	if err != nil {
@@ -142,7 +142,7 @@ func (c *cluster) describe(ctx context.Context, names []string, further ...strin
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	for _, name := range names {
 		if t := all[name]; t.err == nil {
-			t.err = c.topicError(name, fmt.Errorf("DescribeConfigs: %w", admin.ErrNoResult))
+			t.err = c.topicError(name, fmt.Errorf("DescribeConfigs: %w", adminclient.ErrNoResult))
 			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name,
 				ConfigNames: configs})
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/wire/errortext"
@@ -248,7 +248,7 @@ func (t *tracker) status() Status {
 				one.Offset = leat.Offset(p.state.Next)
 			}
 			if v.isCurrent(p) && !p.listedAt.IsZero() && time.Now().Before(p.staleAt) {
-				one.Lag = admin.Lag(p.state.Next, p.start, p.end)
+				one.Lag = adminclient.Lag(p.state.Next, p.start, p.end)
 			}
 			if one.Lag == 0 && one.Err == nil && !p.resumed && p.state.Target != "" { // the copies may be on a clone of the target
 				one.Lag = -1

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire/mirrorstate"
@@ -174,7 +174,7 @@ func (t *translator) translate(ctx context.Context, group string) error {
 }
 
 // movable returns the partitions in which a group may take the translated offsets, and adds the others to t.ahead.
-func (t *translator) movable(ctx context.Context, group string, target *topic, bounds admin.Bounds, partitions []int32, offsets []int64) ([]int32, error) {
+func (t *translator) movable(ctx context.Context, group string, target *topic, bounds adminclient.Bounds, partitions []int32, offsets []int64) ([]int32, error) {
 	if t.rewind {
 		return partitions, nil
 	}

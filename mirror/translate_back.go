@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -19,7 +19,7 @@ type wayBack struct {
 // firstUnread returns the first offset in [start, end] that a group at the source offset consumed still needs, or -1.
 // began is the source offset at which the mirror began.
 func (w wayBack) firstUnread(ctx context.Context, consumed, began int64) (int64, error) {
-	first, last := w.source.offsetAt(ctx, admin.Earliest, false), w.source.end(ctx, true)
+	first, last := w.source.offsetAt(ctx, adminclient.Earliest, false), w.source.end(ctx, true)
 	if err := cmp.Or(first.Err, last.Err); err != nil {
 		return 0, w.source.wrap(err)
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
@@ -85,7 +85,7 @@ func (r *run) list(ctx context.Context, role Role) (reshaped bool) {
 	byName, err := r.source.list(ctx, t.names)
 	topics := slices.Collect(maps.Values(byName))
 	// In this order, the commits are not older than the starts, and not newer than the ends.
-	bounds := admin.Bounds{Starts: r.source.offsetsAt(ctx, leadersOf(topics...), admin.Earliest)}
+	bounds := adminclient.Bounds{Starts: r.source.offsetsAt(ctx, leadersOf(topics...), adminclient.Earliest)}
 	var commits map[base.TopicPartition]commit
 	if role != Active {
 		commits = r.source.committed(ctx, r.member.group, partitionsOf(topics...))
@@ -98,7 +98,7 @@ func (r *run) list(ctx context.Context, role Role) (reshaped bool) {
 	if role == Standby {
 		r.checkTargets(ctx, commits)
 	}
-	bounds.Ends = r.source.offsetsAt(ctx, leadersOf(topics...), admin.Latest)
+	bounds.Ends = r.source.offsetsAt(ctx, leadersOf(topics...), adminclient.Latest)
 	now, overtaken, partitions := time.Now(), make(map[string]error), len(partitionsOf(topics...))
 	if ctx.Err() != nil {
 		return false

@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin/accessadmin"
+	"github.com/leatlog/leat/internal/adminclient/accessadmin"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin/accessadmin"
+	"github.com/leatlog/leat/internal/adminclient/accessadmin"
 )
 
 func (a *app) aclCommand() *cobra.Command {

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
-	"github.com/leatlog/leat/internal/admin/bytesize"
+	"github.com/leatlog/leat/internal/adminclient/bytesize"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/bucket"

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -93,7 +93,7 @@ func nodeProperties(ctx context.Context, client *kgo.Client, names []string, ids
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	resp, err := askAny(ctx, client, ids[0], admin.DescribeNodesRequest(names, ids...))
+	resp, err := askAny(ctx, client, ids[0], adminclient.DescribeNodesRequest(names, ids...))
 	if err != nil {
 		return nil, err
 	}
@@ -108,19 +108,19 @@ func nodeProperties(ctx context.Context, client *kgo.Client, names []string, ids
 			errs = append(errs, err)
 			continue
 		}
-		described[int32(id)] = admin.Values(r.Configs)
+		described[int32(id)] = adminclient.Values(r.Configs)
 	}
 	return described, errors.Join(errs...)
 }
 
 // nodeStates returns the drain states of nodes. The error covers the nodes that are missing from
 // the map, and is errNoDrain if the brokers do not support draining.
-func nodeStates(ctx context.Context, client *kgo.Client, ids ...int32) (map[int32]admin.DrainState, error) {
-	described, err := nodeProperties(ctx, client, admin.DrainProperties, ids...)
+func nodeStates(ctx context.Context, client *kgo.Client, ids ...int32) (map[int32]adminclient.DrainState, error) {
+	described, err := nodeProperties(ctx, client, adminclient.DrainProperties, ids...)
 	errs := []error{err}
-	states := make(map[int32]admin.DrainState)
+	states := make(map[int32]adminclient.DrainState)
 	for id, values := range described {
-		if s := admin.ParseDrainState(values); s.Drains && s.Shards >= 0 {
+		if s := adminclient.ParseDrainState(values); s.Drains && s.Shards >= 0 {
 			states[id] = s
 		} else {
 			errs = append(errs, cli.Hintf(errNoDrain, "only a leat cluster can drain nodes; \"leat cluster reassign\" moves partitions on any Kafka cluster"))
@@ -130,13 +130,13 @@ func nodeStates(ctx context.Context, client *kgo.Client, ids ...int32) (map[int3
 }
 
 // nodeStateOf returns the drain state of one node.
-func (a *app) nodeStateOf(ctx context.Context, client *kgo.Client, node int32) (admin.DrainState, error) {
+func (a *app) nodeStateOf(ctx context.Context, client *kgo.Client, node int32) (adminclient.DrainState, error) {
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	states, err := nodeStates(ctx, client, node)
 	s, ok := states[node]
 	if !ok && err == nil {
-		err = fmt.Errorf("node %d: %w", node, admin.ErrNoResult)
+		err = fmt.Errorf("node %d: %w", node, adminclient.ErrNoResult)
 	}
 	return s, err
 }

@@ -14,9 +14,9 @@ import (
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
-	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/admin/backupsource"
-	"github.com/leatlog/leat/internal/admin/bytesize"
+	"github.com/leatlog/leat/internal/adminclient"
+	"github.com/leatlog/leat/internal/adminclient/backupsource"
+	"github.com/leatlog/leat/internal/adminclient/bytesize"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/store/db"
@@ -116,7 +116,7 @@ func (a *app) backUp(ctx context.Context, fsys db.FS, dir string, users bool, to
 		return backupResult{}, err
 	}
 	var refreshing sync.WaitGroup
-	refreshing.Go(func() { admin.RefreshBrokers(client) })
+	refreshing.Go(func() { adminclient.RefreshBrokers(client) })
 	defer refreshing.Wait()
 	defer client.Close()
 	src := backupsource.New(client, backupsource.Options{Users: users, LocalStarts: to != nil,

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/base"
@@ -92,7 +92,7 @@ func (u *backupUpload) run(ctx context.Context, src backup.Source, o backup.Opti
 func (a *app) recordBackup(ctx context.Context, client *kgo.Client, broker int32, at time.Time, every time.Duration) error {
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
-	if _, err := admin.OwnProperty(ctx, client, broker, properties.HoldCommits); errors.Is(err, errors.ErrUnsupported) {
+	if _, err := adminclient.OwnProperty(ctx, client, broker, properties.HoldCommits); errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}
 	value, err := json.Marshal(map[string]any{"time": at.UTC().Format(time.RFC3339), "every_ms": every.Milliseconds()})

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -77,15 +77,15 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 func (a *app) setDraining(ctx context.Context, client *kgo.Client, node int32, draining bool) error {
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
-	resp, err := askAny(ctx, client, node, admin.SetNodeRequest(node, properties.Draining, draining))
+	resp, err := askAny(ctx, client, node, adminclient.SetNodeRequest(node, properties.Draining, draining))
 	if err != nil {
 		return err
 	}
-	return admin.SetNodeError(node, resp)
+	return adminclient.SetNodeError(node, resp)
 }
 
 // awaitDrained waits until no shard has a replica on the draining node.
-func (a *app) awaitDrained(ctx context.Context, client *kgo.Client, node int32, s admin.DrainState) (admin.DrainState, error) {
+func (a *app) awaitDrained(ctx context.Context, client *kgo.Client, node int32, s adminclient.DrainState) (adminclient.DrainState, error) {
 	total, done, reported := s.Shards, 0, ""
 	bar := a.progress(int64(total), "shards")
 	defer bar.end()

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -60,7 +60,7 @@ func metadataVersion(ctx context.Context, client *kgo.Client, adm *kadm.Client) 
 	if m.Controller < 0 {
 		return 0, errors.New("the cluster has no controller")
 	}
-	value, err := admin.OwnProperty(ctx, client, m.Controller, properties.MetadataVersion)
+	value, err := adminclient.OwnProperty(ctx, client, m.Controller, properties.MetadataVersion)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return 0, cli.Hintf(fmt.Errorf("node %d does not report %s", m.Controller, properties.MetadataVersion),
 			"only a leat cluster has a metadata version; upgrade all its nodes first")
@@ -75,7 +75,7 @@ func metadataVersion(ctx context.Context, client *kgo.Client, adm *kadm.Client) 
 func alterBrokerDefault(ctx context.Context, adm *kadm.Client, name, value string) error {
 	altered, err := adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: name, Value: &value}})
 	if err == nil && len(altered) == 0 {
-		err = annotate(admin.ErrNoResult, "", "%s", name)
+		err = annotate(adminclient.ErrNoResult, "", "%s", name)
 	}
 	errs := []error{err}
 	for _, o := range altered {

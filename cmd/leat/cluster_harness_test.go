@@ -10,7 +10,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/cmd/leat/internal/serve"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -20,7 +20,7 @@ type memoryCluster struct {
 	*leattest.Cluster
 	t      *testing.T
 	probes *serve.Probes // of node 1
-	dial   admin.DialFunc
+	dial   adminclient.DialFunc
 }
 
 func newMemoryCluster(t *testing.T, changes ...func(*leat.Config)) memoryCluster {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/serve"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -68,7 +68,7 @@ func (a *app) queryCluster(ctx context.Context, node serve.JoiningNode) (id stri
 		return "", nil, err
 	}
 	if len(m.Brokers) == 0 {
-		return "", nil, admin.ErrNoBrokers
+		return "", nil, adminclient.ErrNoBrokers
 	}
 	// After a restart the list may include this node.
 	self := int32(node.Id)

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -132,9 +132,9 @@ func (a *app) planReassignment(ctx context.Context, client *kgo.Client, topics [
 		}
 		others = slices.DeleteFunc(all.Sorted(), func(d kadm.TopicDetail) bool { return slices.Contains(topics, d.Topic) })
 	}
-	var fenced []admin.Node
+	var fenced []adminclient.Node
 	if slices.ContainsFunc(to, func(id int32) bool { return !slices.Contains(m.Brokers.NodeIDs(), id) }) {
-		fenced, _ = admin.FencedNodes(ctx, client) // planMoves rejects the broker even if this fails
+		fenced, _ = adminclient.FencedNodes(ctx, client) // planMoves rejects the broker even if this fails
 	}
 	for _, b := range fenced {
 		if slices.Contains(to, b.ID) {
@@ -161,7 +161,7 @@ func (a *app) reassign(ctx context.Context, client *kgo.Client, moves []reassign
 	for _, m := range moves {
 		r, ok := results[m.Topic][m.Partition]
 		if !ok {
-			r.Err = admin.ErrNoResult
+			r.Err = adminclient.ErrNoResult
 		}
 		errs = append(errs, annotate(r.Err, r.ErrMessage, "topic %q partition %d", m.Topic, m.Partition))
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -83,7 +83,7 @@ func mayBeRemoved(ctx context.Context, client *kgo.Client, node int32) error {
 			"move its partitions with \"leat cluster reassign\", stop the broker, and then remove it")
 	}
 	if _, ok := states[node]; !ok {
-		return fmt.Errorf("broker %d is running, and whether it holds replicas is unknown: %w", node, cmp.Or(err, admin.ErrNoResult))
+		return fmt.Errorf("broker %d is running, and whether it holds replicas is unknown: %w", node, cmp.Or(err, adminclient.ErrNoResult))
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -105,7 +105,7 @@ func (a *app) setFactor(ctx context.Context, adm *kadm.Client, factor string) (r
 		}
 	}
 	if r.Before == 0 {
-		return r, annotate(admin.ErrNoResult, "", "%s", factorProperty)
+		return r, annotate(adminclient.ErrNoResult, "", "%s", factorProperty)
 	}
 	r.After, _ = strconv.Atoi(factor)
 	return r, alterBrokerDefault(ctx, adm, factorProperty, factor)

@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/admin/bytesize"
+	"github.com/leatlog/leat/internal/adminclient"
+	"github.com/leatlog/leat/internal/adminclient/bytesize"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/errortext"
@@ -42,13 +42,13 @@ type clusterStatus struct {
 	OneReplica      int                    `json:"one_replica"` // partitions with a single replica
 	Hidden          *wire.HiddenPartitions `json:"hidden"`      // partitions that the user may not describe, which the other fields omit; null if unknown
 	ShardBytes      map[uint64]int64       `json:"shard_bytes"` // the size of one replica, for the shards whose size is known
-	Transfers       []admin.Transfer       `json:"transfers"`
+	Transfers       []adminclient.Transfer `json:"transfers"`
 	LastBackup      *properties.Backup     `json:"last_backup"` // of leat cluster backup to a bucket; null if none is reported
 	Alerts          []string               `json:"troubles"`    // alerts: corruption, dead nodes and their repair, backups
 	Unknown         []string               `json:"unknown"`     // what could not be determined, and why
 
-	failed error                  // the first fault that added to Unknown
-	health map[int32]admin.Health // of the brokers that have responded
+	failed error                        // the first fault that added to Unknown
+	health map[int32]adminclient.Health // of the brokers that have responded
 }
 
 type brokerStatus struct {
@@ -66,7 +66,7 @@ type brokerStatus struct {
 	ShardsLeft *int    `json:"shards_left"` // of a draining node, and otherwise null; at 0 it can be removed
 	DrainWait  string  `json:"drain_wait"`  // why a draining node is not empty yet
 
-	Remote *admin.Remote `json:"remote"` // null if the broker reports no bucket
+	Remote *adminclient.Remote `json:"remote"` // null if the broker reports no bucket
 }
 
 type unhealthyPartition struct {
@@ -85,7 +85,7 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 	}
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
 		step := a.client.timeout / statusSteps
-		v, err := admin.DescribeCluster(ctx, client, step, step)
+		v, err := adminclient.DescribeCluster(ctx, client, step, step)
 		if err != nil {
 			return err
 		}
@@ -119,14 +119,14 @@ func (s *clusterStatus) err() error {
 // leaves time to report it.
 const statusSteps = 5
 
-func newClusterStatus(v *admin.Cluster) *clusterStatus {
+func newClusterStatus(v *adminclient.Cluster) *clusterStatus {
 	s := &clusterStatus{Cluster: wire.String(v.ClusterID), Controller: v.ControllerID, Quorum: v.Quorum(), Hidden: v.Hidden, Topics: len(v.Topics),
-		UnderReplicated: []unhealthyPartition{}, WithoutLeader: []unhealthyPartition{}, Transfers: []admin.Transfer{}, Alerts: []string{}, Unknown: []string{},
-		ShardBytes: make(map[uint64]int64), health: make(map[int32]admin.Health)}
+		UnderReplicated: []unhealthyPartition{}, WithoutLeader: []unhealthyPartition{}, Transfers: []adminclient.Transfer{}, Alerts: []string{}, Unknown: []string{},
+		ShardBytes: make(map[uint64]int64), health: make(map[int32]adminclient.Health)}
 	for _, t := range v.Topics {
 		name := wire.String(t.Topic)
 		if t.ErrorCode != 0 || len(t.Partitions) == 0 {
-			s.addUnknown(cmp.Or(kerr.ErrorForCode(t.ErrorCode), admin.ErrNoResult), "partitions of topic %q", name)
+			s.addUnknown(cmp.Or(kerr.ErrorForCode(t.ErrorCode), adminclient.ErrNoResult), "partitions of topic %q", name)
 		}
 		for _, p := range t.Partitions {
 			if p.ErrorCode != 0 && len(p.Replicas) == 0 {
@@ -164,13 +164,13 @@ func (s *clusterStatus) addUnknown(err error, format string, args ...any) {
 }
 
 // addBroker inserts a broker in the order of ids.
-func (s *clusterStatus) addBroker(v *admin.Cluster, n admin.Node) {
+func (s *clusterStatus) addBroker(v *adminclient.Cluster, n adminclient.Node) {
 	at, _ := slices.BinarySearchFunc(s.Brokers, n.ID, func(b brokerStatus, id int32) int { return cmp.Compare(b.ID, id) })
 	s.Brokers = slices.Insert(s.Brokers, at, brokerStatus{ID: n.ID, Address: fmt.Sprintf("%s:%d", n.Host, n.Port), Rack: n.Rack,
 		Leaders: n.Leaders, Replicas: n.Replicas, Down: v.Down(n.ID), Unreachable: v.Unreachable[n.ID] != nil})
 }
 
-func (s *clusterStatus) addFenced(ctx context.Context, v *admin.Cluster, timeout time.Duration) {
+func (s *clusterStatus) addFenced(ctx context.Context, v *adminclient.Cluster, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	fenced, err := v.Fenced(ctx)
@@ -187,27 +187,27 @@ func (s *clusterStatus) addFenced(ctx context.Context, v *admin.Cluster, timeout
 // addDetails adds what each reachable node of a leat cluster reports about itself. Other brokers
 // have none of these properties.
 func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, timeout time.Duration) {
-	transfers, health := make([][]admin.Transfer, len(s.Brokers)), make([]admin.Health, len(s.Brokers))
+	transfers, health := make([][]adminclient.Transfer, len(s.Brokers)), make([]adminclient.Health, len(s.Brokers))
 	sizes, voters := make([]map[uint64]int64, len(s.Brokers)), make([][]int32, len(s.Brokers))
 	versions := make([]*int, len(s.Brokers))
-	errs := admin.EachBroker(ctx, timeout, len(s.Brokers), func(ctx context.Context, i int) error {
+	errs := adminclient.EachBroker(ctx, timeout, len(s.Brokers), func(ctx context.Context, i int) error {
 		b := &s.Brokers[i]
 		if b.Unreachable {
 			return nil // already reported
 		}
-		values, err := admin.OwnProperties(ctx, client, b.ID, append([]string{properties.Draining, properties.Transfers, properties.ShardBytes,
-			properties.MetadataVoters, properties.MetadataVersion}, admin.HealthProperties...)...)
+		values, err := adminclient.OwnProperties(ctx, client, b.ID, append([]string{properties.Draining, properties.Transfers, properties.ShardBytes,
+			properties.MetadataVoters, properties.MetadataVersion}, adminclient.HealthProperties...)...)
 		if err != nil {
 			return err
 		}
 		if value, ok := values[properties.Draining]; ok {
 			b.Draining = new(value == "true")
 		}
-		transfers[i], err = admin.TransfersTo(b.ID, values)
+		transfers[i], err = adminclient.TransfersTo(b.ID, values)
 		if err != nil {
 			return err
 		}
-		health[i], err = admin.ParseHealth(values)
+		health[i], err = adminclient.ParseHealth(values)
 		if err != nil {
 			return err
 		}
@@ -217,7 +217,7 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 	for i, err := range errs {
 		s.addUnknown(err, "alerts and transfers of broker %d", s.Brokers[i].ID)
 		s.Transfers, s.Alerts = append(s.Transfers, transfers[i]...), append(s.Alerts, health[i].Alerts...)
-		s.Brokers[i].Remote, s.LastBackup = health[i].Remote, admin.LaterBackup(s.LastBackup, health[i].LastBackup)
+		s.Brokers[i].Remote, s.LastBackup = health[i].Remote, adminclient.LaterBackup(s.LastBackup, health[i].LastBackup)
 		if err == nil && !s.Brokers[i].Unreachable {
 			s.health[s.Brokers[i].ID] = health[i]
 		}
@@ -229,14 +229,16 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 		}
 	}
 	s.addSizes(sizes)
-	slices.SortFunc(s.Transfers, func(a, b admin.Transfer) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.To, b.To)) })
+	slices.SortFunc(s.Transfers, func(a, b adminclient.Transfer) int {
+		return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.To, b.To))
+	})
 	slices.Sort(s.Alerts)
 	s.Alerts = slices.Compact(s.Alerts)
 }
 
 func (s *clusterStatus) addVersions() {
 	for i, b := range s.Brokers {
-		if version := admin.VersionOf(b.ID, s.health); version != "" {
+		if version := adminclient.VersionOf(b.ID, s.health); version != "" {
 			s.Brokers[i].Version = &version
 		}
 	}
@@ -244,7 +246,7 @@ func (s *clusterStatus) addVersions() {
 
 // addDrains adds the drain state of each node of a leat cluster. It asks the source of the metadata, because a draining
 // node is often down.
-func (s *clusterStatus) addDrains(ctx context.Context, v *admin.Cluster, timeout time.Duration) {
+func (s *clusterStatus) addDrains(ctx context.Context, v *adminclient.Cluster, timeout time.Duration) {
 	if !slices.ContainsFunc(s.Brokers, func(b brokerStatus) bool { return b.Draining != nil }) {
 		return // not a leat cluster
 	}
@@ -254,7 +256,7 @@ func (s *clusterStatus) addDrains(ctx context.Context, v *admin.Cluster, timeout
 	for i, b := range s.Brokers {
 		ids[i] = b.ID
 	}
-	resp, err := admin.DescribeNodesRequest(admin.DrainProperties, ids...).RequestWith(ctx, v.Source)
+	resp, err := adminclient.DescribeNodesRequest(adminclient.DrainProperties, ids...).RequestWith(ctx, v.Source)
 	if err != nil {
 		s.addUnknown(err, "the progress of drains")
 		return
@@ -265,7 +267,7 @@ func (s *clusterStatus) addDrains(ctx context.Context, v *admin.Cluster, timeout
 			continue
 		}
 		s.addUnknown(errortext.OfCode(r.ErrorCode, r.ErrorMessage), "whether broker %d is draining", ids[i])
-		b, state := &s.Brokers[i], admin.ParseDrainState(admin.Values(r.Configs))
+		b, state := &s.Brokers[i], adminclient.ParseDrainState(adminclient.Values(r.Configs))
 		if state.Drains {
 			b.Draining, b.DrainWait = &state.Draining, state.Wait()
 		}
@@ -451,7 +453,7 @@ func writePartitions(w io.Writer, list []unhealthyPartition, condition string) {
 	}
 }
 
-func writeTransfer(w io.Writer, t admin.Transfer) {
+func writeTransfer(w io.Writer, t adminclient.Transfer) {
 	if t.Refused != "" {
 		fmt.Fprintf(w, "shard %d cannot be transferred from broker %s to broker %d: %s\n", t.Shard, broker(t.From), t.To, cli.Printable(t.Refused))
 		return

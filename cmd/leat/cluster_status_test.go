@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/leattest"
@@ -97,7 +97,7 @@ func TestClusterStatusLimitsPartitionLines(t *testing.T) {
 
 func TestResumedTransferShowsRateAndRemainingTime(t *testing.T) {
 	t.Parallel()
-	all, err := admin.TransfersTo(4, map[string]string{
+	all, err := adminclient.TransfersTo(4, map[string]string{
 		properties.Transfers: `[{"shard":17,"node":1,"incoming":true,"bytes":300,"resumed":200,"total":600,"ms":20000,"remaining_ms":60001}]`,
 	})
 	require.NoError(t, err)
@@ -106,7 +106,7 @@ func TestResumedTransferShowsRateAndRemainingTime(t *testing.T) {
 	writeTransfer(&out, all[0])
 	require.Equal(t, "transferring shard 17 from broker 1 to broker 4: 300 B of 600 B, 50 %, 5 B/s, 1m1s left\n", out.String())
 	out.Reset()
-	writeTransfer(&out, admin.Transfer{Shard: 17, From: 1, To: 4, Seconds: 0.1})
+	writeTransfer(&out, adminclient.Transfer{Shard: 17, From: 1, To: 4, Seconds: 0.1})
 	require.Equal(t, "transferring shard 17 from broker 1 to broker 4: starting\n", out.String())
 }
 
@@ -171,7 +171,7 @@ func TestClusterStatusOfContinuousBackup(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		require.Regexp(t, `continuous backup: lag 1m0s, last restorable time unknown, 0 gaps since the start\n(?s:.*)the backup is failing.*denied`, status())
-		require.Equal(t, &admin.Remote{Backup: true, BackupLag: time.Minute}, parse[clusterStatus](t, status("--json")).Brokers[0].Remote)
+		require.Equal(t, &adminclient.Remote{Backup: true, BackupLag: time.Minute}, parse[clusterStatus](t, status("--json")).Brokers[0].Remote)
 		b.SetFault(nil)
 		require.NoError(t, log.WaitBackup(t.Context()))
 		require.Contains(t, status(), "lag 0s, last restorable time 2000-01-01T")

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 )
 
 // completionTimeout bounds the broker requests of a shell completion.
@@ -46,7 +46,7 @@ func (a *app) completeGroups(cmd *cobra.Command, args []string, begun string) ([
 func (a *app) completeQueues(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	return a.completeNames(cmd, args, begun, func(ctx context.Context, adm *kadm.Client) ([]string, error) {
 		groups, err := adm.ListGroups(ctx)
-		maps.DeleteFunc(groups, func(_ string, g kadm.ListedGroup) bool { return g.ProtocolType != admin.ShareGroup })
+		maps.DeleteFunc(groups, func(_ string, g kadm.ListedGroup) bool { return g.ProtocolType != adminclient.ShareGroup })
 		return groups.Groups(), err
 	})
 }

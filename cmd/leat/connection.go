@@ -24,7 +24,7 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/access/tlsfile"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 )
 
 const (
@@ -45,11 +45,11 @@ type connection struct {
 	timeout     time.Duration  // for broker requests; positive
 
 	// local connects to the Log of --dir, whose broker address is localAddr. Credentials do not apply to it.
-	local     admin.DialFunc
+	local     adminclient.DialFunc
 	localAddr string
 	// dial replaces the operating system's network in tests. It cannot be combined with TLS.
-	dial admin.DialFunc
-	// failSilent is set by the commands that must work while some brokers hang; see admin.FailSilent.
+	dial adminclient.DialFunc
+	// failSilent is set by the commands that must work while some brokers hang; see adminclient.FailSilent.
 	failSilent bool
 	shun       time.Duration
 }
@@ -116,7 +116,7 @@ func (c *connection) access(waits *waitReporter) ([]kgo.Opt, error) {
 }
 
 // dialer returns the function that connects to brokers, with TLS if config is not nil.
-func (c *connection) dialer(config *tls.Config, waits *waitReporter) admin.DialFunc {
+func (c *connection) dialer(config *tls.Config, waits *waitReporter) adminclient.DialFunc {
 	plain := &net.Dialer{Timeout: c.timeout}
 	dial := plain.DialContext
 	if config != nil {
@@ -130,7 +130,7 @@ func (c *connection) dialer(config *tls.Config, waits *waitReporter) admin.DialF
 		dial = waits.watch(dial)
 	}
 	if c.failSilent {
-		return admin.FailSilent(dial, len(c.brokers), max(c.timeout/8, time.Second), c.shun)
+		return adminclient.FailSilent(dial, len(c.brokers), max(c.timeout/8, time.Second), c.shun)
 	}
 	return dial
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/console"
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -116,9 +116,9 @@ func (a *app) checkDirectoryIsOpen(ctx context.Context) error {
 	defer cancel()
 	brokers, err := kadm.NewClient(client).BrokerMetadata(ctx)
 	if err != nil || len(brokers.Brokers) == 0 {
-		return cmp.Or(err, admin.ErrNoResult)
+		return cmp.Or(err, adminclient.ErrNoResult)
 	}
-	values, err := admin.OwnProperties(ctx, client, brokers.Brokers[0].NodeID, properties.Authentication)
+	values, err := adminclient.OwnProperties(ctx, client, brokers.Brokers[0].NodeID, properties.Authentication)
 	var required access.Authentication
 	if text, ok := values[properties.Authentication]; ok && err == nil { // an earlier release lacks it
 		err = json.Unmarshal([]byte(text), &required)

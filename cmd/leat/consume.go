@@ -15,8 +15,8 @@ import (
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
-	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/internal/adminclient"
+	"github.com/leatlog/leat/internal/adminclient/recordjson"
 )
 
 // consumeConfig holds the flags of consume.
@@ -147,7 +147,7 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 		client.CloseAllowingRebalance()
 	}()
 	p.write = func(w *bufio.Writer, r *kgo.Record) error {
-		if n := len(p.shapes); n > 0 && n < admin.KeyShapesMax { // there are none unless keys are printed
+		if n := len(p.shapes); n > 0 && n < adminclient.KeyShapesMax { // there are none unless keys are printed
 			if err := a.loadShapes(life, client, p.shapes, keyTopic(r)); err != nil {
 				return err
 			}

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 )
 
@@ -121,15 +121,15 @@ type spans map[string]map[int32]span
 // resolve returns the span from s to the current end of each partition. If committed is set, the
 // end is the last stable offset.
 func (s start) resolve(ctx context.Context, client *kgo.Client, partitions map[string][]int32, committed bool) (spans, error) {
-	first, err := listOffsets(ctx, client, partitions, admin.Earliest, false)
+	first, err := listOffsets(ctx, client, partitions, adminclient.Earliest, false)
 	if err != nil {
 		return nil, fmt.Errorf("listing start offsets: %w", err)
 	}
-	ends, err := listOffsets(ctx, client, partitions, admin.Latest, committed)
+	ends, err := listOffsets(ctx, client, partitions, adminclient.Latest, committed)
 	if err != nil {
 		return nil, fmt.Errorf("listing end offsets: %w", err)
 	}
-	var times admin.Offsets
+	var times adminclient.Offsets
 	if s.kind == fromTime {
 		times, err = listOffsets(ctx, client, partitions, s.at.UnixMilli(), false)
 		if err != nil {
@@ -215,7 +215,7 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 			advancing = advancing || sp.moved
 		}
 	}
-	starts := admin.ListOffsets(ctx, client, admin.AtAnyLeader(numbers), admin.Earliest, false)
+	starts := adminclient.ListOffsets(ctx, client, adminclient.AtAnyLeader(numbers), adminclient.Earliest, false)
 	s.skipTo(func(topic string, partition int32) int64 { return starts.Of(topic, partition).Offset() })
 	topics, err := kadm.NewClient(client).ListTopicsWithInternal(ctx, slices.Collect(maps.Keys(s))...)
 	if err != nil {
@@ -265,9 +265,9 @@ func (p *recordPrinter) nextRecord(ctx context.Context, client *kgo.Client, topi
 	if p.config.committed {
 		of.IsolationLevel = kgo.ReadCommitted()
 	}
-	req := admin.Fetch{Topic: topic.Topic, TopicID: topic.ID, MaxBytes: math.MaxInt32, PartitionMaxBytes: 64 << 10, Committed: p.config.committed}
+	req := adminclient.Fetch{Topic: topic.Topic, TopicID: topic.ID, MaxBytes: math.MaxInt32, PartitionMaxBytes: 64 << 10, Committed: p.config.committed}
 	for sp.from < sp.to {
-		req.From = []admin.Position{{Partition: partition, Offset: sp.from}}
+		req.From = []adminclient.Position{{Partition: partition, Offset: sp.from}}
 		partitions, err := req.Send(ctx, client, topic.Partitions[partition].Leader)
 		if err != nil {
 			return sp.from, nil // retried on the next check

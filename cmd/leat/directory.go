@@ -20,7 +20,7 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
-	"github.com/leatlog/leat/internal/admin/inprocess"
+	"github.com/leatlog/leat/internal/adminclient/inprocess"
 	"github.com/leatlog/leat/internal/directory/dirsocket"
 )
 

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/wire"
@@ -36,16 +36,16 @@ func (a *app) groupCommand() *cobra.Command {
 
 // describedGroup is a group in the JSON output of group describe.
 type describedGroup struct {
-	Group       string           `json:"group"`
-	State       string           `json:"state"`
-	Type        string           `json:"type"` // consumer (KIP-848) or classic
-	Assignor    string           `json:"assignor"`
-	Coordinator int32            `json:"coordinator"`
-	Lag         int64            `json:"lag"`             // sum over the partitions whose lag is known
-	LagUnknown  int              `json:"lag_unknown"`     // number of partitions whose lag is unknown
-	Deleted     int64            `json:"deleted_offsets"` // offsets that were deleted before the group read them
-	Members     []admin.Member   `json:"members"`
-	Partitions  []groupPartition `json:"partitions"`
+	Group       string               `json:"group"`
+	State       string               `json:"state"`
+	Type        string               `json:"type"` // consumer (KIP-848) or classic
+	Assignor    string               `json:"assignor"`
+	Coordinator int32                `json:"coordinator"`
+	Lag         int64                `json:"lag"`             // sum over the partitions whose lag is known
+	LagUnknown  int                  `json:"lag_unknown"`     // number of partitions whose lag is unknown
+	Deleted     int64                `json:"deleted_offsets"` // offsets that were deleted before the group read them
+	Members     []adminclient.Member `json:"members"`
+	Partitions  []groupPartition     `json:"partitions"`
 }
 
 type groupPartition struct {
@@ -59,8 +59,8 @@ type groupPartition struct {
 }
 
 // describeMembers describes a classic or KIP-848 group.
-func describeMembers(ctx context.Context, adm *kadm.Client, group string) (admin.Group, error) {
-	g, err := admin.DescribeConsumerGroup(ctx, adm, group)
+func describeMembers(ctx context.Context, adm *kadm.Client, group string) (adminclient.Group, error) {
+	g, err := adminclient.DescribeConsumerGroup(ctx, adm, group)
 	if err == nil || ctx.Err() != nil {
 		return g, annotate(err, "", "group %q", group)
 	}
@@ -68,9 +68,9 @@ func describeMembers(ctx context.Context, adm *kadm.Client, group string) (admin
 		return g, annotate(err, "", "group %q", group) // DescribeGroups would not find a KIP-848 group
 	}
 	// The group is classic, or the broker does not support KIP-848.
-	g, message, err := admin.DescribeClassicGroup(ctx, adm, group)
+	g, message, err := adminclient.DescribeClassicGroup(ctx, adm, group)
 	if g.State == "Dead" {
-		g, err = admin.Group{}, kerr.GroupIDNotFound
+		g, err = adminclient.Group{}, kerr.GroupIDNotFound
 	}
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		shares, failed := adm.DescribeShareGroups(ctx, group) // fails on brokers without share groups
@@ -104,18 +104,18 @@ func committed(ctx context.Context, client *kgo.Client, group string) (kadm.Offs
 		switch {
 		case err == nil, errors.Is(err, kerr.GroupIDNotFound): // an unknown group has no offsets
 			return commits, nil
-		case !kerr.IsRetriable(err) && !errors.Is(err, admin.ErrNoResult) || again.wait(ctx) != nil:
+		case !kerr.IsRetriable(err) && !errors.Is(err, adminclient.ErrNoResult) || again.wait(ctx) != nil:
 			return nil, fmt.Errorf("offsets of group %q: %w", group, err)
 		}
 	}
 }
 
 // confirmNoCommits queries the coordinator directly, because kgo turns a response that omits the
-// group into one without commits. It returns admin.ErrNoResult if that may have happened.
+// group into one without commits. It returns adminclient.ErrNoResult if that may have happened.
 func confirmNoCommits(ctx context.Context, client *kgo.Client, group string) error {
 	coordinator, ok := kadm.NewClient(client).FindGroupCoordinators(ctx, group)[group]
 	if !ok || coordinator.Err != nil {
-		return cmp.Or(coordinator.Err, admin.ErrNoResult)
+		return cmp.Or(coordinator.Err, adminclient.ErrNoResult)
 	}
 	req := kmsg.NewPtrOffsetFetchRequest()
 	g := kmsg.NewOffsetFetchRequestGroup()
@@ -126,7 +126,7 @@ func confirmNoCommits(ctx context.Context, client *kgo.Client, group string) err
 	case err != nil || resp.Version < 8: // older versions have no list of groups
 		return err
 	case len(resp.Groups) == 0 || slices.ContainsFunc(resp.Groups[0].Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool { return len(t.Partitions) > 0 }):
-		return admin.ErrNoResult
+		return adminclient.ErrNoResult
 	}
 	return kerr.ErrorForCode(resp.Groups[0].ErrorCode)
 }
@@ -158,16 +158,16 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 	}
 	topicErrs := findLeaders(ctx, client, leaders)
 	bounds := listBounds(ctx, client, leaders)
-	var unread []admin.Unread
+	var unread []adminclient.Unread
 	for _, tp := range slices.SortedFunc(maps.Keys(leaders), base.TopicPartition.Compare) {
-		u := admin.Unread{TopicPartition: tp, Leader: leaders[tp], Committed: -1}
+		u := adminclient.Unread{TopicPartition: tp, Leader: leaders[tp], Committed: -1}
 		u.Start, u.End, _ = bounds.Of(tp) // the next loop reports the error
 		if o, ok := commits.Lookup(tp.Topic, tp.Partition); ok {
 			u.Committed = o.At
 		}
 		unread = append(unread, u)
 	}
-	lags := admin.CountLags(ctx, client, unread)
+	lags := adminclient.CountLags(ctx, client, unread)
 	var unknown unknownOffsets
 	for _, u := range unread {
 		tp := u.TopicPartition
@@ -200,7 +200,7 @@ func findLeaders(ctx context.Context, client *kgo.Client, leaders map[base.Topic
 	}
 	errs := make(map[string]error)
 	for tp := range leaders {
-		errs[tp.Topic] = admin.ErrNoResult
+		errs[tp.Topic] = adminclient.ErrNoResult
 	}
 	req := kmsg.NewPtrMetadataRequest() // kadm would fail all topics if one is denied
 	req.AllowAutoTopicCreation = false
@@ -324,11 +324,11 @@ func countWorkers(ctx context.Context, client *kgo.Client, groups []listedGroup)
 	var empty []*listedGroup
 	var names []string
 	for i, g := range groups {
-		if g.ProtocolType == admin.ShareGroup && g.State == "Empty" {
+		if g.ProtocolType == adminclient.ShareGroup && g.State == "Empty" {
 			empty, names = append(empty, &groups[i]), append(names, g.Group)
 		}
 	}
-	for i, q := range admin.DescribeQueues(ctx, client, names) {
+	for i, q := range adminclient.DescribeQueues(ctx, client, names) {
 		if q.Workers > 0 {
 			empty[i].State = "Stable"
 		} else if q.Workers < 0 && q.FromLeat() {
@@ -380,7 +380,7 @@ func writeIncomplete(w io.Writer, failed error) {
 // awaitGroups is listGroups, but retries for half of the remaining time while a coordinator is loading or
 // moving.
 func awaitGroups(ctx context.Context, client *kgo.Client, states []string) ([]listedGroup, error) {
-	ctx, cancel := admin.HalfOfRest(ctx)
+	ctx, cancel := adminclient.HalfOfRest(ctx)
 	defer cancel()
 	groups, err := listGroups(ctx, client, states)
 	for again := newPace(5); kerr.IsRetriable(err) && again.wait(ctx) == nil; {
@@ -412,7 +412,7 @@ func listGroups(ctx context.Context, client *kgo.Client, states []string) ([]lis
 		}
 	}
 	if len(asked) == 0 {
-		return nil, cmp.Or(failed, admin.ErrNoBrokers)
+		return nil, cmp.Or(failed, adminclient.ErrNoBrokers)
 	}
 	if failed == nil {
 		failed = checkCoordinators(ctx, client, asked)
@@ -433,7 +433,7 @@ func checkCoordinators(ctx context.Context, client *kgo.Client, asked map[int32]
 		return err
 	}
 	if len(m.Topics) == 0 {
-		return annotate(admin.ErrNoResult, "", "topic %q", offsetsTopic)
+		return annotate(adminclient.ErrNoResult, "", "topic %q", offsetsTopic)
 	}
 	if err := kerr.ErrorForCode(m.Topics[0].ErrorCode); !errors.Is(err, kerr.UnknownTopicOrPartition) && !errors.Is(err, kerr.TopicAuthorizationFailed) && err != nil {
 		return annotate(err, "", "topic %q", offsetsTopic)

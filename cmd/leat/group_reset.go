@@ -17,7 +17,7 @@ import (
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 )
 
@@ -41,7 +41,7 @@ type resetConfig struct {
 	allTopics        bool
 	earliest, latest bool
 	offset, shift    int64
-	reset            admin.Reset // derived from the flags
+	reset            adminclient.Reset // derived from the flags
 	time             string
 	at               time.Time
 	execute, dryRun  bool
@@ -79,13 +79,13 @@ func (a *app) groupResetCommand() *cobra.Command {
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
 		switch {
 		case c.earliest:
-			c.reset.Kind = admin.ToEarliest
+			c.reset.Kind = adminclient.ToEarliest
 		case c.latest:
-			c.reset.Kind = admin.ToLatest
+			c.reset.Kind = adminclient.ToLatest
 		case f.Changed("to-offset"):
-			c.reset = admin.Reset{Kind: admin.ToOffset, N: c.offset}
+			c.reset = adminclient.Reset{Kind: adminclient.ToOffset, N: c.offset}
 		case f.Changed("shift-by"):
-			c.reset = admin.Reset{Kind: admin.ShiftBy, N: c.shift}
+			c.reset = adminclient.Reset{Kind: adminclient.ShiftBy, N: c.shift}
 		}
 		if c.time != "" {
 			c.at, err = parseTime(c.time, time.Now())

@@ -14,7 +14,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/bucket"
 )
@@ -71,9 +71,9 @@ func hintOf(err error) string {
 	return ""
 }
 
-// annotate is short for admin.Annotate.
+// annotate is short for adminclient.Annotate.
 func annotate(err error, message, format string, args ...any) error {
-	return admin.Annotate(err, message, format, args...)
+	return adminclient.Annotate(err, message, format, args...)
 }
 
 // errTimedOut is wrapped in the cause of a context that --timeout has cancelled.

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -97,7 +97,7 @@ func TestDiagnosticsWithOfflinePartition(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		check(c)
 		for _, args := range [][]string{{"queue", "list"}, {"queue", "describe", "q"}} {
-			queues, stderr := partial[[]admin.Queue](c, args...)
+			queues, stderr := partial[[]adminclient.Queue](c, args...)
 			require.Contains(t, stderr, fmt.Sprintf(`topic "t" partition %d`, lost))
 			require.EqualValues(t, -1, queues[0].Depth)
 			require.EqualValues(t, 2, queues[0].Partitions[committed.Partition].Depth)

@@ -10,8 +10,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/cmd/leat/internal/serve"
-	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/internal/adminclient"
+	"github.com/leatlog/leat/internal/adminclient/recordjson"
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/cluster/recovery"
@@ -62,13 +62,13 @@ var jsonOutputs = map[string][]jsonOutput{
 	"mirror run":            {{mirrorResult{}, "at the end of a run with --exit-at-end"}},
 	"produce":               {{produced{}, "at the end"}, {stored{}, "for each record instead, if --offsets is set"}},
 	"queue cancel":          jobOutputs,
-	"queue config":          {{[]admin.QueueSetting{}, "when it shows the settings"}, {changes("queue", "altered"), "when it changes settings"}},
+	"queue config":          {{[]adminclient.QueueSetting{}, "when it shows the settings"}, {changes("queue", "altered"), "when it changes settings"}},
 	"queue delete":          {{value: changes("queue", "deleted")}},
-	"queue describe":        {{value: []admin.Queue{}}},
+	"queue describe":        {{value: []adminclient.Queue{}}},
 	"queue detach":          {{value: changes("topic", "detached")}},
 	"queue discard":         jobOutputs,
 	"queue jobs":            {{value: listedJobs{}}},
-	"queue list":            {{value: []admin.Queue{}}},
+	"queue list":            {{value: []adminclient.Queue{}}},
 	"queue pause":           {{value: changes("queue", "paused")}},
 	"queue redrive":         {{value: []redrivenQueue{}}},
 	"queue reschedule":      {{value: []changedJob{}}},

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/table/keyshape"
 )
 
@@ -17,7 +17,7 @@ type keyShapes map[string]keyshape.Shape
 func (a *app) loadShapes(ctx context.Context, client *kgo.Client, shapes keyShapes, topics ...string) (err error) {
 	for _, topic := range topics {
 		if _, known := shapes[topic]; !known && err == nil {
-			shapes[topic], err = admin.KeyShape(ctx, client, topic, a.client.timeout)
+			shapes[topic], err = adminclient.KeyShape(ctx, client, topic, a.client.timeout)
 		}
 	}
 	return err

@@ -24,7 +24,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/cmd/leat/internal/serve"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/certtest"
@@ -336,7 +336,7 @@ func TestClusterStatusShowsVersions(t *testing.T) {
 	require.Empty(t, buildinfo.VersionOf("leat/0"), "what 0.5.0 and earlier register")
 	// Node 2 has just been rolled back, and nodes 3 and 4 are down.
 	s := clusterStatus{Brokers: []brokerStatus{{ID: 1}, {ID: 2}, {ID: 3}, {ID: 4}},
-		health: map[int32]admin.Health{1: {Versions: map[int32]string{1: "v0.7.0", 2: "v0.7.0", 3: "v0.6.0"}}, 2: {}}}
+		health: map[int32]adminclient.Health{1: {Versions: map[int32]string{1: "v0.7.0", 2: "v0.7.0", 3: "v0.6.0"}}, 2: {}}}
 	s.addVersions()
 	var out bytes.Buffer
 	s.write(&out)

@@ -17,7 +17,7 @@ import (
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 )
 
@@ -183,7 +183,7 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 	batchBytes.Store(batchBytesDefault)
 	client, err := a.connect(ctx, append(opts,
 		kgo.DefaultProduceTopic(topic),
-		kgo.RecordPartitioner(admin.PartitionByChoice(kgo.StickyKeyPartitioner(nil))),
+		kgo.RecordPartitioner(adminclient.PartitionByChoice(kgo.StickyKeyPartitioner(nil))),
 		kgo.ProducerBatchMaxBytesFn(func(string) int32 { return batchBytes.Load() }),
 		kgo.BrokerMaxWriteBytes(max(100<<20, int32(c.maxRecordBytes)+1<<20)),
 		kgo.MaxBufferedBytes(producerBufferBytes+int(c.maxRecordBytes)),
@@ -202,7 +202,7 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 	}
 	rules := a.topicRules(ctx, client, topic)
 	if c.hasKey || reader.json || reader.separator != nil {
-		rules.shape, err = admin.KeyShape(ctx, client, topic, a.client.timeout)
+		rules.shape, err = adminclient.KeyShape(ctx, client, topic, a.client.timeout)
 		if err != nil {
 			return err
 		}

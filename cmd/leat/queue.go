@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 )
 
 // queueCommand returns the command "leat queue".
@@ -45,7 +45,7 @@ func (a *app) queueListCommand() *cobra.Command {
 		if failed != nil && len(names) == 0 {
 			return failed
 		}
-		queues := admin.DescribeQueues(ctx, client, names)
+		queues := adminclient.DescribeQueues(ctx, client, names)
 		return errors.Join(failed, queueFaults(queues), a.Print(queues, func(w io.Writer) {
 			row(w, "QUEUE", "DEPTH", "IN FLIGHT", "DELAYED", "DEAD LETTERS", "OLDEST", "RETRYING", "SCHEDULED", "WORKERS", "PAUSED")
 			for _, q := range queues {
@@ -62,7 +62,7 @@ func (a *app) queueListCommand() *cobra.Command {
 }
 
 // queueFaults returns an error if a fault has left values of the queues unknown.
-func queueFaults(queues []*admin.Queue) error {
+func queueFaults(queues []*adminclient.Queue) error {
 	var errs []error
 	for _, q := range queues {
 		errs = append(errs, annotate(q.Failed, "", "queue %q", q.Name))
@@ -74,7 +74,7 @@ func queueFaults(queues []*admin.Queue) error {
 func queueNames(ctx context.Context, client *kgo.Client) (names []string, err error) {
 	groups, err := awaitGroups(ctx, client, nil)
 	for _, g := range groups {
-		if g.ProtocolType == admin.ShareGroup {
+		if g.ProtocolType == adminclient.ShareGroup {
 			names = append(names, g.Group)
 		}
 	}
@@ -106,9 +106,9 @@ func (a *app) queueDescribeCommand() *cobra.Command {
 }
 
 // describeQueues returns the queues that exist and could be described, and an error for the others.
-func describeQueues(ctx context.Context, client *kgo.Client, names []string) (queues []*admin.Queue, err error) {
+func describeQueues(ctx context.Context, client *kgo.Client, names []string) (queues []*adminclient.Queue, err error) {
 	var errs []error
-	for _, q := range admin.DescribeQueues(ctx, client, names) {
+	for _, q := range adminclient.DescribeQueues(ctx, client, names) {
 		err := q.Err
 		if err == nil && len(q.Partitions) == 0 {
 			var groups kadm.DescribedShareGroups
@@ -127,7 +127,7 @@ func describeQueues(ctx context.Context, client *kgo.Client, names []string) (qu
 	return queues, errors.Join(errs...)
 }
 
-func writeQueue(w io.Writer, q *admin.Queue) {
+func writeQueue(w io.Writer, q *adminclient.Queue) {
 	fmt.Fprintf(w, "%s: depth %s, dead letters %s", cli.Printable(q.Name), knownCount(q.Depth), knownCount(q.DeadLetters))
 	if q.DeadLetterTopic != "" {
 		fmt.Fprintf(w, " (topic %s)", cli.Printable(q.DeadLetterTopic))
@@ -152,13 +152,13 @@ func writeQueue(w io.Writer, q *admin.Queue) {
 	writeUnknown(w, q)
 }
 
-func writeUnknown(w io.Writer, q *admin.Queue) {
+func writeUnknown(w io.Writer, q *adminclient.Queue) {
 	for _, reason := range q.Unknown {
 		fmt.Fprintf(w, "unknown: queue %q: %s\n", q.Name, cli.Escape(reason, ""))
 	}
 }
 
-func pausedCell(q *admin.Queue) string {
+func pausedCell(q *adminclient.Queue) string {
 	switch {
 	case !q.FromLeat():
 		return "-"
@@ -176,7 +176,7 @@ func knownCount(n int64) string {
 	return fmt.Sprint(n)
 }
 
-func oldestAge(c *admin.QueueCounts) string {
+func oldestAge(c *adminclient.QueueCounts) string {
 	switch {
 	case c.OldestSeconds < 0:
 		return "-"

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -42,12 +42,12 @@ func (a *app) queueConfigCommand() *cobra.Command {
 	}
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, names []string) error {
 		if len(changes) > 0 {
-			return a.alterQueues(ctx, client, names, "altered", func(name string) error { return admin.AlterQueue(ctx, client, name, changes) })
+			return a.alterQueues(ctx, client, names, "altered", func(name string) error { return adminclient.AlterQueue(ctx, client, name, changes) })
 		}
 		if _, err := describeQueues(ctx, client, names); err != nil {
 			return err
 		}
-		settings, err := admin.QueueSettings(ctx, client, names[0])
+		settings, err := adminclient.QueueSettings(ctx, client, names[0])
 		if err != nil {
 			return annotate(err, "", "queue %q", names[0])
 		}
@@ -68,7 +68,7 @@ func (a *app) queuePauseCommand(paused bool) *cobra.Command {
 		cmd.Use, cmd.Short, verb = "pause QUEUE...", "Stop delivering the jobs of queues; running jobs finish", "paused"
 	}
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, names []string) error {
-		return a.alterQueues(ctx, client, names, verb, func(name string) error { return admin.PauseQueue(ctx, client, name, paused) })
+		return a.alterQueues(ctx, client, names, verb, func(name string) error { return adminclient.PauseQueue(ctx, client, name, paused) })
 	})
 	return cmd
 }

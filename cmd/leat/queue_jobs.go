@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/internal/adminclient"
+	"github.com/leatlog/leat/internal/adminclient/recordjson"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -94,7 +94,7 @@ func (a *app) queueJobsCommand() *cobra.Command {
 	}
 	cmd.RunE = a.withPatientClient(func(ctx context.Context, client *kgo.Client, args []string) error {
 		req.Group = args[0]
-		page, failed := admin.Jobs(ctx, client, req)
+		page, failed := adminclient.Jobs(ctx, client, req)
 		failed = annotate(withQueueHint(failed, req.Group), "", "queue %q", req.Group)
 		if failed != nil && len(page.Jobs) == 0 && page.Next == "" {
 			return failed
@@ -108,7 +108,7 @@ func (a *app) queueJobsCommand() *cobra.Command {
 			r := jsonRecord(j.Key, j.Value, j.Headers)
 			r.KeyText = shapes.text(j.Topic, j.Key)
 			r.Topic, r.Partition, r.Offset = j.Topic, &j.Partition, new(int64(j.Offset))
-			out.Jobs = append(out.Jobs, listedJob{j.JobID.String(), j.State, j.Attempts, j.LastError, admin.FormatMillis(j.Since), admin.FormatMillis(j.NextRun), r})
+			out.Jobs = append(out.Jobs, listedJob{j.JobID.String(), j.State, j.Attempts, j.LastError, adminclient.FormatMillis(j.Since), adminclient.FormatMillis(j.NextRun), r})
 		}
 		return errors.Join(failed, a.Print(out, func(w io.Writer) { writeJobs(w, &page, shapes) }))
 	})
@@ -123,7 +123,7 @@ func writeJobs(w io.Writer, page *queueapi.Response, shapes keyShapes) {
 			age = max(0, time.Since(time.UnixMilli(j.Since))).Round(time.Second).String()
 		}
 		key := cmp.Or(shapes.text(j.Topic, j.Key), string(j.Key))
-		row(w, j.JobID, j.State, age, j.Attempts, cmp.Or(admin.FormatMillis(j.NextRun), "-"), cell([]byte(key)), cell(j.Value), cmp.Or(j.LastError, "-"))
+		row(w, j.JobID, j.State, age, j.Attempts, cmp.Or(adminclient.FormatMillis(j.NextRun), "-"), cell([]byte(key)), cell(j.Value), cmp.Or(j.LastError, "-"))
 	}
 	if page.Next != "" {
 		fmt.Fprintf(w, "there may be more; continue with --page %s\n", shellWord(page.Next))
@@ -204,7 +204,7 @@ func (a *app) jobAction(cmd *cobra.Command, req *queueapi.Request, verb, deadVer
 	cmd.ValidArgsFunction = a.completeQueues
 	cmd.Args = cobra.MatchAll(cobra.MinimumNArgs(2), func(_ *cobra.Command, args []string) error {
 		for _, arg := range distinct(args[1:]) {
-			id, err := admin.ParseJobID(arg)
+			id, err := adminclient.ParseJobID(arg)
 			if err != nil {
 				return cli.Usagef("%w", err)
 			}
@@ -236,10 +236,10 @@ func (a *app) jobAction(cmd *cobra.Command, req *queueapi.Request, verb, deadVer
 	return cmd
 }
 
-// change is admin.Operate for a request that changes something.
+// change is adminclient.Operate for a request that changes something.
 func (a *app) change(ctx context.Context, client *kgo.Client, req *queueapi.Request) (queueapi.Response, error) {
 	a.changes.sent.Store(true)
-	result, err := admin.Operate(ctx, client, req)
+	result, err := adminclient.Operate(ctx, client, req)
 	return result, withQueueHint(err, req.Group)
 }
 

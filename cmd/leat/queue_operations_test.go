@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )
@@ -74,8 +74,8 @@ func TestQueueAdministration(t *testing.T) {
 	require.Contains(t, g.output(t, "queue describe mails"), "workers 1, paused\n")
 	g.output(t, "queue resume mails")
 	g.output(t, "queue config mails -c share.delivery.count.limit=1 --delete-config leat.share.keep")
-	settings := parse[[]admin.QueueSetting](t, g.output(t, "queue config mails --json"))
-	require.Subset(t, settings, []admin.QueueSetting{{Name: "share.delivery.count.limit", Value: "1"}, {Name: "leat.share.paused", Value: "false"}, {Name: "leat.share.keep", Value: "false", Default: true}})
+	settings := parse[[]adminclient.QueueSetting](t, g.output(t, "queue config mails --json"))
+	require.Subset(t, settings, []adminclient.QueueSetting{{Name: "share.delivery.count.limit", Value: "1"}, {Name: "leat.share.paused", Value: "false"}, {Name: "leat.share.keep", Value: "false", Default: true}})
 	require.Contains(t, fail(exitFailed, "queue", "config", "mails", "-c", "share.delivery.count.limit=0"), "share.delivery.count.limit")
 	require.Contains(t, fail(exitFailed, "queue", "pause", "missing"), "GROUP_ID_NOT_FOUND")
 

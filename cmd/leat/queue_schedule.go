@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/internal/adminclient"
+	"github.com/leatlog/leat/internal/adminclient/recordjson"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -45,7 +45,7 @@ func (a *app) scheduleListCommand() *cobra.Command {
 	cmd.RunE = a.withPatientClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
 		var all []queueapi.ScheduleInfo
 		for req, more := (queueapi.Request{Op: queueapi.ListSchedules}), true; more; more = req.Page != "" {
-			page, err := admin.Operate(ctx, client, &req)
+			page, err := adminclient.Operate(ctx, client, &req)
 			if err != nil {
 				return err
 			}
@@ -59,7 +59,7 @@ func (a *app) scheduleListCommand() *cobra.Command {
 					return err
 				}
 			}
-			l := listedSchedule{s.Name, "", s.Cron, s.TimeZone, s.CatchUp, admin.FormatMillis(s.Last), admin.FormatMillis(s.Next), s.Error, jsonRecord(s.Key, s.Value, s.Headers)}
+			l := listedSchedule{s.Name, "", s.Cron, s.TimeZone, s.CatchUp, adminclient.FormatMillis(s.Last), adminclient.FormatMillis(s.Next), s.Error, jsonRecord(s.Key, s.Value, s.Headers)}
 			l.Topic, l.KeyText = s.Topic, shapes.text(s.Topic, s.Key)
 			if s.Every != 0 {
 				l.Every = s.Every.String()
@@ -69,7 +69,7 @@ func (a *app) scheduleListCommand() *cobra.Command {
 		return a.Print(out, func(w io.Writer) {
 			row(w, "SCHEDULE", "TOPIC", "TICKS", "CATCH UP", "LAST", "NEXT", "VALUE", "ERROR")
 			for i, s := range all {
-				row(w, s.Name, s.Topic, admin.FormatTiming(s.Schedule), s.CatchUp, cmp.Or(out[i].Last, "-"), cmp.Or(out[i].Next, "-"), cell(s.Value), cmp.Or(s.Error, "-"))
+				row(w, s.Name, s.Topic, adminclient.FormatTiming(s.Schedule), s.CatchUp, cmp.Or(out[i].Last, "-"), cmp.Or(out[i].Next, "-"), cell(s.Value), cmp.Or(s.Error, "-"))
 			}
 		})
 	})
@@ -112,7 +112,7 @@ func (a *app) scheduleSetCommand() *cobra.Command {
 	}
 	cmd.RunE = a.withPatientClient(func(ctx context.Context, client *kgo.Client, names []string) error {
 		if f.Changed("key") {
-			shape, err := admin.KeyShape(ctx, client, s.Topic, a.client.timeout)
+			shape, err := adminclient.KeyShape(ctx, client, s.Topic, a.client.timeout)
 			if err != nil {
 				return err
 			}

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -95,7 +95,7 @@ func (a *app) withSelection(cmd *cobra.Command, op queueapi.Op, verb, deadVerb s
 func (a *app) changeJobs(ctx context.Context, client *kgo.Client, req *queueapi.Request, verb string) error {
 	a.changes.sent.Store(true)
 	bar, shown := a.progress(-1, "jobs"), int64(0)
-	t, err := admin.ChangeJobs(ctx, client, req, a.withTimeout, func(t queueapi.Totals) bool {
+	t, err := adminclient.ChangeJobs(ctx, client, req, a.withTimeout, func(t queueapi.Totals) bool {
 		bar.add(int(t.Sum() - shown))
 		shown = t.Sum()
 		return true

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
@@ -68,13 +68,13 @@ func TestQueues(t *testing.T) {
 	t.Parallel()
 	addr := withQueue(t).addr
 	in, fail := leatOn(t, addr)
-	list := parse[[]admin.Queue](t, in("", "queue", "list", "--json"))
+	list := parse[[]adminclient.Queue](t, in("", "queue", "list", "--json"))
 	require.Len(t, list, 2, "a consumer group is not a queue")
 	q := list[0]
 	require.InDelta(t, 3600, q.OldestSeconds, 600)
-	counts := admin.QueueCounts{Depth: 9, Ready: 4, InFlight: 3, Delayed: 2, Scheduled: 2, OldestSeconds: q.OldestSeconds}
-	require.Equal(t, admin.Queue{Name: "mailer", QueueCounts: counts, Workers: 1, DeadLetters: 1, DeadLetterTopic: "dlq.mailer", Unknown: []string{},
-		Partitions: []admin.QueuePartition{{Topic: "mails", Start: 1, QueueCounts: counts}, {Topic: "mails", Partition: 1}}}, q)
+	counts := adminclient.QueueCounts{Depth: 9, Ready: 4, InFlight: 3, Delayed: 2, Scheduled: 2, OldestSeconds: q.OldestSeconds}
+	require.Equal(t, adminclient.Queue{Name: "mailer", QueueCounts: counts, Workers: 1, DeadLetters: 1, DeadLetterTopic: "dlq.mailer", Unknown: []string{},
+		Partitions: []adminclient.QueuePartition{{Topic: "mails", Start: 1, QueueCounts: counts}, {Topic: "mails", Partition: 1}}}, q)
 	require.Regexp(t, `\nmailer +9 +3 +2 +1 +1h\w+ +0 +2 +1 +no\nnew +- +- +- +0 +- +- +- +0 +no\nunknown: queue "new": .*no topics.*\n$`, in("", "queue", "list"))
 	require.Regexp(t, `^mailer: depth 9, dead letters 1 \(topic dlq.mailer\), workers 1\n\n.*\nmails +0 +1 +9 +4 +3 +2 +0 +0 +1h`, in("", "queue", "describe", "mailer"))
 
@@ -91,14 +91,14 @@ func TestQueues(t *testing.T) {
 	require.Equal(t, "redrove 1 jobs of mailer\nredrove 0 jobs of new\n", in("", "queue", "redrive", "mailer", "new"))
 	require.Equal(t, []redrivenQueue{{"mailer", 0}}, parse[[]redrivenQueue](t, in("", "queue", "redrive", "mailer", "--json")))
 	require.Contains(t, in("", "queue", "describe", "mailer"), "depth 10, dead letters 0")
-	require.Len(t, parse[[]admin.Queue](t, in("", "queue", "list", "--json")), 2)
+	require.Len(t, parse[[]adminclient.Queue](t, in("", "queue", "list", "--json")), 2)
 	require.Equal(t, "mailer\nnew\n:4\n", mustLeat(t, "", "__complete", "queue", "describe", "--brokers", addr, ""))
 }
 
 func TestQueueHeadlineCountsUnmovedJobs(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
-	writeQueue(&out, &admin.Queue{Name: "q", DeadLetterTopic: "dlq.q", QueueCounts: admin.QueueCounts{Dead: 1}})
+	writeQueue(&out, &adminclient.Queue{Name: "q", DeadLetterTopic: "dlq.q", QueueCounts: adminclient.QueueCounts{Dead: 1}})
 	require.Equal(t, "q: depth 0, dead letters 0 (topic dlq.q), 1 dead and not yet moved, workers 0\n", out.String())
 }
 

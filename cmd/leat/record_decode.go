@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
-	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/internal/adminclient/recordjson"
 )
 
 // decodeWarningsMax bounds the warnings about records that are not decoded.

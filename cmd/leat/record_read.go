@@ -15,7 +15,7 @@ import (
 	"golang.org/x/text/transform"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/internal/adminclient/recordjson"
 	"github.com/leatlog/leat/internal/base/textfile"
 	"github.com/leatlog/leat/internal/table/keyshape"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 )
 
@@ -24,7 +24,7 @@ func missingResults[V any](kind string, names []string, results map[string]V) er
 	var errs []error
 	for _, name := range names {
 		if _, ok := results[name]; !ok {
-			errs = append(errs, annotate(admin.ErrNoResult, "", "%s %q", kind, name))
+			errs = append(errs, annotate(adminclient.ErrNoResult, "", "%s %q", kind, name))
 		}
 	}
 	return errors.Join(errs...)
@@ -35,7 +35,7 @@ func missingResults[V any](kind string, names []string, results map[string]V) er
 func topicError(d *kadm.TopicDetail) error {
 	err := d.Err
 	if err == nil && len(d.Partitions) == 0 {
-		err = admin.ErrNoResult
+		err = adminclient.ErrNoResult
 	}
 	for _, p := range d.Partitions {
 		if err == nil && p.Err != nil && len(p.Replicas) == 0 {
@@ -53,7 +53,7 @@ func allTopics(ctx context.Context, adm *kadm.Client) (kadm.TopicDetails, error)
 		return nil, err
 	}
 	if len(m.Brokers) == 0 {
-		return nil, admin.ErrNoBrokers
+		return nil, adminclient.ErrNoBrokers
 	}
 	var errs []error
 	for _, d := range m.Topics.Sorted() {
@@ -69,14 +69,14 @@ func allTopics(ctx context.Context, adm *kadm.Client) (kadm.TopicDetails, error)
 func listBrokers(ctx context.Context, adm *kadm.Client) ([]int32, error) {
 	brokers, err := adm.ListBrokers(ctx)
 	if err == nil && len(brokers) == 0 {
-		err = admin.ErrNoBrokers
+		err = adminclient.ErrNoBrokers
 	}
 	return brokers.NodeIDs(), err
 }
 
-// listOffsets is admin.ListOffsets, but fails unless it has a result for each of the partitions.
-func listOffsets(ctx context.Context, client *kgo.Client, partitions map[string][]int32, time int64, committed bool) (admin.Offsets, error) {
-	offsets := admin.ListOffsets(ctx, client, admin.AtAnyLeader(partitions), time, committed)
+// listOffsets is adminclient.ListOffsets, but fails unless it has a result for each of the partitions.
+func listOffsets(ctx context.Context, client *kgo.Client, partitions map[string][]int32, time int64, committed bool) (adminclient.Offsets, error) {
+	offsets := adminclient.ListOffsets(ctx, client, adminclient.AtAnyLeader(partitions), time, committed)
 	for _, topic := range slices.Sorted(maps.Keys(partitions)) {
 		for _, n := range partitions[topic] {
 			if err := offsets.Of(topic, n).Err; err != nil {
@@ -90,11 +90,11 @@ func listOffsets(ctx context.Context, client *kgo.Client, partitions map[string]
 	return offsets, nil
 }
 
-// listBounds is admin.ListBounds for at most half of the remaining time.
-func listBounds(ctx context.Context, client *kgo.Client, leaders map[base.TopicPartition]int32) admin.Bounds {
-	ctx, cancel := admin.HalfOfRest(ctx)
+// listBounds is adminclient.ListBounds for at most half of the remaining time.
+func listBounds(ctx context.Context, client *kgo.Client, leaders map[base.TopicPartition]int32) adminclient.Bounds {
+	ctx, cancel := adminclient.HalfOfRest(ctx)
 	defer cancel()
-	return admin.ListBounds(ctx, client, maps.All(leaders))
+	return adminclient.ListBounds(ctx, client, maps.All(leaders))
 }
 
 // unknownOffsets counts the partitions that a result lacks offsets for.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
@@ -32,7 +32,7 @@ func (a *app) tableCommand() *cobra.Command {
 	return cmd
 }
 
-// keyShapeHelp documents the encoding admin.AutoKeys, and keyHelp adds what applies to an argument.
+// keyShapeHelp documents the encoding adminclient.AutoKeys, and keyHelp adds what applies to an argument.
 const (
 	keyShapeHelp = "If a program has created a topic or table with a codec such as IntCodec or TupleCodec, a key is its fields with commas\n" +
 		"between them, such as 42 or alice,2026-01-31T12:00:00Z. Other keys are text."
@@ -40,12 +40,12 @@ const (
 )
 
 // keyFlags holds the flag that all table commands share.
-type keyFlags struct{ encoding admin.KeyEncoding }
+type keyFlags struct{ encoding adminclient.KeyEncoding }
 
 func (f *keyFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar((*string)(&f.encoding), "key-encoding", string(admin.AutoKeys),
+	cmd.Flags().StringVar((*string)(&f.encoding), "key-encoding", string(adminclient.AutoKeys),
 		"`encoding` of keys in arguments and text output: auto (by the table's key shape), text, hex or base64")
-	completeWords(cmd, "key-encoding", string(admin.AutoKeys), string(admin.TextKeys), string(admin.HexKeys), string(admin.Base64Keys))
+	completeWords(cmd, "key-encoding", string(adminclient.AutoKeys), string(adminclient.TextKeys), string(adminclient.HexKeys), string(adminclient.Base64Keys))
 }
 
 // validate returns a UsageError for an unknown encoding.
@@ -71,7 +71,7 @@ func (f *tableFlags) add(cmd *cobra.Command) {
 
 // rowPrinter returns a function that prints rows as consume prints records with --json or --format,
 // and otherwise as the lines that text returns.
-func (a *app) rowPrinter(topic, format string, keys admin.Keys, d *recordDecoder, text func(*kgo.Record) string) (func([]tableapi.Row) error, error) {
+func (a *app) rowPrinter(topic, format string, keys adminclient.Keys, d *recordDecoder, text func(*kgo.Record) string) (func([]tableapi.Row) error, error) {
 	write := func(w *bufio.Writer, r *kgo.Record) error {
 		_, err := fmt.Fprintln(w, text(r))
 		return err
@@ -103,13 +103,13 @@ func (a *app) rowPrinter(topic, format string, keys admin.Keys, d *recordDecoder
 }
 
 // withTable connects and calls f with a reader of the topic, and the converter of its keys.
-func (a *app) withTable(ctx context.Context, topic string, flags *keyFlags, f func(*admin.Table, admin.Keys) error) error {
+func (a *app) withTable(ctx context.Context, topic string, flags *keyFlags, f func(*adminclient.Table, adminclient.Keys) error) error {
 	client, err := a.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	table := admin.NewTable(client, topic, a.client.timeout)
+	table := adminclient.NewTable(client, topic, a.client.timeout)
 	keys, err := table.Keys(ctx, flags.encoding)
 	if err == nil {
 		err = f(table, keys)
@@ -125,9 +125,9 @@ func explainTableError(topic string, err error) error {
 	}
 	err = annotate(err, "", "topic %q", topic)
 	switch {
-	case errors.Is(err, admin.ErrNotTable):
+	case errors.Is(err, adminclient.ErrNotTable):
 		return cli.Hintf(err, `a table has cleanup.policy=compact and leat.table=true; "leat consume" reads any topic`)
-	case errors.Is(err, admin.ErrNoTables):
+	case errors.Is(err, adminclient.ErrNoTables):
 		return cli.Hintf(err, `"leat consume --exit-at-end" reads the topic's records from any broker`)
 	case errors.Is(err, kerr.ThrottlingQuotaExceeded):
 		return cli.Hintf(err, `increase --timeout to wait longer; "leat quota list" shows the quotas`)
@@ -172,7 +172,7 @@ func (a *app) tableGet(ctx context.Context, topic, keyText string, flags *tableF
 		return err
 	}
 	defer release()
-	return a.withTable(ctx, topic, &flags.keyFlags, func(table *admin.Table, keys admin.Keys) error {
+	return a.withTable(ctx, topic, &flags.keyFlags, func(table *adminclient.Table, keys adminclient.Keys) error {
 		key, err := keys.Key(keyText)
 		if err != nil {
 			return cli.Usagef("key %q %w", keyText, err)
@@ -252,7 +252,7 @@ func (a *app) tableScan(ctx context.Context, topic string, c *scanConfig) error 
 		return err
 	}
 	defer release()
-	return a.withTable(ctx, topic, &c.keyFlags, func(table *admin.Table, keys admin.Keys) error {
+	return a.withTable(ctx, topic, &c.keyFlags, func(table *adminclient.Table, keys adminclient.Keys) error {
 		selected, err := c.keyRange(keys)
 		if err != nil {
 			return err
@@ -273,7 +273,7 @@ func (a *app) tableScan(ctx context.Context, topic string, c *scanConfig) error 
 }
 
 // keyRange returns the keys that satisfy --prefix, --from and --to together, or a UsageError.
-func (c *scanConfig) keyRange(syntax admin.Keys) (tableapi.Range, error) {
+func (c *scanConfig) keyRange(syntax adminclient.Keys) (tableapi.Range, error) {
 	bound := func(flag, text string, parse func(string) ([]byte, error)) ([]byte, error) {
 		key, err := parse(text)
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 )
 
 func (a *app) tablePutCommand() *cobra.Command {
@@ -63,7 +63,7 @@ func (a *app) tableWrite(ctx context.Context, topic, keyText string, value []byt
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	// Ask with every encoding: the request also fails for a topic that is not a table.
-	table := admin.NewTable(client, topic, a.client.timeout)
+	table := adminclient.NewTable(client, topic, a.client.timeout)
 	shape, err := table.KeyShape(ctx)
 	if err != nil {
 		return explainTableError(topic, err)

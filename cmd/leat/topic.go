@@ -17,7 +17,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 )
 
@@ -170,7 +170,7 @@ func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]
 		}
 		rc, err := configs.On(d.Topic, nil)
 		if err != nil { // kadm reports a missing result as an unknown topic
-			rc.Err = cmp.Or(configsErr, admin.ErrNoResult)
+			rc.Err = cmp.Or(configsErr, adminclient.ErrNoResult)
 		}
 		if err := rc.Err; err != nil {
 			errs = append(errs, annotate(err, rc.ErrMessage, "configs of topic %q", d.Topic))

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/admin/bytesize"
+	"github.com/leatlog/leat/internal/adminclient"
+	"github.com/leatlog/leat/internal/adminclient/bytesize"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
@@ -114,7 +114,7 @@ func listTopics(ctx context.Context, adm *kadm.Client, details kadm.TopicDetails
 	}
 	if i := slices.IndexFunc(topics, func(t listedTopic) bool { return t.Retention == "" }); i >= 0 {
 		name := topics[i].Name
-		unknown = append(unknown, annotate(cmp.Or(failures[name], configsErr, admin.ErrNoResult), "", "the retention of topic %q is unknown", name))
+		unknown = append(unknown, annotate(cmp.Or(failures[name], configsErr, adminclient.ErrNoResult), "", "the retention of topic %q is unknown", name))
 	}
 	return topics, unknown
 }

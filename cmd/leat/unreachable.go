@@ -18,24 +18,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 )
 
 // otherAddress is the remedy for a wrong address.
 const otherAddress = "use --brokers or " + brokersEnv + " for another address"
 
 // diagnoses has the cause and the remedy for each finding at an address.
-var diagnoses = map[admin.Finding]struct{ cause, hint string }{
-	admin.NoSuchHost: {"the host name does not resolve", "check the spelling and DNS; " + otherAddress},
-	admin.Refuses: {"connection refused: nothing listens on this port",
+var diagnoses = map[adminclient.Finding]struct{ cause, hint string }{
+	adminclient.NoSuchHost: {"the host name does not resolve", "check the spelling and DNS; " + otherAddress},
+	adminclient.Refuses: {"connection refused: nothing listens on this port",
 		"start the broker, as with \"leat serve --dir data\" on " + defaultBrokers + "; " + otherAddress + ", or --dir for an embedded Log"},
-	admin.NoConnection: {"no connection can be made", "check that the host is up, and that no firewall blocks the port; " + otherAddress},
-	admin.Silent: {"the port accepts connections, but does not respond",
+	adminclient.NoConnection: {"no connection can be made", "check that the host is up, and that no firewall blocks the port; " + otherAddress},
+	adminclient.Silent: {"the port accepts connections, but does not respond",
 		"the node may still be starting: its log and /readyz say what it waits for. Otherwise its process is suspended or hung"},
-	admin.SpeaksHTTP: {"this is an HTTP port, such as that of --console, --metrics or --probes", "give the address of the broker's --listen"},
-	admin.SpeaksRaft: {"this is the Raft address of a node", "give the address of the node's --listen, not that of its --raft-listen"},
-	admin.LacksTLS:   {"this listener does not use TLS", "omit --tls and the other TLS flags, or give the address of a TLS listener"},
-	admin.SpeaksTLS:  {"this listener requires TLS", "add --tls, or --tls-ca with the CA that signed the broker's certificate"},
+	adminclient.SpeaksHTTP: {"this is an HTTP port, such as that of --console, --metrics or --probes", "give the address of the broker's --listen"},
+	adminclient.SpeaksRaft: {"this is the Raft address of a node", "give the address of the node's --listen, not that of its --raft-listen"},
+	adminclient.LacksTLS:   {"this listener does not use TLS", "omit --tls and the other TLS flags, or give the address of a TLS listener"},
+	adminclient.SpeaksTLS:  {"this listener requires TLS", "add --tls, or --tls-ca with the CA that signed the broker's certificate"},
 }
 
 // probeStep bounds each wait of a probe. It ignores --timeout, which may be the cause of the failure.
@@ -92,10 +92,10 @@ func (c *connection) diagnose(ctx context.Context) (causes, hints []string) {
 			return nil, nil // the files have changed since the client read them, and its own error is reported
 		}
 	}
-	findings := make([]admin.Finding, len(c.brokers))
+	findings := make([]adminclient.Finding, len(c.brokers))
 	var probes sync.WaitGroup
 	for i, addr := range c.brokers {
-		probes.Go(func() { findings[i] = admin.Probe(ctx, dial, addr, config, probeStep) })
+		probes.Go(func() { findings[i] = adminclient.Probe(ctx, dial, addr, config, probeStep) })
 	}
 	probes.Wait()
 	for i, found := range findings {

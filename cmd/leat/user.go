@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/internal/admin/accessadmin"
+	"github.com/leatlog/leat/internal/adminclient/accessadmin"
 )
 
 func (a *app) userCommand() *cobra.Command {

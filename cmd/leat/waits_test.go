@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
@@ -44,7 +44,7 @@ func (l *lockedBuffer) String() string {
 }
 
 // stderrAfter runs a command in a bubble, and returns what it has written to stderr after a time.
-func stderrAfter(t *testing.T, d time.Duration, addr string, dial admin.DialFunc, command string) string {
+func stderrAfter(t *testing.T, d time.Duration, addr string, dial adminclient.DialFunc, command string) string {
 	var stderr lockedBuffer
 	a := newApp(strings.NewReader("v\n"), io.Discard, &stderr, func(string) string { return "" })
 	a.client.dial = dial
@@ -58,7 +58,7 @@ func stderrAfter(t *testing.T, d time.Duration, addr string, dial admin.DialFunc
 }
 
 // startBroker starts a broker with the topic t and the table rows, each with a record.
-type startBroker func(t *testing.T) (addr string, dial admin.DialFunc)
+type startBroker func(t *testing.T) (addr string, dial adminclient.DialFunc)
 
 func withTopicAndTable(t *testing.T, l *leat.Log) *leat.Log {
 	_, err := l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
@@ -73,11 +73,11 @@ func withTopicAndTable(t *testing.T, l *leat.Log) *leat.Log {
 	return l
 }
 
-func healthyBroker(t *testing.T) (string, admin.DialFunc) {
+func healthyBroker(t *testing.T) (string, adminclient.DialFunc) {
 	return leattest.ServeKafkaInMemory(t, withTopicAndTable(t, newLog(t)))
 }
 
-func fullBroker(t *testing.T) (string, admin.DialFunc) {
+func fullBroker(t *testing.T) (string, adminclient.DialFunc) {
 	disk := faultdisk.New(1)
 	disk.SetCapacity(32 << 20)
 	l, err := leat.Open(t.Context(), leat.Config{Dir: "/volume", Machine: seam.Machine{FS: disk.FS()}})
@@ -89,12 +89,12 @@ func fullBroker(t *testing.T) (string, admin.DialFunc) {
 	return leattest.ServeKafkaInMemory(t, l)
 }
 
-func crowdedBroker(t *testing.T) (string, admin.DialFunc) {
+func crowdedBroker(t *testing.T) (string, adminclient.DialFunc) {
 	return leattest.ServeKafkaInMemory(t, withTopicAndTable(t, newLog(t)), leat.WithKafkaLimits(leat.KafkaLimits{Connections: 1, ConnectionsPerAddr: 1}))
 }
 
 // firewalledBroker drops all attempts to connect after the first.
-func firewalledBroker(t *testing.T) (string, admin.DialFunc) {
+func firewalledBroker(t *testing.T) (string, adminclient.DialFunc) {
 	addr, dial := healthyBroker(t)
 	var dials atomic.Int32
 	return addr, func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -111,7 +111,7 @@ func firewalledBroker(t *testing.T) (string, admin.DialFunc) {
 
 // refusingBroker answers each request of a kind with a code. With a nil code it does not answer.
 func refusingBroker(key kmsg.Key, code *kerr.Error) startBroker {
-	return func(t *testing.T) (string, admin.DialFunc) {
+	return func(t *testing.T) (string, adminclient.DialFunc) {
 		host := faultnet.New(1).Node("127.0.0.1")
 		c, addr := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"),
 			kfake.ListenFn(func(_, _ string) (net.Listener, error) { return host.Listen("127.0.0.1:9092") }))
@@ -142,7 +142,7 @@ func refusingBroker(key kmsg.Key, code *kerr.Error) startBroker {
 	}
 }
 
-func leaderlessBroker(t *testing.T) (string, admin.DialFunc) {
+func leaderlessBroker(t *testing.T) (string, adminclient.DialFunc) {
 	c := newMemoryCluster(t)
 	withTopicAndTable(t, c.Node(1))
 	c.Kill(2, 3)
@@ -150,7 +150,7 @@ func leaderlessBroker(t *testing.T) (string, admin.DialFunc) {
 	return c.ClientAddrs()[0], c.Dial
 }
 
-func throttlingBroker(t *testing.T) (string, admin.DialFunc) {
+func throttlingBroker(t *testing.T) (string, adminclient.DialFunc) {
 	addr, dial := healthyBroker(t)
 	require.Empty(t, stderrAfter(t, time.Second, addr, dial, "quota set --default-client --produce 1KiB"))
 	return addr, dial

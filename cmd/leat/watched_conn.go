@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
 
@@ -39,7 +39,7 @@ type pendingRequest struct {
 }
 
 // watch returns a dial function whose connections report to w.
-func (w *waitReporter) watch(dial admin.DialFunc) admin.DialFunc {
+func (w *waitReporter) watch(dial adminclient.DialFunc) adminclient.DialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		overdue := w.warnOfSilence("the attempt to connect to "+addr, 0)
 		conn, err := dial(ctx, network, addr)

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/internal/adminclient/recordjson"
 	"github.com/leatlog/leat/leattest"
 )
 

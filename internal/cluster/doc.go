@@ -6,7 +6,7 @@
 // serves. If it has goroutines, Start begins them, canceling the core ends them, and Wait waits for
 // them.
 //
-// Several packages react to a node or a link that works badly. Packages vitals, reach and shun detect that, and package
-// health collects their findings. Package fitness decides from them what each node may do. Package leadership ranks the
+// Several packages react to a node or a link that works badly. Packages slownodes, cutlinks and latepeers detect that, and package
+// health collects their findings. Package eligibility decides from them what each node may do. Package leadership ranks the
 // voters of a shard by that, and package replicas transfers the leadership.
 package cluster

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/engine/offload"
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
@@ -23,7 +23,7 @@ var (
 	ErrNoCluster         = errors.New("leat: Log is standalone, not a cluster node")
 	ErrNoTransactions    = errors.New("leat: cluster does not support transactions")
 	ErrNoQueues          = errors.New("leat: cluster does not support queues")
-	ErrOutcomeUnknown    = offload.ErrOutcomeUnknown
+	ErrOutcomeUnknown    = detach.ErrOutcomeUnknown
 	ErrNotEnoughReplicas = errors.New("leat: not enough replicas")
 	ErrNoReplica         = errors.New("leat: this node has no replica of the partition")
 	ErrOffsetOutOfRange  = errors.New("leat: offset out of range")

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/progress"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/topic/erasure/step"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
 
@@ -27,8 +27,8 @@ type Maintenance interface {
 	// CatchUp waits until the local replicas of partitions have applied all acknowledged writes, and until deleted topics
 	// and former replicas have left the store. ReleaseLogs removes the applied entries from their Raft logs. No partitions
 	// means all.
-	CatchUp(ctx context.Context, partitions []base.PartitionID, report step.Reporter) error
-	ReleaseLogs(ctx context.Context, partitions []base.PartitionID, report step.Reporter) error
+	CatchUp(ctx context.Context, partitions []base.PartitionID, report progress.Reporter) error
+	ReleaseLogs(ctx context.Context, partitions []base.PartitionID, report progress.Reporter) error
 }
 
 // Retained and Compacted mirror the root package's result types.

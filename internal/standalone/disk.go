@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// A lane names the writes that must not overtake one another; see offload.Pool.Do. The store knows no contexts, so
+// A lane names the writes that must not overtake one another; see detach.Pool.Do. The store knows no contexts, so
 // every method that writes on behalf of a caller does so in a lane.
 type (
 	lane      int
@@ -55,12 +55,12 @@ func (e *Engine) CommitMerged(ctx context.Context, batches []*engine.Append, see
 		result = e.commit(ctx, batches, seen, nil)
 		return result
 	})
-	done := offload.Abandoned(err)
+	done := detach.Abandoned(err)
 	if done == nil {
 		return nil, err
 	}
 	return func(ctx context.Context) error {
-		if err := offload.Wait(ctx, done); err != nil {
+		if err := detach.Wait(ctx, done); err != nil {
 			return fmt.Errorf("%w: still waiting for the disk: %w", engine.ErrOutcomeUnknown, err)
 		}
 		return result
@@ -92,7 +92,7 @@ func (e *Engine) writeTopic(ctx context.Context, id engine.TopicID, write func(*
 
 // ReserveProducerIDs reserves a block of ids in the store, so that no id is reused after a restart (KIP-730).
 func (e *Engine) ReserveProducerIDs(ctx context.Context) (first int64, err error) {
-	return offload.Get(ctx, e.Offload, settingsLane, e.reserveProducerIDs)
+	return detach.Get(ctx, e.Offload, settingsLane, e.reserveProducerIDs)
 }
 
 // ClusterID returns the Log's id (Kafka's cluster.id), generating it on first use.
@@ -100,7 +100,7 @@ func (e *Engine) ClusterID(ctx context.Context) (string, error) {
 	if id := e.id.Load(); id != nil && e.Store.Failure() == nil { // a commit would wait for earlier fsyncs
 		return *id, nil
 	}
-	id, err := offload.Get(ctx, e.Offload, settingsLane, e.clusterID)
+	id, err := detach.Get(ctx, e.Offload, settingsLane, e.clusterID)
 	if err == nil {
 		e.id.Store(&id)
 	}
@@ -132,7 +132,7 @@ func (e *Engine) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn fu
 // must reach its member, so that is left to the caller.
 type shareLeader struct {
 	*share.Local
-	pool *offload.Pool
+	pool *detach.Pool
 	lane shareLane
 }
 
@@ -141,11 +141,11 @@ func (s shareLeader) Alter(ctx context.Context, c sharetype.Change) error {
 }
 
 func (s shareLeader) Act(ctx context.Context, a queue.Action) (queue.Outcome, error) {
-	return offload.Get(ctx, s.pool, s.lane, func() (queue.Outcome, error) { return s.Local.Act(ctx, a) })
+	return detach.Get(ctx, s.pool, s.lane, func() (queue.Outcome, error) { return s.Local.Act(ctx, a) })
 }
 
 func (s shareLeader) Select(ctx context.Context, sel queue.Selection) (queue.Selected, error) {
-	return offload.Get(ctx, s.pool, s.lane, func() (queue.Selected, error) { return s.Local.Select(ctx, sel) })
+	return detach.Get(ctx, s.pool, s.lane, func() (queue.Selected, error) { return s.Local.Select(ctx, sel) })
 }
 
 func (s shareLeader) Describe(ctx context.Context) (sharetype.Info, error) {
@@ -156,10 +156,10 @@ func (s shareLeader) List(ctx context.Context, l queue.Listing) (sharetype.Page,
 	return read(ctx, s.pool, s.lane, func() (sharetype.Page, error) { return s.Local.List(ctx, l) })
 }
 
-// read is offload.Get for a caller that has asked for no change, so that no outcome is in doubt.
-func read[T any](ctx context.Context, pool *offload.Pool, lane any, op func() (T, error)) (T, error) {
-	result, err := offload.Get(ctx, pool, lane, op)
-	if offload.Abandoned(err) != nil {
+// read is detach.Get for a caller that has asked for no change, so that no outcome is in doubt.
+func read[T any](ctx context.Context, pool *detach.Pool, lane any, op func() (T, error)) (T, error) {
+	result, err := detach.Get(ctx, pool, lane, op)
+	if detach.Abandoned(err) != nil {
 		err = ctx.Err()
 	}
 	return result, err
@@ -175,12 +175,12 @@ func (p *partition) local(ctx context.Context) (*store.Partition, error) {
 
 // CheckReady implements engine.Lifecycle. It waits for writes that are slow, until they end or count as hung.
 func (e *Engine) CheckReady(ctx context.Context) error {
-	for e.Store.WritesStalled() >= offload.Grace {
+	for e.Store.WritesStalled() >= detach.Grace {
 		if alerts := e.Store.StallAlerts(); len(alerts) > 0 {
 			return fmt.Errorf("%w: %s", engine.ErrNotReady, alerts[0])
 		}
 		select {
-		case <-time.After(offload.Grace / 10):
+		case <-time.After(detach.Grace / 10):
 		case <-ctx.Done():
 			return fmt.Errorf("%w: writes are waiting for the disk: %w", engine.ErrNotReady, ctx.Err())
 		}

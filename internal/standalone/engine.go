@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/progress"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
@@ -19,7 +20,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/db"
-	"github.com/leatlog/leat/internal/topic/erasure/step"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
 
@@ -216,8 +216,10 @@ func (e *Engine) PollErasure(ctx context.Context, id string) ([]eraseapi.Status,
 	s, err := e.host.PollErasure(ctx, id)
 	return []eraseapi.Status{s}, err
 }
-func (e *Engine) CatchUp(context.Context, []base.PartitionID, step.Reporter) error     { return nil }
-func (e *Engine) ReleaseLogs(context.Context, []base.PartitionID, step.Reporter) error { return nil }
+func (e *Engine) CatchUp(context.Context, []base.PartitionID, progress.Reporter) error { return nil }
+func (e *Engine) ReleaseLogs(context.Context, []base.PartitionID, progress.Reporter) error {
+	return nil
+}
 
 // Cluster operations. A standalone Log has no other nodes.
 

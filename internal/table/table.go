@@ -11,11 +11,11 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
-	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/table/expiry"
@@ -80,7 +80,7 @@ func (s *Set) Open(ctx context.Context, topic *catalog.Topic) (*Table, error) {
 	}
 	defer s.opts.Calls.End()
 	t := s.Of(topic)
-	if _, err := offload.Get(ctx, s.opts.Calls.Offload, topic, t.open); err != nil { // the first use writes the rows
+	if _, err := detach.Get(ctx, s.opts.Calls.Offload, topic, t.open); err != nil { // the first use writes the rows
 		return nil, err
 	}
 	return t, nil

@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -188,12 +188,12 @@ func (ma *Members) moveObstacles(img *raftmeta.Image, s *raftmeta.Shard) []strin
 // faultOf returns a clause that says why a node cannot take part in a shard, with the remedy, or "" if it can.
 func (ma *Members) faultOf(img *raftmeta.Image, node base.NodeID, s *raftmeta.Shard) string {
 	const freeSpace = "enlarge its volume, or delete topics or records"
-	b, table, leader := img.Broker(node), ma.core.Fitness.Table(), ma.health.CurrentLeader(s.ID).Node
+	b, table, leader := img.Broker(node), ma.core.Eligibility.Table(), ma.health.CurrentLeader(s.ID).Node
 	replica, _ := s.On(node)
 	switch {
-	case !table.May(node, fitness.StoreRecords):
+	case !table.May(node, eligibility.StoreRecords):
 		return "whose disk is full: " + freeSpace
-	case !table.May(node, fitness.Replicate):
+	case !table.May(node, eligibility.Replicate):
 		return "whose disk hangs: repair the disk"
 	case b == nil || !b.Live():
 		return "which is down or unreachable: start it, or add a node to take its place"

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/appends"
 	"github.com/leatlog/leat/internal/cluster/coordinators"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/join"
 	"github.com/leatlog/leat/internal/cluster/listen"
@@ -114,7 +114,7 @@ func (br *Broker) Locate(part engine.Partition) (kafkatype.Location, error) {
 	}
 	if at.Node == br.core.Self {
 		l.InSync = func() []int32 {
-			return slices.DeleteFunc(br.replicas.Readable(p.Shard), func(n int32) bool { return !br.core.May(base.NodeID(n), fitness.ServeReads) })
+			return slices.DeleteFunc(br.replicas.Readable(p.Shard), func(n int32) bool { return !br.core.May(base.NodeID(n), eligibility.ServeReads) })
 		}
 	}
 	return l, nil
@@ -123,7 +123,7 @@ func (br *Broker) Locate(part engine.Partition) (kafkatype.Location, error) {
 // isOutdated reports whether this node must assume that a shard has another leader. While an fsync hangs, it
 // learns of a successor only from other nodes, whose reports may be lost.
 func (br *Broker) isOutdated(shard base.ShardID) bool {
-	if br.core.May(br.core.Self, fitness.TrustItsMetadata) {
+	if br.core.May(br.core.Self, eligibility.TrustItsMetadata) {
 		return false
 	}
 	s := br.core.Machine.Image().Shard(shard)
@@ -139,7 +139,7 @@ func (br *Broker) keepsUp(at routing.Leadership) bool {
 	if at.Node == 0 {
 		return br.core.Leaders.LeaderlessFor(at.Shard) < leaderlessMax
 	}
-	return br.core.May(br.core.Self, fitness.ServeReads|fitness.Replicate)
+	return br.core.May(br.core.Self, eligibility.ServeReads|eligibility.Replicate)
 }
 
 // Resting implements engine.Broker. A cluster node has no unopened partitions.

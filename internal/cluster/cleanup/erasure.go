@@ -8,19 +8,19 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
+	"github.com/leatlog/leat/internal/base/progress"
 	"github.com/leatlog/leat/internal/cluster/rpc"
-	"github.com/leatlog/leat/internal/topic/erasure/step"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/replication"
 )
 
 // CatchUp implements engine.Maintenance.
-func (cl *Cleaner) CatchUp(ctx context.Context, partitions []base.PartitionID, report step.Reporter) error {
+func (cl *Cleaner) CatchUp(ctx context.Context, partitions []base.PartitionID, report progress.Reporter) error {
 	return cl.logs.CatchUp(ctx, partitions, report)
 }
 
 // ReleaseLogs implements engine.Maintenance.
-func (cl *Cleaner) ReleaseLogs(ctx context.Context, partitions []base.PartitionID, report step.Reporter) error {
+func (cl *Cleaner) ReleaseLogs(ctx context.Context, partitions []base.PartitionID, report progress.Reporter) error {
 	return cl.logs.ReleaseLogs(ctx, partitions, report)
 }
 

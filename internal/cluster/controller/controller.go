@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/replicas"
 	"github.com/leatlog/leat/internal/cluster/routing"
@@ -123,7 +123,7 @@ func (ctl *Controller) runOnce(ctx context.Context) error {
 	state := ctl.liveness
 	cmds, _ := ctl.liveness.tracker.Decide(img, now)
 	var dead []base.NodeID
-	gone := ctl.core.Fitness.Table().Unable(fitness.FinishMoves)
+	gone := ctl.core.Eligibility.Table().Unable(eligibility.FinishMoves)
 	for _, s := range ctl.liveness.tracker.Silent(img, now) {
 		if s.For > core.RestartSessions*ctl.core.Config.SessionTimeout {
 			gone = append(gone, s.Node)

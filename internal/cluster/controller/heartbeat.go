@@ -6,7 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
@@ -66,7 +66,7 @@ func (ctl *Controller) countsAsSilent(b *raftmeta.Broker, r routing.Report) bool
 	}
 	img := ctl.core.Machine.Image()
 	meta := img.Shard(raftmeta.MetadataShard)
-	return b.Fenced || meta != nil && routing.HasQuorum(img, meta, ctl.core.Fitness.Table().Unable(fitness.Replicate)...)
+	return b.Fenced || meta != nil && routing.HasQuorum(img, meta, ctl.core.Eligibility.Table().Unable(eligibility.Replicate)...)
 }
 
 // recordHeartbeat records a node's heartbeat. ready is false if the node is about to close.

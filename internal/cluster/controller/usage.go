@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/placement"
 	"github.com/leatlog/leat/internal/cluster/rpc"
@@ -86,7 +86,7 @@ func (sv *Surveyor) ForPlanning(img *raftmeta.Image) *raftmeta.Image {
 	if usage == nil {
 		usage = new(raftmeta.Usage) // balancing by count in the meantime would undo the balance of bytes
 	}
-	for _, node := range sv.core.Fitness.Table().Unable(fitness.Replicate) {
+	for _, node := range sv.core.Eligibility.Table().Unable(eligibility.Replicate) {
 		usage = usage.Next(img, map[base.NodeID]raftmeta.UsageReport{node: {Free: placement.HungDisk}}, 0)
 	}
 	return img.WithUsage(usage)

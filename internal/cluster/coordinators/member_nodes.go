@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/coordinator"
 )
 
@@ -33,7 +33,7 @@ func (g *Groups) MemberNode(member string) coordinator.NodeState {
 	}
 	b := g.core.Machine.Image().Broker(node)
 	gone := b != nil && epoch != 0 && (b.Epoch > epoch || b.Epoch == epoch && !b.Live())
-	if !g.core.May(node, fitness.TakeWork) {
+	if !g.core.May(node, eligibility.TakeWork) {
 		return coordinator.NodeState{Sick: true, Gone: gone}
 	}
 	return coordinator.NodeState{Gone: gone}
@@ -43,14 +43,14 @@ func (g *Groups) MemberNode(member string) coordinator.NodeState {
 func (g *Groups) followNodes() {
 	w := g.core.Machine.Watch(nil)
 	defer w.Close()
-	judged, moved := g.core.Fitness.Next(), g.core.Leaders.Next()
-	for sick := g.core.Fitness.Table().Unable(fitness.TakeWork); ; {
+	judged, moved := g.core.Eligibility.Next(), g.core.Leaders.Next()
+	for sick := g.core.Eligibility.Table().Unable(eligibility.TakeWork); ; {
 		var changed []base.NodeID
 		select {
 		case <-judged:
-			judged = g.core.Fitness.Next()
+			judged = g.core.Eligibility.Next()
 			before := sick
-			sick = g.core.Fitness.Table().Unable(fitness.TakeWork)
+			sick = g.core.Eligibility.Table().Unable(eligibility.TakeWork)
 			changed = slices.Concat(before, sick)
 		case <-moved:
 			moved = g.core.Leaders.Next()

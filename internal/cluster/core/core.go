@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/base/statelog"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/cluster/routing"
@@ -34,12 +34,12 @@ type Core struct {
 	Logger *slog.Logger
 	Faults *statelog.Log // ongoing faults
 
-	Machine *raftmeta.Machine // the local copy of the metadata
-	Configs *Configs
-	Leaders routing.Leaders
-	Floors  routing.Floors
-	Fitness fitness.Current    // what each node may do
-	Shards  ShardTable[*Shard] // the running local replicas
+	Machine     *raftmeta.Machine // the local copy of the metadata
+	Configs     *Configs
+	Leaders     routing.Leaders
+	Floors      routing.Floors
+	Eligibility eligibility.Current // what each node may do
+	Shards      ShardTable[*Shard]  // the running local replicas
 
 	Abandoned Abandoned
 
@@ -173,10 +173,10 @@ func (c *Core) ReportBlocked(what string, err error) {
 	c.Faults.Begin(slog.LevelWarn, what, err.Error(), err, what)
 }
 
-// May reports whether a node may do all of the given duties, according to the latest fitness.Table.
-func (c *Core) May(node base.NodeID, duties fitness.Duty) bool {
-	return c.Fitness.Table().May(node, duties)
+// May reports whether a node may do all of the given duties, according to the latest eligibility.Table.
+func (c *Core) May(node base.NodeID, duties eligibility.Duty) bool {
+	return c.Eligibility.Table().May(node, duties)
 }
 
-// Pace returns how slow the cluster is as a whole, according to the latest fitness.Table.
-func (c *Core) Pace() fitness.Pace { return c.Fitness.Table().Pace() }
+// Pace returns how slow the cluster is as a whole, according to the latest eligibility.Table.
+func (c *Core) Pace() eligibility.Pace { return c.Eligibility.Table().Pace() }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
@@ -118,7 +118,7 @@ func (c *Core) OrClosed(err error) error {
 // propagateTimeout bounds how long a metadata change waits for a node to apply it. A sick node would use up the
 // whole time at every change.
 func (c *Core) propagateTimeout(node base.NodeID) time.Duration {
-	if !c.May(node, fitness.ServeReads) {
+	if !c.May(node, eligibility.ServeReads) {
 		return 100 * time.Millisecond
 	}
 	return time.Second

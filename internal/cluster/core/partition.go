@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/local"
@@ -263,7 +263,7 @@ func (p *Partition) Complete() *store.Partition {
 
 // Bypassed reports whether reads should go to the leader, because this node is sick and its replica would delay them.
 func (p *Partition) Bypassed() bool {
-	return !p.c.May(p.c.Self, fitness.ServeReads) && p.Leader().Node != p.c.Self
+	return !p.c.May(p.c.Self, eligibility.ServeReads) && p.Leader().Node != p.c.Self
 }
 
 // Current returns this node's replica once it has applied every write that was acknowledged before the

@@ -21,7 +21,7 @@ import (
 // and callbacks; Listen adds the configuration.
 func (c *Core) Listen(name string, t replication.TransportConfig) (err error) {
 	t.NodeID, t.Call, t.Logger = c.Self, c.ServeCall, c.Logger
-	c.Traffic = &Traffic{Network: replication.TCP{}, began: time.Now(), fitness: &c.Fitness}
+	c.Traffic = &Traffic{Network: replication.TCP{}, began: time.Now(), eligibility: &c.Eligibility}
 	if c.Config.Network != nil {
 		c.Traffic.Network = c.Config.Network
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -14,9 +14,9 @@ import (
 // the messages of shunned leaders, and tells Raft how slow the disks are. It is safe for concurrent use.
 type Traffic struct {
 	replication.Network
-	began   time.Time
-	peers   sync.Map // from base.NodeID to *peerTraffic
-	fitness *fitness.Current
+	began       time.Time
+	peers       sync.Map // from base.NodeID to *peerTraffic
+	eligibility *eligibility.Current
 }
 
 type peerTraffic struct {
@@ -60,14 +60,16 @@ func (t *Traffic) Surplus(node base.NodeID) int64 { return t.of(node).surplus.Lo
 
 // Ignores is called by the transport for each Raft message.
 func (t *Traffic) Ignores(node base.NodeID, shard base.ShardID) bool {
-	return t.fitness.Table().Ignores(node, shard)
+	return t.eligibility.Table().Ignores(node, shard)
 }
 
 // SlowQuorum is called by Raft's pacer.
-func (t *Traffic) SlowQuorum() bool { return t.fitness.Table().Pace().SlowQuorum }
+func (t *Traffic) SlowQuorum() bool { return t.eligibility.Table().Pace().SlowQuorum }
 
 // Stretch is called for the timeout of each Raft request.
-func (t *Traffic) Stretch(d time.Duration) time.Duration { return t.fitness.Table().Pace().Stretch(d) }
+func (t *Traffic) Stretch(d time.Duration) time.Duration {
+	return t.eligibility.Table().Pace().Stretch(d)
+}
 
 func (t *Traffic) of(node base.NodeID) *peerTraffic {
 	p, _ := t.peers.LoadOrStore(node, new(peerTraffic))

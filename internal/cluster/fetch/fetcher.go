@@ -13,7 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
@@ -237,7 +237,7 @@ func (x *Fetcher) run() {
 	timer := x.core.Clock.NewTimer(time.Hour)
 	defer timer.Stop()
 	changed := x.core.Leaders.Next() // kept until it is handled, because select may prefer another case
-	judged, failing := x.core.Fitness.Next(), x.core.Failing.Done()
+	judged, failing := x.core.Eligibility.Next(), x.core.Failing.Done()
 	for {
 		if next := x.dispatch(); next > 0 {
 			timer.Reset(next)
@@ -247,11 +247,11 @@ func (x *Fetcher) run() {
 		case <-changed:
 			changed = x.core.Leaders.Next()
 			x.leadersChanged()
-			if !x.core.May(x.core.Self, fitness.ServeReads) {
+			if !x.core.May(x.core.Self, eligibility.ServeReads) {
 				x.wakeReaders()
 			}
 		case <-judged:
-			judged = x.core.Fitness.Next()
+			judged = x.core.Eligibility.Next()
 			x.wakeReaders()
 		case <-failing:
 			failing = nil
@@ -267,7 +267,7 @@ func (x *Fetcher) run() {
 // hangs does not learn that it has been replaced.
 func (x *Fetcher) bypasses(p *core.Partition) bool {
 	c := x.core
-	return (p.Bypassed() || !c.May(c.Self, fitness.TrustItsMetadata)) && x.nearest(p, true) != 0
+	return (p.Bypassed() || !c.May(c.Self, eligibility.TrustItsMetadata)) && x.nearest(p, true) != 0
 }
 
 // wakeReaders has all readers choose their replica again.
@@ -590,7 +590,7 @@ func (x *Fetcher) nearest(p *core.Partition, leaderOnly bool) base.NodeID {
 		if rep.Node == x.core.Self || b == nil || !b.Live() || !rep.State.Stays() {
 			continue
 		}
-		if x.core.Config.Rack != "" && b.Rack == x.core.Config.Rack && x.core.May(rep.Node, fitness.ServeReads) {
+		if x.core.Config.Rack != "" && b.Rack == x.core.Config.Rack && x.core.May(rep.Node, eligibility.ServeReads) {
 			return rep.Node
 		}
 		any = rep.Node

@@ -1,7 +1,7 @@
 // Package health is a node's view of which nodes, replicas and leaders work. Monitor sends the heartbeats, and derives the
 // in-sync replicas, the offline shards and the leaders that clients are told. Disks tracks the full disks.
 //
-// Monitor also runs the detectors of the packages vitals, reach and shun. It passes all findings to package fitness, whose table
+// Monitor also runs the detectors of the packages slownodes, cutlinks and latepeers. It passes all findings to package eligibility, whose table
 // says what each node may do; see judge.go.
 //
 // Its goroutines send heartbeats and disk reports, announce new leaderships, and probe peers whose

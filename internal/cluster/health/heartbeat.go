@@ -10,13 +10,13 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/health/cutlinks"
+	"github.com/leatlog/leat/internal/cluster/health/latepeers"
+	"github.com/leatlog/leat/internal/cluster/health/slownodes"
 	"github.com/leatlog/leat/internal/cluster/join"
 	"github.com/leatlog/leat/internal/cluster/listen"
-	"github.com/leatlog/leat/internal/cluster/reach"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
-	"github.com/leatlog/leat/internal/cluster/shun"
-	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -26,15 +26,15 @@ type Monitor struct {
 	core   *core.Core
 	joiner *join.Joiner
 	disks  *Disks
-	vitals *vitals.Monitor
-	links  *reach.Prober
+	vitals *slownodes.Monitor
+	links  *cutlinks.Prober
 	tasks  core.Tasks
 
 	// serveHeartbeat serves a heartbeat while this node is the controller.
 	serveHeartbeat func(context.Context, HeartbeatRequest) (HeartbeatReply, error)
 
 	judging sync.Mutex // held by judge
-	shunned shun.Set
+	shunned latepeers.Set
 
 	offline  offlineTracker
 	fenced   fencedTracker
@@ -48,7 +48,7 @@ type Monitor struct {
 
 // NewMonitor returns a Monitor.
 func NewMonitor(c *core.Core, joiner *join.Joiner, disks *Disks) *Monitor {
-	mon := &Monitor{core: c, joiner: joiner, disks: disks, links: reach.New(c), Suspects: routing.NewSuspects(),
+	mon := &Monitor{core: c, joiner: joiner, disks: disks, links: cutlinks.New(c), Suspects: routing.NewSuspects(),
 		beatNow: make(chan struct{}, 1), elected: make(chan struct{}, 1)}
 	mon.vitals = newVitals(mon)
 	disks.changed = mon.judge

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/cluster/fitness"
-	"github.com/leatlog/leat/internal/cluster/reach"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
+	"github.com/leatlog/leat/internal/cluster/health/cutlinks"
+	"github.com/leatlog/leat/internal/cluster/health/slownodes"
 	"github.com/leatlog/leat/internal/cluster/routing"
-	"github.com/leatlog/leat/internal/cluster/vitals"
 )
 
 // judge collects the findings of all detectors, and publishes the table of what each node may do. It is called after each
@@ -18,7 +18,7 @@ func (mon *Monitor) judge() {
 	mon.judging.Lock()
 	defer mon.judging.Unlock()
 	v := mon.vitals.Verdicts()
-	f := fitness.Findings{
+	f := eligibility.Findings{
 		Sick:      slices.Collect(maps.Keys(v.Sick)),
 		Symptoms:  make(map[base.NodeID]string),
 		Distant:   v.Distant,
@@ -27,14 +27,14 @@ func (mon *Monitor) judge() {
 		LongHung:  mon.hungNodes(mon.core.Config.SessionTimeout),
 		Full:      mon.disks.fullNodes(),
 		Cuts:      mon.links.Cuts(),
-		Pace:      fitness.Pace{RoundTrip: v.RoundTrip, SlowQuorum: v.SlowQuorum, Doublings: v.Doublings},
+		Pace:      eligibility.Pace{RoundTrip: v.RoundTrip, SlowQuorum: v.SlowQuorum, Doublings: v.Doublings},
 	}
 	for node, symptom := range v.Acute {
 		f.Symptoms[node] = string(symptom)
 	}
 	f.Shunned, f.IgnoredLeaders = mon.shunned.Update(shunCluster{mon.links, mon}, mon.core.Faults, time.Now())
 
-	if mon.core.Fitness.Set(fitness.Judge(f)) {
+	if mon.core.Eligibility.Set(eligibility.Judge(f)) {
 		for _, sh := range mon.core.Shards.All() {
 			sh.Kick() // its leader may have to step aside
 		}
@@ -59,15 +59,15 @@ func (mon *Monitor) hungNodes(d time.Duration) []base.NodeID {
 	return nodes
 }
 
-// shunCluster implements shun.Cluster.
+// shunCluster implements latepeers.Cluster.
 type shunCluster struct {
-	*reach.Prober
+	*cutlinks.Prober
 	mon *Monitor
 }
 
 func (c shunCluster) Unfit(node base.NodeID) bool {
 	b := c.mon.core.Machine.Image().Broker(node)
-	return b != nil && (b.Fenced || c.mon.vitals.Verdicts().Sick[node] == vitals.PoorContact)
+	return b != nil && (b.Fenced || c.mon.vitals.Verdicts().Sick[node] == slownodes.PoorContact)
 }
 
 func (c shunCluster) Replaceable(node base.NodeID) (shards []base.ShardID) {

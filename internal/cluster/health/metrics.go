@@ -1,7 +1,7 @@
 package health
 
 import (
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -11,7 +11,7 @@ func (mon *Monitor) CollectMetrics(m *engine.ClusterMetrics) {
 	img := mon.core.Machine.Image()
 	m.NoQuorum = mon.noQuorum.Load()
 	// Only shunning denies a node its locks.
-	m.SickNodes, m.ShunnedNodes = len(mon.vitals.Verdicts().Sick), len(mon.core.Fitness.Table().Unable(fitness.TakeLocks))
+	m.SickNodes, m.ShunnedNodes = len(mon.vitals.Verdicts().Sick), len(mon.core.Eligibility.Table().Unable(eligibility.TakeLocks))
 	m.Controller = mon.core.Leaders.Get(raftmeta.MetadataShard).Node == mon.core.Self
 	for b := range img.Brokers() {
 		m.Nodes++

@@ -73,7 +73,7 @@ func (mon *Monitor) replaceLeader(raft *replication.Shard, suspect base.NodeID) 
 
 // Successors returns the replicas that campaign for a shard whose leader has died, in the order in which they do.
 func (mon *Monitor) Successors(img *raftmeta.Image, s *raftmeta.Shard, leader base.NodeID) (ids []base.ReplicaID) {
-	for _, r := range leadership.Successors(img, mon.core.Fitness.Table(), s.ID, leader) {
+	for _, r := range leadership.Successors(img, mon.core.Eligibility.Table(), s.ID, leader) {
 		ids = append(ids, r.ID)
 	}
 	return ids

@@ -6,15 +6,15 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/health/slownodes"
 	"github.com/leatlog/leat/internal/cluster/rpc"
-	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/raftmeta"
 )
 
 // newVitals returns the detector of sick nodes, and registers the call that it serves.
-func newVitals(mon *Monitor) *vitals.Monitor {
+func newVitals(mon *Monitor) *slownodes.Monitor {
 	c := mon.core
-	v := vitals.NewMonitor(vitals.Options{Self: c.Self, Dir: c.Dir, Node: vitalsNode{mon}, Faults: c.Faults, Judged: mon.judge})
+	v := slownodes.NewMonitor(slownodes.Options{Self: c.Self, Dir: c.Dir, Node: vitalsNode{mon}, Faults: c.Faults, Judged: mon.judge})
 	c.Handle(rpc.KindVitals, rpc.ToMembers, rpc.JSONHandler(v.Serve))
 	return v
 }
@@ -47,7 +47,7 @@ func (mon *Monitor) runVitals() {
 	}
 }
 
-// vitalsNode implements vitals.Node.
+// vitalsNode implements slownodes.Node.
 type vitalsNode struct{ *Monitor }
 
 func (n vitalsNode) Peers() (live []base.NodeID) {
@@ -59,14 +59,14 @@ func (n vitalsNode) Peers() (live []base.NodeID) {
 	return live
 }
 
-func (n vitalsNode) Exchange(ctx context.Context, with base.NodeID, own vitals.Status) (vitals.Status, error) {
-	return rpc.Ask[vitals.Status](ctx, n.core.Transport, n.core.RaftAddr(with), rpc.KindVitals, own)
+func (n vitalsNode) Exchange(ctx context.Context, with base.NodeID, own slownodes.Status) (slownodes.Status, error) {
+	return rpc.Ask[slownodes.Status](ctx, n.core.Transport, n.core.RaftAddr(with), rpc.KindVitals, own)
 }
 
 // Behind confirms the controller's last response, which may be old.
-func (n vitalsNode) Behind(ctx context.Context) vitals.Symptom {
+func (n vitalsNode) Behind(ctx context.Context) slownodes.Symptom {
 	if n.disks.stalled(n.core.Self) {
-		return vitals.FullDisk
+		return slownodes.FullDisk
 	}
 	for _, id := range n.LastLagging()[n.core.Self] {
 		sh, s := n.core.Shards.Get(id), n.core.Machine.Image().Shard(id)
@@ -84,7 +84,7 @@ func (n vitalsNode) Behind(ctx context.Context) vitals.Symptom {
 			continue
 		}
 		if sh.Raft.ReadIndex(ctx) != nil {
-			return vitals.Lagging
+			return slownodes.Lagging
 		}
 	}
 	return ""

@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -19,7 +19,7 @@ import (
 // Rank returns the voters of a shard that are on live nodes, with the best leader first. Voters are ordered by their
 // drawbacks. Voters with equal drawbacks keep the shard's order of preference, in which draining nodes come last.
 // It returns nil for an unknown shard.
-func Rank(img *raftmeta.Image, table *fitness.Table, shard base.ShardID) []raftmeta.Replica {
+func Rank(img *raftmeta.Image, table *eligibility.Table, shard base.ShardID) []raftmeta.Replica {
 	var voters []raftmeta.Replica
 	drawbacksOn := make(map[base.NodeID]drawbacks)
 	for _, node := range img.LeaderPreference(shard) {
@@ -51,7 +51,7 @@ type drawbacks struct {
 	lacksListener bool
 }
 
-func drawbacksOf(img *raftmeta.Image, table *fitness.Table, shard base.ShardID, r raftmeta.Replica) drawbacks {
+func drawbacksOf(img *raftmeta.Image, table *eligibility.Table, shard base.ShardID, r raftmeta.Replica) drawbacks {
 	h := table.Handicap(r.Node)
 	d := drawbacks{
 		damaged:    r.State == raftmeta.ReplicaDamaged,

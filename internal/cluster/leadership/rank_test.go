@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core/coretest"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -30,8 +30,8 @@ func oneShard(t testing.TB, n int) (coretest.Core, *raftmeta.Shard) {
 	return c, c.Image().Shard(p.Shard)
 }
 
-func cut(a, b base.NodeID, failing bool) fitness.Cut {
-	return fitness.Cut{A: min(a, b), B: max(a, b), Failing: failing}
+func cut(a, b base.NodeID, failing bool) eligibility.Cut {
+	return eligibility.Cut{A: min(a, b), B: max(a, b), Failing: failing}
 }
 
 func TestRank(t *testing.T) {
@@ -39,21 +39,21 @@ func TestRank(t *testing.T) {
 	a, b, c := s.Preferred[0], s.Preferred[1], s.Preferred[2]
 	type nodes = []base.NodeID
 	for name, tc := range map[string]struct {
-		findings fitness.Findings
+		findings eligibility.Findings
 		want     nodes
 		whyNot   string // a cannot be elected
 	}{
-		"healthy":                  {fitness.Findings{}, nodes{a, b, c}, ""},
-		"slow disk":                {fitness.Findings{SlowDisks: nodes{a}}, nodes{a, b, c}, ""},
-		"all full":                 {fitness.Findings{Full: nodes{a, b, c}}, nodes{a, b, c}, ""},
-		"full, sick and distant":   {fitness.Findings{Full: nodes{a}, Sick: nodes{b}, Distant: nodes{c}}, nodes{c, b, a}, "has a full disk"},
-		"sick":                     {fitness.Findings{Sick: nodes{a}}, nodes{b, c, a}, "is sick"},
-		"distant":                  {fitness.Findings{Distant: nodes{a}}, nodes{b, c, a}, "is distant"},
-		"cut beside a distant one": {fitness.Findings{Distant: nodes{c}, Cuts: fitness.Cuts{cut(a, b, true)}}, nodes{c, a, b}, "has a cut link"},
-		"cut after another":        {fitness.Findings{Cuts: fitness.Cuts{cut(a, b, true), cut(a, c, false)}}, nodes{c, b, a}, "has a cut link"},
+		"healthy":                  {eligibility.Findings{}, nodes{a, b, c}, ""},
+		"slow disk":                {eligibility.Findings{SlowDisks: nodes{a}}, nodes{a, b, c}, ""},
+		"all full":                 {eligibility.Findings{Full: nodes{a, b, c}}, nodes{a, b, c}, ""},
+		"full, sick and distant":   {eligibility.Findings{Full: nodes{a}, Sick: nodes{b}, Distant: nodes{c}}, nodes{c, b, a}, "has a full disk"},
+		"sick":                     {eligibility.Findings{Sick: nodes{a}}, nodes{b, c, a}, "is sick"},
+		"distant":                  {eligibility.Findings{Distant: nodes{a}}, nodes{b, c, a}, "is distant"},
+		"cut beside a distant one": {eligibility.Findings{Distant: nodes{c}, Cuts: eligibility.Cuts{cut(a, b, true)}}, nodes{c, a, b}, "has a cut link"},
+		"cut after another":        {eligibility.Findings{Cuts: eligibility.Cuts{cut(a, b, true), cut(a, c, false)}}, nodes{c, b, a}, "has a cut link"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			table := fitness.Judge(tc.findings)
+			table := eligibility.Judge(tc.findings)
 			require.Equal(t, tc.want, nodesOf(Rank(cl.Image(), table, s.ID)))
 			_, whyNot := Preferred(cl.Image(), table, s)
 			require.Equal(t, tc.whyNot, whyNot)
@@ -63,10 +63,10 @@ func TestRank(t *testing.T) {
 
 func TestLeadershipDoesNotReturnToASlowDisk(t *testing.T) {
 	c, s := oneShard(t, 3)
-	to, ok := Reclaimer(c.Image(), new(fitness.Table), s.ID, s.Preferred[1])
+	to, ok := Reclaimer(c.Image(), new(eligibility.Table), s.ID, s.Preferred[1])
 	require.True(t, ok)
 	require.Equal(t, s.Preferred[0], to.Node)
-	_, ok = Reclaimer(c.Image(), fitness.Judge(fitness.Findings{SlowDisks: s.Preferred}), s.ID, s.Preferred[1])
+	_, ok = Reclaimer(c.Image(), eligibility.Judge(eligibility.Findings{SlowDisks: s.Preferred}), s.ID, s.Preferred[1])
 	require.False(t, ok)
 }
 
@@ -88,12 +88,12 @@ func TestChosenLeaderChoosesItself(t *testing.T) {
 		for _, n := range some("fenced") {
 			c.Fence(n)
 		}
-		f := fitness.Findings{Sick: some("sick"), Distant: some("distant"), Full: some("full"), SlowDisks: some("slow")}
+		f := eligibility.Findings{Sick: some("sick"), Distant: some("distant"), Full: some("full"), SlowDisks: some("slow")}
 		for range rapid.IntRange(0, 3).Draw(rt, "cuts") {
 			ends := rapid.SliceOfNDistinct(node, 2, 2, rapid.ID).Draw(rt, "ends")
 			f.Cuts = append(f.Cuts, cut(ends[0], ends[1], rapid.Bool().Draw(rt, "failing")))
 		}
-		img, table := c.Image(), fitness.Judge(f)
+		img, table := c.Image(), eligibility.Judge(f)
 		choices := func(leader base.NodeID) []base.NodeID {
 			if fitter := Fitter(img, table, s.ID, leader); len(fitter) > 0 {
 				return nodesOf(fitter)

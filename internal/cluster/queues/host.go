@@ -10,7 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/coordinator"
@@ -77,7 +77,7 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 	case exchange:
 		r := sharetype.Request{Request: req.Request, Acks: req.Acks, Independent: req.Independent, Leave: req.Leave, Notify: req.notify}
 		node, _ := coordinator.NodeOfMember(r.Member.ID)
-		if r.MaxRecords > 0 && h.withholdsJobs(subscription{group, p.Topic.Name}, node, r.Member.Embedded && !h.core.May(node, fitness.TakeLocks)) {
+		if r.MaxRecords > 0 && h.withholdsJobs(subscription{group, p.Topic.Name}, node, r.Member.Embedded && !h.core.May(node, eligibility.TakeLocks)) {
 			return exchangeWithoutJobs(ctx, local, r)
 		}
 		reply.result, err = exchangeAt(ctx, local, r)

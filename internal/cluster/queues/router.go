@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/coordinators"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
@@ -137,7 +137,7 @@ func (l shareLeader) Exchange(ctx context.Context, r sharetype.Request) (sharety
 	}
 	ctx, cancel := l.router.core.RequestContext(ctx, core.Request{Timeout: exchangeTimeout})
 	defer cancel()
-	if c := l.router.core; acquiresForWorker && !c.May(c.Self, fitness.TakeWork) {
+	if c := l.router.core; acquiresForWorker && !c.May(c.Self, eligibility.TakeWork) {
 		if err := base.Sleep(ctx, base.SystemClock{}, sickDelay); err != nil {
 			return sharetype.Result{}, err
 		}

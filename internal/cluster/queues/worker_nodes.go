@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/queue"
@@ -22,9 +22,9 @@ func (q *Router) NewWorkerID() string { return coordinator.NodeMemberID(q.core.S
 
 // Sickness implements engine.Queues.
 func (q *Router) Sickness() (sick, hung bool, changed <-chan struct{}) {
-	changed = q.core.Fitness.Next()
-	sick = !q.core.May(q.core.Self, fitness.TakeWork)
-	hung = !q.core.May(q.core.Self, fitness.TrustItsMetadata) // which is denied only to a sick node whose disk hangs
+	changed = q.core.Eligibility.Next()
+	sick = !q.core.May(q.core.Self, eligibility.TakeWork)
+	hung = !q.core.May(q.core.Self, eligibility.TrustItsMetadata) // which is denied only to a sick node whose disk hangs
 	return sick, hung, changed
 }
 

@@ -64,7 +64,7 @@ func (mgr *Manager) preferredReplica(shard base.ShardID) (raftmeta.Replica, *kaf
 	if s == nil || len(s.Preferred) == 0 {
 		return raftmeta.Replica{}, &kafkatype.Error{Code: kafkatype.UnknownTopicOrPartition, Text: "topic was deleted"}
 	}
-	r, whyNot := leadership.Preferred(img, mgr.core.Fitness.Table(), s)
+	r, whyNot := leadership.Preferred(img, mgr.core.Eligibility.Table(), s)
 	if whyNot != "" {
 		return r, &kafkatype.Error{Code: kafkatype.PreferredLeaderNotAvailable, Text: fmt.Sprintf("preferred leader, node %d, %s", s.Preferred[0], whyNot)}
 	}

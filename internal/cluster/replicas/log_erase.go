@@ -9,8 +9,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
+	"github.com/leatlog/leat/internal/base/progress"
 	"github.com/leatlog/leat/internal/cluster/rpc"
-	"github.com/leatlog/leat/internal/topic/erasure/step"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -22,7 +22,7 @@ const (
 )
 
 // CatchUp implements engine.Maintenance.
-func (lr *LogRetainer) CatchUp(ctx context.Context, partitions []base.PartitionID, report step.Reporter) error {
+func (lr *LogRetainer) CatchUp(ctx context.Context, partitions []base.PartitionID, report progress.Reporter) error {
 	current, knowsTopics := make(map[*managedShard]bool), false
 	return report.Await(ctx, "waiting for replicas to catch up", erasePatience, func() (left []string, err error) {
 		ctx, cancel := context.WithTimeout(ctx, lr.core.Pace().Stretch(rpc.Timeout))
@@ -83,7 +83,7 @@ func (lr *LogRetainer) shardsOf(partitions []base.PartitionID) []*managedShard {
 }
 
 // ReleaseLogs implements engine.Maintenance. A replica that is down then needs a Raft snapshot.
-func (lr *LogRetainer) ReleaseLogs(ctx context.Context, partitions []base.PartitionID, report step.Reporter) (err error) {
+func (lr *LogRetainer) ReleaseLogs(ctx context.Context, partitions []base.PartitionID, report progress.Reporter) (err error) {
 	shards := lr.shardsOf(partitions)
 	upTo, states := make([]base.RaftIndex, len(shards)), make([]string, len(shards))
 	for i, s := range shards {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
@@ -113,7 +113,7 @@ func (lr *LogRetainer) LogReaders(ctx context.Context, id base.ShardID, first ba
 	// A replica on a full disk may be unable to store the entries, and a Raft snapshot omits what
 	// was deleted.
 	others := slices.DeleteFunc(slices.Clone(meta.Replicas), func(r raftmeta.Replica) bool {
-		return r.Node == lr.core.Self || !r.State.Runs() || !lr.core.May(r.Node, fitness.StoreRecords)
+		return r.Node == lr.core.Self || !r.State.Runs() || !lr.core.May(r.Node, eligibility.StoreRecords)
 	})
 	replies := make([]*progressReply, len(others))
 	var probes sync.WaitGroup
@@ -135,7 +135,7 @@ func (lr *LogRetainer) LogReaders(ctx context.Context, id base.ShardID, first ba
 	if s.erasing.Load() > 0 {
 		limit = min(limit, eraseRetainMax)
 	}
-	now, full := time.Now(), !lr.core.May(lr.core.Self, fitness.StoreRecords)
+	now, full := time.Now(), !lr.core.May(lr.core.Self, eligibility.StoreRecords)
 	known := make(map[base.ReplicaID]logReader, len(others))
 	var indexes []base.RaftIndex
 	for i, r := range others {
@@ -278,7 +278,7 @@ var errRetainLimit = errors.New("too little free disk space; the replicas will r
 // retainLimit returns the space that the retained logs may hold back.
 func (lr *LogRetainer) retainLimit() int64 {
 	switch room := lr.core.Raft.Room(); {
-	case !lr.core.May(lr.core.Self, fitness.StoreRecords):
+	case !lr.core.May(lr.core.Self, eligibility.StoreRecords):
 		return 0
 	case room < 0:
 		return retainBytesDefault

@@ -28,7 +28,7 @@ func (mgr *Manager) nextStep(ctx context.Context, raft *replication.Shard, meta 
 	}
 	// NextStep hands the leadership to the first working voter in the preferred order. That could be a node whose disk hangs,
 	// which is not fenced and would never take over. So the order begins with the rank.
-	table, ranked := mgr.core.Fitness.Table(), *meta
+	table, ranked := mgr.core.Eligibility.Table(), *meta
 	ranked.Preferred = nil
 	for _, r := range leadership.Rank(mgr.core.Machine.Image(), table, meta.ID) {
 		ranked.Preferred = append(ranked.Preferred, r.Node)

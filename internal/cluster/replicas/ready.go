@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
@@ -29,7 +29,7 @@ func (mgr *Manager) CheckCaughtUp(ctx context.Context) error {
 	defer cancel()
 	defer context.AfterFunc(mgr.core.Changing, cancel)()
 	// A ReadIndex that needs the vote of one of these nodes says nothing about this one.
-	unwell := mgr.core.Fitness.Table().Unable(fitness.Replicate | fitness.ServeReads)
+	unwell := mgr.core.Eligibility.Table().Unable(eligibility.Replicate | eligibility.ServeReads)
 	unwell = slices.DeleteFunc(unwell, func(n base.NodeID) bool { return n == mgr.core.Self })
 	var behind atomic.Int64
 	var checks sync.WaitGroup

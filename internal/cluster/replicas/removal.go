@@ -112,7 +112,7 @@ func (mgr *Manager) bestConnected(nodes []base.NodeID) base.NodeID {
 // cutOff returns an error for each node whose link to hub is cut. It skips this node's links, which probeNodes tests.
 func (mgr *Manager) cutOff(hub base.NodeID, nodes []base.NodeID) (errs []error) {
 	for _, n := range nodes {
-		if hub != mgr.core.Self && n != mgr.core.Self && mgr.core.Fitness.Table().Cuts().Among(hub, n) {
+		if hub != mgr.core.Self && n != mgr.core.Self && mgr.core.Eligibility.Table().Cuts().Among(hub, n) {
 			errs = append(errs, fmt.Errorf("node %d: its link to node %d is cut, or has failed recently", n, hub))
 		}
 	}

@@ -73,7 +73,7 @@ func (mgr *Manager) hasAppliedAll(id base.ShardID, r raftmeta.Replica) func(cont
 // StepAside transfers the leadership of a shard if another voter is fitter than this node. An error means that a transfer is
 // due, and worth another attempt.
 func (mgr *Manager) StepAside(ctx context.Context, raft *replication.Shard) (left bool, err error) {
-	fitter := leadership.Fitter(mgr.core.Machine.Image(), mgr.core.Fitness.Table(), raft.ID(), mgr.core.Self)
+	fitter := leadership.Fitter(mgr.core.Machine.Image(), mgr.core.Eligibility.Table(), raft.ID(), mgr.core.Self)
 	if len(fitter) == 0 {
 		return false, nil
 	}
@@ -88,7 +88,7 @@ const preferredLeaderDelay = 2 * time.Second
 // restorePreferredLeader hands the shard back to the voter that should lead it when all are fit. again asks for another
 // call soon.
 func (s *managedShard) restorePreferredLeader(ctx context.Context, img *raftmeta.Image) (again bool, err error) {
-	to, ok := leadership.Reclaimer(img, s.core.Fitness.Table(), s.ID, s.core.Self)
+	to, ok := leadership.Reclaimer(img, s.core.Eligibility.Table(), s.ID, s.core.Self)
 	if !ok {
 		s.transferTarget = 0
 		return false, nil
@@ -119,7 +119,7 @@ func (mgr *Manager) Leave() {
 	}
 	// Keep the current table. Once this node is fenced, a cluster of three has too few nodes left to call one of them sick.
 	// A sick node may then reclaim the shards that prefer it, which costs little, because every commit waits for it anyway.
-	table := mgr.core.Fitness.Table()
+	table := mgr.core.Eligibility.Table()
 	if err := mgr.health.AnnounceShutdown(ctx); err != nil {
 		mgr.core.Logger.Debug("announcing shutdown to the controller failed", "err", err)
 	}

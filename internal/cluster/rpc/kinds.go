@@ -36,7 +36,7 @@ const (
 	KindTombstones uint8 = 46 // tombstonesRequest, to a node with replicas
 	KindErase      uint8 = 47 // the id of an erasure: its eraseapi.Status
 	KindClock      uint8 = 50 // no request: the node's clockguard.Vote
-	KindVitals     uint8 = 51 // vitals.Status
+	KindVitals     uint8 = 51 // slownodes.Status
 	KindReach      uint8 = 60 // a probe of the link to a node, with the cut links that the sender has found
 	KindReplace    uint8 = 61 // replaceRequest: give the sender a new metadata replica
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
@@ -43,7 +43,7 @@ var errTurnHeld = fmt.Errorf("%w: another node has the turn for the row", storet
 // serveTurn does not confirm that this node leads: the turns of a former leader only have no effect.
 func (ad *Admission) serveTurn(ctx context.Context, req turnRequest) (turnReply, error) {
 	ad.endStaleTurns()
-	if !ad.core.May(req.ID.Node, fitness.TakeLocks) {
+	if !ad.core.May(req.ID.Node, eligibility.TakeLocks) {
 		return turnReply{}, fmt.Errorf("node %d has poor contact with node %d, and could not use a turn in time", req.ID.Node, ad.core.Self)
 	}
 	t := ad.turns.Find(func(o *turnOwner) bool { return o.turnID == req.ID })
@@ -93,7 +93,7 @@ func (ad *Admission) endStaleTurns() {
 	for now := time.Now(); ; {
 		t := ad.turns.Find(func(o *turnOwner) bool {
 			granted := o.granted.Load()
-			return !ad.core.May(o.Node, fitness.TakeLocks) || granted != nil && now.Sub(*granted) > ad.leaseOf(o)
+			return !ad.core.May(o.Node, eligibility.TakeLocks) || granted != nil && now.Sub(*granted) > ad.leaseOf(o)
 		})
 		if t == nil {
 			return
@@ -127,7 +127,7 @@ func (ad *Admission) checkTurn(from base.NodeID, in base.PartitionID, reads *sto
 // AdmitTransaction is the leader's check of a node that writes in an update's transaction. Until that ends, it blocks its
 // rows and the readers of committed records.
 func (ad *Admission) AdmitTransaction(from base.NodeID) error {
-	if !ad.core.May(from, fitness.TakeLocks) {
+	if !ad.core.May(from, eligibility.TakeLocks) {
 		return fmt.Errorf("node %d has poor contact with node %d, and could not end its transaction in time", from, ad.core.Self)
 	}
 	return nil

@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/appends"
 	"github.com/leatlog/leat/internal/cluster/coordinators"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/fitness"
+	"github.com/leatlog/leat/internal/cluster/eligibility"
 	"github.com/leatlog/leat/internal/cluster/onephase"
 	"github.com/leatlog/leat/internal/cluster/queues"
 	"github.com/leatlog/leat/internal/cluster/routing"
@@ -372,7 +372,7 @@ func (cm *Committer) partitionsOf(ctx context.Context, batches []*engine.Append,
 // reachIfHung waits until the leaders of a transaction respond, if this node's disk hangs. Its metadata is then
 // stale, so it may never find a leader that has moved, and each attempt would lock the other rows until it times out.
 func (cm *Committer) reachIfHung(ctx context.Context, to []*core.Partition, unlocked validations) error {
-	if cm.core.May(cm.core.Self, fitness.TrustItsMetadata) {
+	if cm.core.May(cm.core.Self, eligibility.TrustItsMetadata) {
 		return nil
 	}
 	for _, p := range slices.AppendSeq(slices.Clone(to), maps.Keys(unlocked)) {

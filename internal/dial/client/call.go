@@ -8,10 +8,10 @@ import (
 	"math"
 	"net"
 
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
@@ -76,7 +76,7 @@ func (p pending[R]) wait(ctx context.Context) (none R, _ error) {
 // partial is wait for a query that returns what it knows when it is canceled.
 func (p pending[R]) partial(ctx context.Context) (R, error) {
 	r, err := p.wait(ctx)
-	if err != nil && ctx.Err() != nil && offload.Wait(ctx, p.Done) == nil {
+	if err != nil && ctx.Err() != nil && detach.Wait(ctx, p.Done) == nil {
 		r, err = p.result()
 		if err != nil {
 			err = engine.Interrupted(ctx.Err(), err)
@@ -92,8 +92,8 @@ func (p pending[R]) outcome(ctx context.Context) (r R, err error) {
 	case <-p.Done:
 	case <-ctx.Done():
 		p.Cancel()
-		if offload.Wait(ctx, p.Done) != nil {
-			return r, offload.Abandon("the server", ctx.Err(), p.Done)
+		if detach.Wait(ctx, p.Done) != nil {
+			return r, detach.Abandon("the server", ctx.Err(), p.Done)
 		}
 	}
 	switch r, err = p.result(); {

@@ -46,7 +46,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/leatlog/leat/internal/admin/operate"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/base/memory"
@@ -54,6 +53,7 @@ import (
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/operations"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -98,8 +98,8 @@ type Client struct {
 }
 
 var (
-	_ engine.Backend   = (*Client)(nil)
-	_ operate.Operator = (*Client)(nil)
+	_ engine.Backend      = (*Client)(nil)
+	_ operations.Operator = (*Client)(nil)
 )
 
 // Connect opens a session, and loads the metadata.

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/tx/turn"
 )
@@ -94,13 +94,13 @@ func (c *Client) CommitMerged(ctx context.Context, batches []*engine.Append, see
 	q, _ := commitRequest(batches, &seen)
 	q.Merged = transactions
 	p, err := c.commit(ctx, q, batches, seen.AsOf)
-	if offload.Abandoned(err) == nil {
+	if detach.Abandoned(err) == nil {
 		return nil, err
 	}
 	result := sync.OnceValue(func() error { return settle(context.Background(), p, batches) })
 	return func(ctx context.Context) error {
-		if err := offload.Wait(ctx, p.Done); err != nil {
-			return offload.Abandon("the server", err, p.Done)
+		if err := detach.Wait(ctx, p.Done); err != nil {
+			return detach.Abandon("the server", err, p.Done)
 		}
 		return result()
 	}, err

@@ -128,12 +128,12 @@ func (c *Client) AlterQueue(ctx context.Context, group string, alter func(*queue
 	return c.changed(ctx, err)
 }
 
-// ListQueues implements operate.Operator.
+// ListQueues implements operations.Operator.
 func (c *Client) ListQueues(ctx context.Context) ([]string, error) {
 	return call(ctx, c, protocol.ListQueues, none{})
 }
 
-// DescribeQueue implements operate.Operator.
+// DescribeQueue implements operations.Operator.
 func (c *Client) DescribeQueue(ctx context.Context, group string) (queueadmin.Info, error) {
 	info, err := call(ctx, c, protocol.DescribeQueue, group)
 	if info == nil {
@@ -142,12 +142,12 @@ func (c *Client) DescribeQueue(ctx context.Context, group string) (queueadmin.In
 	return *info, err
 }
 
-// Redrive implements operate.Operator.
+// Redrive implements operations.Operator.
 func (c *Client) Redrive(ctx context.Context, group string) (int, error) {
 	return call(ctx, c, protocol.Redrive, group)
 }
 
-// OperateQueue implements operate.Operator.
+// OperateQueue implements operations.Operator.
 func (c *Client) OperateQueue(ctx context.Context, req *queueapi.Request) (queueapi.Response, error) {
 	if protocol.IsListing(req) {
 		return call(ctx, c, protocol.QueryQueue, *req)

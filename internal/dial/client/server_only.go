@@ -10,7 +10,7 @@ import (
 )
 
 // The interfaces that a Client shares with the engines have these further methods. Only a coordinator, a commit or an
-// operate.Operator calls them, and those run on the server.
+// operations.Operator calls them, and those run on the server.
 
 // MemberNode implements engine.GroupBackend.
 func (*Client) MemberNode(string) coordinator.NodeState { return coordinator.NodeState{} }

@@ -130,7 +130,7 @@ func (c *Client) Placements(id engine.TopicID) []kafkatype.Placement {
 	return nil
 }
 
-// DeleteRecords implements operate.Operator.
+// DeleteRecords implements operations.Operator.
 func (c *Client) DeleteRecords(ctx context.Context, p *catalog.Partition, before base.Offset) error {
 	_, err := callAt(ctx, p.At, protocol.DeleteRecords, before)
 	if err == nil {
@@ -139,17 +139,17 @@ func (c *Client) DeleteRecords(ctx context.Context, p *catalog.Partition, before
 	return err
 }
 
-// Retain implements operate.Operator.
+// Retain implements operations.Operator.
 func (c *Client) Retain(ctx context.Context, t *catalog.Topic) (engine.Retained, error) {
 	return callAt(ctx, t.Partitions()[0].At, protocol.Retain, none{})
 }
 
-// Compact implements operate.Operator.
+// Compact implements operations.Operator.
 func (c *Client) Compact(ctx context.Context, t *catalog.Topic) (engine.Compacted, error) {
 	return callAt(ctx, t.Partitions()[0].At, protocol.Compact, none{})
 }
 
-// PollErasure implements operate.Operator.
+// PollErasure implements operations.Operator.
 func (c *Client) PollErasure(ctx context.Context, id string) ([]eraseapi.Status, error) {
 	return call(ctx, c, protocol.PollErasure, id)
 }

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -155,7 +155,7 @@ func (c *call) commit(q *protocol.CommitRequest) (results []protocol.Stored, err
 	} else {
 		err = c.Engine.Commit(c.Ctx, tx.batches, tx.seen, q.Offsets)
 	}
-	if late := offload.Abandoned(c.Updates.NoteAbandoned(tx.batches, err)); late != nil {
+	if late := detach.Abandoned(c.Updates.NoteAbandoned(tx.batches, err)); late != nil {
 		<-late // it has the request's memory, and the client's later transactions must follow it
 	}
 	for i := 0; err == nil && i < len(tx.batches); i++ {

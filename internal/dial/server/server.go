@@ -18,7 +18,6 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/leatlog/leat/internal/admin/operate"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
@@ -28,6 +27,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/group/groupconfig"
+	"github.com/leatlog/leat/internal/operations"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/queue/worker"
@@ -42,7 +42,7 @@ type Options struct {
 	Engine   engine.Engine
 	Store    *store.Store
 	Topics   *catalog.Admin
-	Operator *operate.Local
+	Operator *operations.Local
 	Groups   *coordhost.Groups
 	Updates  *update.Runner
 	Workers  *worker.Set

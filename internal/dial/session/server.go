@@ -20,9 +20,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/base/binfmt"
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
-	"github.com/leatlog/leat/internal/engine/offload"
 )
 
 // These durations are in real time.
@@ -198,7 +198,7 @@ func (srv *Server) attach(ctx context.Context, a *attachment, w *welcome) (s *se
 		s = found.(*session)
 		if !a.Resume || !s.takeOver(a) {
 			s.stop()
-			if err := offload.Wait(limited, s.ended); err != nil { // or its commits could follow those of its successor
+			if err := detach.Wait(limited, s.ended); err != nil { // or its commits could follow those of its successor
 				return nil, fmt.Errorf("the calls of the previous session are still running: %w", err)
 			}
 			s = nil

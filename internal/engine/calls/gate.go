@@ -12,14 +12,14 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/engine/offload"
 )
 
 // Gate admits calls until its Log closes. It is safe for concurrent use.
 type Gate struct {
 	// Offload runs the parts of calls that wait for the disk. It may be nil, and is set before the first call.
-	Offload *offload.Pool
+	Offload *detach.Pool
 
 	// Outages implements OnOutage for a dialed Log, and is otherwise nil. It is set before the first call.
 	Outages func(giveUp func(cause error)) (stop func())

@@ -5,7 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
-	"github.com/leatlog/leat/internal/engine/offload"
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -20,5 +20,5 @@ type Machine struct {
 	// Shares runs the share partitions that this node leads.
 	Shares *share.Manager
 	// Offload runs the writes whose callers must be able to leave a hung disk.
-	Offload *offload.Pool
+	Offload *detach.Pool
 }

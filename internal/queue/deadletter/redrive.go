@@ -11,8 +11,8 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
@@ -111,7 +111,7 @@ func (m *Mover) leave(ctx context.Context, p *catalog.Partition, group string, m
 			return err
 		})
 	}
-	if offload.Abandoned(err) != nil {
+	if detach.Abandoned(err) != nil {
 		return nil
 	}
 	return p.MapError(err)
@@ -167,7 +167,7 @@ func (r *redrive) run(ctx context.Context) (err error) {
 	defer func() { err = cmp.Or(err, m.Leave(ctx, p, r.group, r.member)) }()
 	clear(r.left)
 	for {
-		res, err := offload.Get(ctx, m.o.Calls.Offload, r, func() (sharetype.Result, error) {
+		res, err := detach.Get(ctx, m.o.Calls.Offload, r, func() (sharetype.Result, error) {
 			return leader.Exchange(ctx, sharetype.Request{Request: queue.Request{Member: r.member, MaxRecords: redriveRecordsMax, MaxBytes: redriveBytesMax, Suspect: true}})
 		})
 		if err = cmp.Or(err, res.ReadErr); err != nil {

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
 
@@ -28,7 +28,7 @@ func (w *Worker) Shutdown(ctx context.Context) error {
 		defer context.AfterFunc(ctx, func() { timer.Reset(leadersWait) })()
 		ctx = later
 	}
-	_, err := offload.Detach(ctx, func() (any, error) { return nil, w.Close() }, nil)
+	_, err := detach.Detach(ctx, func() (any, error) { return nil, w.Close() }, nil)
 	return err
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/progress"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
@@ -21,7 +22,6 @@ import (
 	"github.com/leatlog/leat/internal/store/purge"
 	"github.com/leatlog/leat/internal/store/salvage"
 	"github.com/leatlog/leat/internal/store/vlog"
-	"github.com/leatlog/leat/internal/topic/erasure/step"
 )
 
 // UploadDir is the subdirectory for the checkpoints that a backup is uploading.
@@ -36,7 +36,7 @@ type PurgeOptions struct {
 	Partitions []base.PartitionID
 	// ReleaseLogs removes the applied entries from the Raft logs of partitions.
 	ReleaseLogs func(context.Context, []base.PartitionID) error
-	Report      step.Reporter
+	Report      progress.Reporter
 }
 
 // Purge returns once no file of the directory holds a key or a value that was deleted from the database before the call.
@@ -82,7 +82,7 @@ func (db *DB) Purge(ctx context.Context, o PurgeOptions) (err error) {
 }
 
 // purgeDB returns the database for package purge. The caller must hold garbage.merging while it uses the result.
-func purgeDB(db *DB, report step.Reporter) *purge.DB {
+func purgeDB(db *DB, report progress.Reporter) *purge.DB {
 	// Package purge writes only through Apply. It needs DebugCurrentVersion, whose result no wrapper can name.
 	return &purge.DB{Pebble: kv.PebbleDB(db.kv), FS: db.opts.FS, Dir: db.opts.Dir, Report: report,
 		Apply: func(build func(*pebble.Batch) error) error {

@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/leatlog/leat/internal/topic/erasure/step"
+	"github.com/leatlog/leat/internal/base/progress"
 )
 
 // patience is how long a step may make no progress. It exceeds the lifetime of a table's snapshot.
@@ -18,7 +18,7 @@ type DB struct {
 	Pebble *pebble.DB
 	FS     vfs.FS
 	Dir    string
-	Report step.Reporter
+	Report progress.Reporter
 	// Apply writes a batch that changes no key.
 	Apply func(build func(*pebble.Batch) error) error
 	// Compact compacts the keys from one key to another, inclusive.

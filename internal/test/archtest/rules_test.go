@@ -8,24 +8,24 @@ const module = "github.com/leatlog/leat"
 var layers = [][]string{
 	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/sim/faultdisk", "internal/sim/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/registrytest", "internal/test/testenv", "internal/wire/wiretest"}, // test helpers
 	{"internal/base", "internal/backup/bucket", "internal/queue/cron", "internal/table/keyshape", "internal/directory/dirsocket", "internal/base/memory"},
-	{"internal/topic/erasure/step", "internal/wire/eraseapi", "internal/base/binfmt", "internal/cluster/placement", "internal/sim/fakeclock", "internal/backup/bucket/audit", "internal/backup/bucket/buckettest", "internal/sim/faultbucket", "internal/test/golden", "internal/test/miniotest"},
-	{"internal/admin/bytesize", "internal/base/bufpool", "internal/base/buildinfo", "internal/base/clockguard", "internal/base/fanout", "internal/base/gather", "internal/base/goroutine", "internal/base/openfiles", "internal/admin/recordjson", "internal/base/stdlog/saved", "internal/base/textfile"},
+	{"internal/base/progress", "internal/wire/eraseapi", "internal/base/binfmt", "internal/cluster/placement", "internal/sim/fakeclock", "internal/backup/bucket/audit", "internal/backup/bucket/buckettest", "internal/sim/faultbucket", "internal/test/golden", "internal/test/miniotest"},
+	{"internal/adminclient/bytesize", "internal/base/bufpool", "internal/base/buildinfo", "internal/base/clockguard", "internal/base/fanout", "internal/base/gather", "internal/base/goroutine", "internal/base/openfiles", "internal/adminclient/recordjson", "internal/base/stdlog/saved", "internal/base/textfile"},
 	{"internal/recordbatch"},
-	{"internal/engine/offload", "internal/base/stdlog", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/wire/errortext", "internal/wire/properties", "internal/base/ratelimit", "internal/base/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
+	{"internal/base/detach", "internal/base/stdlog", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/wire/errortext", "internal/wire/properties", "internal/base/ratelimit", "internal/base/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
 	{"internal/store/kv", "internal/queue", "internal/tx/turn", "internal/store/diskfs", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/overlay", "internal/store/rowcache", "internal/wire/tableapi", "internal/wire/mirrorstate"},
 	{"internal/store/cryptfs"},
 	{"internal/wire/queueapi", "internal/store/inuse", "internal/store/producers", "internal/store/tuning", "internal/store/vlog"},
 	{"internal/store/integrity", "internal/store/purge", "internal/store/volume"},
 	{"internal/store/salvage"},
 	{"internal/access", "internal/access/accesstest", "internal/test/batchtest", "internal/store"},
-	{"internal/admin", "internal/access/sasl", "internal/dial/handover", "internal/directory/dirlock", "internal/table/expiry", "internal/backup/segments", "internal/queue/share"},
-	{"internal/admin/accessadmin", "internal/coordinator", "internal/cluster/peer", "internal/coordinator/txn", "internal/kafka", "replication"},
+	{"internal/adminclient", "internal/access/sasl", "internal/dial/handover", "internal/directory/dirlock", "internal/table/expiry", "internal/backup/segments", "internal/queue/share"},
+	{"internal/adminclient/accessadmin", "internal/coordinator", "internal/cluster/peer", "internal/coordinator/txn", "internal/kafka", "replication"},
 	{"internal/engine", "internal/coordinator/coordapi"},
 	{"internal/directory/readonly"},
-	{"internal/backup/archive", "internal/engine/calls", "internal/engine/restart", "internal/sim/seam", "internal/topic/topicconfig", "internal/backup", "internal/cluster/clusterinfo", "internal/group/groupconfig", "internal/table/watch", "internal/cluster/identity", "internal/cluster/routing", "internal/cluster/fitness", "internal/cluster/shun", "internal/cluster/vitals"},
+	{"internal/backup/archive", "internal/engine/calls", "internal/engine/restart", "internal/sim/seam", "internal/topic/topicconfig", "internal/backup", "internal/cluster/clusterinfo", "internal/group/groupconfig", "internal/table/watch", "internal/cluster/identity", "internal/cluster/routing", "internal/cluster/eligibility", "internal/cluster/health/latepeers", "internal/cluster/health/slownodes"},
 	{"internal/cluster/recovery", "internal/cluster/rpc", "internal/directory/convert"},
 	{"internal/cluster/core"},
-	{"internal/cluster/core/coretest", "internal/cluster/fetch", "internal/cluster/hanging", "internal/cluster/join", "internal/cluster/listen", "internal/cluster/reach", "internal/cluster/repair"},
+	{"internal/cluster/core/coretest", "internal/cluster/fetch", "internal/cluster/hanging", "internal/cluster/join", "internal/cluster/listen", "internal/cluster/health/cutlinks", "internal/cluster/repair"},
 	{"internal/cluster/leadership"},
 	{"internal/cluster/health"},
 	{"internal/cluster/appends", "internal/cluster/coordinators", "internal/cluster/replicas"},
@@ -46,11 +46,11 @@ var layers = [][]string{
 	{"internal/queue/worker", "internal/directory/loss"},
 	{"internal/queue/deadletter"},
 	{"internal/queue/jobadmin"},
-	{"internal/admin/operate", "internal/dial/protocol"},
+	{"internal/operations", "internal/dial/protocol"},
 	{"internal/dial/session"},
 	{"internal/kafkabackend", "internal/tx/process", "internal/dial/client", "internal/dial/server"},
 	{""},
-	{"internal/sim/simcluster", "internal/admin/backupsource", "internal/admin/inprocess"},
+	{"internal/sim/simcluster", "internal/adminclient/backupsource", "internal/adminclient/inprocess"},
 	{"leattest", "leatprom", "console", "mirror", "internal/test/queuetest"},
 	{"cmd/leat/internal/...", "mirror/mirrorprom", "internal/test/e2e/fixture"},
 	{"cmd/...", "examples/...", "internal/test/compattest/updater", "internal/test/platform", "internal/test/scale"},
@@ -121,21 +121,21 @@ var banned = []string{
 // exempt lists the exceptions to banned. Commands are never imported, test helpers are imported
 // only by tests, and importing the console or the mirror is opt-in.
 var exempt = map[string][]string{
-	"console":                        {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
-	"mirror":                         {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
-	"mirror/mirrorprom":              {"github.com/twmb/franz-go/pkg/kgo"},                                // imports mirror
-	"examples/edge":                  {"github.com/twmb/franz-go/pkg/kgo"},                                // passes options to mirror.Remote
-	"cmd/leat":                       {"github.com/twmb/franz-go/pkg/kgo"},                                // a client of any broker
-	"internal/admin":                 {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
-	"internal/admin/accessadmin":     {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
-	"internal/admin/backupsource":    {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
-	"internal/test/kafkatest":        {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
-	"internal/test/platform":         {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
-	"internal/test/e2e/fixture":      {"github.com/twmb/franz-go/pkg/kgo", "github.com/stretchr/testify"}, // only tests import it
-	"internal/test/queuetest":        {"github.com/twmb/franz-go/pkg/kgo"},                                // a share consumer
-	"internal/cluster/clustertest":   {"github.com/stretchr/testify"},                                     // only tests import it
-	"internal/cluster/core/coretest": {"github.com/stretchr/testify"},                                     // only tests import it
-	"internal/admin/recordjson":      {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
+	"console":                           {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
+	"mirror":                            {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
+	"mirror/mirrorprom":                 {"github.com/twmb/franz-go/pkg/kgo"},                                // imports mirror
+	"examples/edge":                     {"github.com/twmb/franz-go/pkg/kgo"},                                // passes options to mirror.Remote
+	"cmd/leat":                          {"github.com/twmb/franz-go/pkg/kgo"},                                // a client of any broker
+	"internal/adminclient":              {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
+	"internal/adminclient/accessadmin":  {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
+	"internal/adminclient/backupsource": {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
+	"internal/test/kafkatest":           {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
+	"internal/test/platform":            {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
+	"internal/test/e2e/fixture":         {"github.com/twmb/franz-go/pkg/kgo", "github.com/stretchr/testify"}, // only tests import it
+	"internal/test/queuetest":           {"github.com/twmb/franz-go/pkg/kgo"},                                // a share consumer
+	"internal/cluster/clustertest":      {"github.com/stretchr/testify"},                                     // only tests import it
+	"internal/cluster/core/coretest":    {"github.com/stretchr/testify"},                                     // only tests import it
+	"internal/adminclient/recordjson":   {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
 }
 
 // pure lists the packages that must be deterministic and free of side effects.

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/progress"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/topic/catalog"
-	"github.com/leatlog/leat/internal/topic/erasure/step"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
 
@@ -23,7 +23,7 @@ const patience = 2 * time.Minute
 // run is one erasure on this node.
 type run struct {
 	o      *Options
-	report step.Reporter
+	report progress.Reporter
 	// Guarded by Service.mu:
 	status eraseapi.Status
 	mark   string // store.ReplicaMark once the replicas had caught up

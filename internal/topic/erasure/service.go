@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
-	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/maintenance"
@@ -77,7 +77,7 @@ func (s *Service) Poll(ctx context.Context, id string) (eraseapi.Status, error) 
 	if status.State == eraseapi.Running && s.o.Store.WritesStalled() >= hangMax {
 		status.State, status.Reason = eraseapi.Failed, fmt.Sprintf("no write to the disk has completed for %v", hangMax)
 	} else if status.State == eraseapi.Erased {
-		now, err := offload.Get(ctx, s.o.Calls.Offload, s, s.o.Store.ReplicaMark)
+		now, err := detach.Get(ctx, s.o.Calls.Offload, s, s.o.Store.ReplicaMark)
 		if err != nil {
 			return eraseapi.Status{}, engine.MapError(err)
 		}

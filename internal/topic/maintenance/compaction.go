@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/local"
-	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
@@ -33,7 +33,7 @@ func (m *Manager) Compact(ctx context.Context, t *catalog.Topic) (engine.Compact
 	if _, err := toCompact(t); err != nil {
 		return engine.Compacted{}, err
 	}
-	r, err := offload.Get(ctx, m.o.Calls.Offload, t.ID, func() (engine.Compacted, error) { return m.o.Engine.Compact(ctx, t.ID) })
+	r, err := detach.Get(ctx, m.o.Calls.Offload, t.ID, func() (engine.Compacted, error) { return m.o.Engine.Compact(ctx, t.ID) })
 	return r, t.MapError(err)
 }
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/admin/bytesize"
+	"github.com/leatlog/leat/internal/adminclient/bytesize"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/store"

@@ -5,8 +5,8 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 )
 
@@ -28,7 +28,7 @@ func (a abandonedTx) ended() bool {
 }
 
 // abandonedTxs holds at most groupCallsMax transactions for each running group, and those of each abandoned
-// operation of the offload.Pool.
+// operation of the detach.Pool.
 type abandonedTxs struct {
 	mu  sync.Mutex
 	all []abandonedTx // only appended to or replaced, because thousands of calls share it while a disk hangs
@@ -43,7 +43,7 @@ func (a *abandonedTxs) add(tx abandonedTx) {
 // NoteAbandoned makes later calls wait for the commit of batches, if its error says that it is still waiting for
 // the disk. It returns err.
 func (r *Runner) NoteAbandoned(batches []*engine.Append, err error) error {
-	if done := offload.Abandoned(err); done != nil {
+	if done := detach.Abandoned(err); done != nil {
 		tx := abandonedTx{done: done}
 		for _, b := range batches {
 			tx.partitions = append(tx.partitions, b.To.ID())
@@ -55,7 +55,7 @@ func (r *Runner) NoteAbandoned(batches []*engine.Append, err error) error {
 
 // noteLeft is NoteAbandoned for one transaction of a merged commit. The other callers still wait for theirs.
 func (r *Runner) noteLeft(buf *txbuf.Buffer, err error) {
-	if done := offload.Abandoned(err); done != nil {
+	if done := detach.Abandoned(err); done != nil {
 		r.abandoned.add(abandonedTx{buf.Written(), done})
 	}
 }

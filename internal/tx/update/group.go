@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/tx/turn"
@@ -98,7 +98,7 @@ func (u *call) attemptInGroup() error {
 			close(g.done)
 			// The commit was abandoned on a hung disk, and may still be stored. The callers have their error, but
 			// settled stays open until the write has ended.
-			if late := offload.Abandoned(g.err); late != nil {
+			if late := detach.Abandoned(g.err); late != nil {
 				<-late
 			}
 		})

@@ -7,7 +7,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/internal/adminclient/recordjson"
 )
 
 // isUnsafe reports whether r is a control or format character, or a line separator.

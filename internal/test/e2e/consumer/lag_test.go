@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
@@ -74,9 +74,9 @@ func checkLag(t *testing.T, logs map[string]*leat.Log, connect ...kgo.Opt) {
 	for topic, lags := range lagCases {
 		tp, leader := leat.TopicPartition{Topic: topic}, int32(-2) // the client finds the leader
 		start := int64(fixture.Bounds(t, fixture.Topic(t, logs["dialed"], topic), 0)[0])
-		var positions []admin.Unread
+		var positions []adminclient.Unread
 		for at, want := range lags {
-			positions = append(positions, admin.Unread{TopicPartition: base.TopicPartition(tp), Leader: leader, Committed: int64(at), Start: start, End: int64(len(lags) - 1)})
+			positions = append(positions, adminclient.Unread{TopicPartition: base.TopicPartition(tp), Leader: leader, Committed: int64(at), Start: start, End: int64(len(lags) - 1)})
 			require.NoError(t, logs["dialed"].SetGroupOffsets(ctx, topic, map[leat.TopicPartition]leat.OffsetAndMetadata{tp: {Offset: leat.Offset(at)}}))
 			for name, l := range logs {
 				got, err := l.GroupLag(ctx, topic)
@@ -90,7 +90,7 @@ func checkLag(t *testing.T, logs map[string]*leat.Log, connect ...kgo.Opt) {
 				require.NoError(t, c.Close())
 			}
 		}
-		counted := admin.CountLags(ctx, client, positions)
+		counted := adminclient.CountLags(ctx, client, positions)
 		for at, want := range lags {
 			assert.Equal(t, want, counted.Of(positions[at]), "listener, %s at %d", topic, at)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin/accessadmin"
+	"github.com/leatlog/leat/internal/adminclient/accessadmin"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/store"

@@ -22,7 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin/inprocess"
+	"github.com/leatlog/leat/internal/adminclient/inprocess"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/sasl"
-	"github.com/leatlog/leat/internal/admin/accessadmin"
+	"github.com/leatlog/leat/internal/adminclient/accessadmin"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 

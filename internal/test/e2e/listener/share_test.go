@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )
@@ -253,8 +253,8 @@ func TestShareGroupCountsNewPartitions(t *testing.T) {
 		x.produce(1, "a", "b")
 		time.Sleep(time.Minute)
 		require.Equal(x, leat.QueueCounts{Ready: 2}, x.counts())
-		q := admin.DescribeQueues(x.Context(), x.client(), []string{"g"})[0]
-		require.Equal(x, admin.QueueCounts{Depth: 2, Ready: 2, OldestSeconds: 60}, q.QueueCounts)
+		q := adminclient.DescribeQueues(x.Context(), x.client(), []string{"g"})[0]
+		require.Equal(x, adminclient.QueueCounts{Depth: 2, Ready: 2, OldestSeconds: 60}, q.QueueCounts)
 		resp := x.member("m").RoundTrip(&kmsg.DescribeShareGroupOffsetsRequest{Version: 1, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}})
 		partitions := resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].Topics[0].Partitions
 		require.Len(x, partitions, 3, "the queue has attached the new partitions")
@@ -278,8 +278,8 @@ func TestSharePartitionWithoutStateHasDepth(t *testing.T) {
 		x.produce(1, "a", "b")
 		time.Sleep(time.Minute)
 		require.Equal(x, leat.QueueCounts{Ready: 2}, x.counts())
-		q := admin.DescribeQueues(x.Context(), x.client(), []string{"g"})[0]
-		require.Equal(x, admin.QueueCounts{Depth: 2, Ready: 2, OldestSeconds: 60}, q.QueueCounts)
+		q := adminclient.DescribeQueues(x.Context(), x.client(), []string{"g"})[0]
+		require.Equal(x, adminclient.QueueCounts{Depth: 2, Ready: 2, OldestSeconds: 60}, q.QueueCounts)
 		resp := m.RoundTrip(&kmsg.DescribeShareGroupOffsetsRequest{Version: 1, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}})
 		partitions := resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].Topics[0].Partitions
 		require.Len(x, partitions, 2, "the third has neither state nor records")

@@ -18,7 +18,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
@@ -315,10 +315,10 @@ func TestSelectionNeedsACLsAndObeysQuota(t *testing.T) {
 		fill(x.ctx, x.T, x.l, jobRecord("a"), letterOf(wrongJob), 600)
 		c := x.tenant(&access.Policy{Anonymous: true})
 		redrive := func() (queueapi.Totals, error) {
-			return admin.ChangeJobs(x.ctx, c, &queueapi.Request{Op: queueapi.RunJobs, Group: "q", State: queue.Dead}, context.WithCancel, func(queueapi.Totals) bool { return true })
+			return adminclient.ChangeJobs(x.ctx, c, &queueapi.Request{Op: queueapi.RunJobs, Group: "q", State: queue.Dead}, context.WithCancel, func(queueapi.Totals) bool { return true })
 		}
 		x.addRule(false, access.OnGroup(kmsg.ACLOperationDescribe, "q"))
-		_, err := admin.Operate(x.ctx, c, &queueapi.Request{Op: queueapi.CancelJobs, Group: "q", All: true})
+		_, err := adminclient.Operate(x.ctx, c, &queueapi.Request{Op: queueapi.CancelJobs, Group: "q", All: true})
 		require.ErrorIs(x, err, kerr.GroupAuthorizationFailed)
 		for _, needed := range []access.Action{access.OnGroup(kmsg.ACLOperationRead, "q"), access.OnTopic(kmsg.ACLOperationRead, "t"),
 			access.OnTopic(kmsg.ACLOperationRead, "dlq.q"), access.OnTopic(kmsg.ACLOperationWrite, "t")} {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
@@ -53,7 +53,7 @@ func (x *queueTest) limitTenant(bytesPerSecond *float64) {
 }
 
 func (x *queueTest) setSchedule(c *kgo.Client, s leat.Schedule) {
-	_, err := admin.Operate(x.ctx, c, &queueapi.Request{Op: queueapi.SetSchedule, Schedule: queueapi.Schedule(s)})
+	_, err := adminclient.Operate(x.ctx, c, &queueapi.Request{Op: queueapi.SetSchedule, Schedule: queueapi.Schedule(s)})
 	require.NoError(x, err)
 }
 
@@ -201,7 +201,7 @@ func TestRedriveKeepsToTheQuota(t *testing.T) {
 		stop()
 		x.limitTenant(new(bytes / 60.0)) // a job a minute
 		start, c := time.Now(), x.tenant(nil)
-		sent, err := admin.DescribeQueues(x.ctx, c, []string{"q"})[0].Redrive(x.ctx, c)
+		sent, err := adminclient.DescribeQueues(x.ctx, c, []string{"q"})[0].Redrive(x.ctx, c)
 		require.NoError(x, err)
 		require.Equal(x, jobs, sent)
 		require.EqualValues(x, jobs, x.counts().Ready)
@@ -216,8 +216,8 @@ func TestDeadLettersCreateNoTopicWithoutACL(t *testing.T) {
 		x.addRule(false, access.OnTopic(kmsg.ACLOperationRead, "*"))
 		x.worker("q", "t")
 		c, change := x.tenant(&access.Policy{Anonymous: true}), map[string]*string{properties.DeadLetterTopic: new("dlq.q")}
-		require.ErrorIs(x, admin.AlterQueue(x.ctx, c, "q", change), kerr.TopicAuthorizationFailed)
+		require.ErrorIs(x, adminclient.AlterQueue(x.ctx, c, "q", change), kerr.TopicAuthorizationFailed)
 		x.addRule(false, access.OnTopic(kmsg.ACLOperationCreate, "dlq.q"))
-		require.NoError(x, admin.AlterQueue(x.ctx, c, "q", change))
+		require.NoError(x, adminclient.AlterQueue(x.ctx, c, "q", change))
 	})
 }

@@ -1,0 +1,93 @@
+package adminclient
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/base"
+)
+
+// countTime is for how long CountLags starts new requests.
+const countTime = time.Second
+
+// Unread is a group's position in a partition.
+type Unread struct {
+	base.TopicPartition
+	Leader     int32
+	Committed  int64 // -1 if there is none
+	Start, End int64 // of the partition; -1 if unknown
+}
+
+// Deleted returns the number of offsets that were deleted before the group read them. A single one does not count,
+// because a Kafka client that has read a whole transaction stays at its marker.
+func (u Unread) Deleted() int64 {
+	if u.Committed < 0 || u.Start-u.Committed <= 1 {
+		return 0
+	}
+	return u.Start - u.Committed
+}
+
+func (u Unread) offsets() int64 { return Lag(u.Committed, u.Start, u.End) }
+
+// Lags holds the results of CountLags.
+type Lags map[Unread]int64
+
+// Of returns a group's lag, like leat.PartitionLag.Lag. It counts offsets unless a broker has counted the records.
+func (l Lags) Of(u Unread) int64 {
+	if records, counted := l[u]; counted {
+		return records
+	}
+	return u.offsets()
+}
+
+// CountLags asks the leaders for the number of unread records. Only leat's brokers can tell.
+func CountLags(ctx context.Context, client *kgo.Client, all []Unread) Lags {
+	// A request can name a partition only once. The shortest ranges go first, because they may be empty.
+	all = slices.SortedFunc(slices.Values(all), func(a, b Unread) int { return cmp.Compare(a.offsets(), b.offsets()) })
+	var rounds []map[base.TopicPartition]Unread
+	planned, asked := make(map[Unread]bool), make(map[base.TopicPartition]int)
+	for _, u := range all {
+		if u.offsets() <= 0 || planned[u] {
+			continue
+		}
+		round := asked[u.TopicPartition]
+		if round == len(rounds) {
+			rounds = append(rounds, make(map[base.TopicPartition]Unread))
+		}
+		rounds[round][u.TopicPartition], planned[u], asked[u.TopicPartition] = u, true, round+1
+	}
+	lags, began := make(Lags), time.Now()
+	for i := 0; i < len(rounds) && time.Since(began) < countTime; i++ {
+		leaders := make(map[base.TopicPartition]int32)
+		for tp, u := range rounds[i] {
+			leaders[tp] = u.Leader
+		}
+		out := newOffsets(maps.All(leaders))
+		for tp, u := range rounds[i] {
+			l := out.find(tp.Topic, tp.Partition)
+			l.count = &recordCount{from: u.End - u.offsets(), to: u.End, records: u.offsets()}
+		}
+		out.list(ctx, client, Latest, true)
+		for tp, u := range rounds[i] {
+			lags[u] = out.find(tp.Topic, tp.Partition).count.records
+		}
+	}
+	return lags
+}
+
+// recordCount is the number of records in [from, to).
+type recordCount struct{ from, to, records int64 }
+
+// Lag returns the number of offsets in [start, end) that a group has not consumed, or -1 if start or end is
+// unknown. Without a committed offset, or with one that retention has deleted, it counts from start.
+func Lag(committed, start, end int64) int64 {
+	if start < 0 || end < 0 {
+		return -1
+	}
+	return max(end-max(committed, start), 0)
+}
