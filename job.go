@@ -80,8 +80,8 @@ type JobQuery struct {
 // whose state changes meanwhile may be missed or repeated. A delayed job that no worker has read yet is ready, with
 // a NextRun. Jobs behind an open transaction are not listed.
 //
-// Jobs returns [ErrUnknownGroup], [ErrNoQueues] or a [*ConfigError], or [errors.ErrUnsupported] during a rolling
-// upgrade. If a partition is corrupt or stays unavailable for 10 seconds, it returns the error with the jobs so far,
+// Jobs returns [ErrUnknownGroup] or a [*ConfigError].
+// If a partition is corrupt or stays unavailable for 10 seconds, it returns the error with the jobs so far,
 // and next continues after that partition.
 func (l *Log) Jobs(ctx context.Context, group string, q JobQuery) (jobs []JobInfo, next string, err error) {
 	if err := l.beginQueueCall(ctx, group); err != nil {
@@ -107,9 +107,9 @@ func (l *Log) Jobs(ctx context.Context, group string, q JobQuery) (jobs []JobInf
 // A partition remembers up to 10,000 canceled jobs that are blocked behind another blocked job, and further such
 // cancellations fail. Canceling a key's jobs in order, as [Log.CancelJobs] does, has no limit.
 //
-// For a finished job it returns [JobFinished] and [ErrJobState]. It also returns [ErrUnknownGroup], [ErrNoQueues],
-// [ErrUnknownTopic] for a topic that the queue does not read, [ErrUnknownPartition], or [errors.ErrUnsupported] during
-// a rolling upgrade. After [ErrOutcomeUnknown] the action may have been applied, and after any other error it has not.
+// For a finished job it returns [JobFinished] and [ErrJobState]. It also returns [ErrUnknownGroup],
+// [ErrUnknownTopic] for a topic that the queue does not read, or [ErrUnknownPartition].
+// After [ErrOutcomeUnknown] the action may have been applied, and after any other error it has not.
 func (l *Log) CancelJob(ctx context.Context, group string, id JobID) (was JobState, err error) {
 	return l.actOnJob(ctx, &queueapi.Request{Op: queueapi.CancelJob, Group: group, Job: queueapi.JobID(id)})
 }

@@ -44,8 +44,7 @@ type JobTotals struct {
 // others and then returns the error. Once ctx ends or the Log closes, it stops within a second, and its changes stay.
 // After any error, repeat the call to change the rest.
 //
-// CancelJobs also returns [ErrUnknownGroup], [ErrNoQueues], a [*ConfigError], or [errors.ErrUnsupported] during a
-// rolling upgrade.
+// CancelJobs also returns [ErrUnknownGroup] or a [*ConfigError].
 func (l *Log) CancelJobs(ctx context.Context, group string, s JobSelection) (JobTotals, error) {
 	return l.changeJobs(ctx, queueapi.CancelJobs, group, s)
 }

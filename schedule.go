@@ -68,8 +68,7 @@ var ErrUnknownSchedule = schedule.ErrUnknownSchedule
 // node does so, by its clock. The topic must exist, unless this call creates it by [Config.AutoCreateTopics]. A Log has up to 10,000 schedules,
 // in the internal table __leat_schedules.
 //
-// SetSchedule returns a [*ConfigError], an [*InvalidNameError], an error of [Log.Update] for the record, or
-// [errors.ErrUnsupported] during a rolling upgrade.
+// SetSchedule returns a [*ConfigError], an [*InvalidNameError], or an error of [Log.Update] for the record.
 func (l *Log) SetSchedule(ctx context.Context, s Schedule) error {
 	if err := l.begin(ctx); err != nil {
 		return err

@@ -72,8 +72,7 @@ func (l *Log) UpdateWithMetadata(ctx context.Context, fn func(tx *Tx) error) ([]
 // In a cluster, fn runs again if a row that it read has changed. So fn may see inconsistent rows in a run
 // whose result is discarded, and must reset what it collects at the start of each run. An open Kafka
 // transaction that wrote one of the rows delays View. If ctx ends after a conflict, View returns a
-// [*ContentionError]. Without a quorum it returns a [*LeaderError], and during a rolling upgrade it may
-// return [errors.ErrUnsupported].
+// [*ContentionError]. Without a quorum it returns a [*LeaderError].
 //
 // The [transactions reference] describes rows that keep changing.
 //

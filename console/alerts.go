@@ -8,7 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/leatlog/leat/internal/adminclient/bytesize"
+	"github.com/leatlog/leat/internal/base/bytesize"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/adminclient/bytesize"
+	"github.com/leatlog/leat/internal/base/bytesize"
 )
 
 // The size of a chart in SVG units. The page scales it.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/adminclient/bytesize"
+	"github.com/leatlog/leat/internal/base/bytesize"
 )
 
 // plainValue returns a human-readable form of a config whose name ends in a unit, or "".

@@ -19,7 +19,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/leatlog/leat/internal/adminclient/bytesize"
+	"github.com/leatlog/leat/internal/base/bytesize"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
 

@@ -8,8 +8,8 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/adminclient/bytesize"
 	"github.com/leatlog/leat/internal/adminclient/recordjson"
+	"github.com/leatlog/leat/internal/base/bytesize"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 

@@ -16,9 +16,9 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/adminclient/backupsource"
-	"github.com/leatlog/leat/internal/adminclient/bytesize"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/backup/remote"
+	"github.com/leatlog/leat/internal/base/bytesize"
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/wire/properties"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
-	"github.com/leatlog/leat/internal/adminclient/bytesize"
+	"github.com/leatlog/leat/internal/base/bytesize"
 )
 
 // converted is the JSON output of convert.

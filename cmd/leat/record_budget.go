@@ -13,7 +13,7 @@ import (
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
-	"github.com/leatlog/leat/internal/adminclient/bytesize"
+	"github.com/leatlog/leat/internal/base/bytesize"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 

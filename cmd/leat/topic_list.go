@@ -15,8 +15,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/adminclient"
-	"github.com/leatlog/leat/internal/adminclient/bytesize"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/bytesize"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
 

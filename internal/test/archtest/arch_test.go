@@ -80,17 +80,17 @@ func check(pkgs []pkg) []string {
 	problem := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
 	for _, p := range pkgs {
 		path := local(p.ImportPath)
-		layer := layerOf(path)
-		if layer < 0 {
-			problem("%s is in no layer: add it to layers in internal/test/archtest/rules_test.go, in the lowest layer "+
-				"above all its imports", p.ImportPath)
+		tier := tierOf(path)
+		if tier < 0 {
+			problem("%s is in no tier: add it to tiers in internal/test/archtest/rules_test.go", p.ImportPath)
 			continue
 		}
 		for _, imported := range p.Imports {
 			switch {
 			case !within(imported, module):
-			case layerOf(local(imported)) >= layer:
-				problem("%s imports %s, which is not in a layer below its own: declare an interface and inject the dependency", p.ImportPath, imported)
+			case tierOf(local(imported)) > tier:
+				problem("%s, of the tier %q, imports %s from a higher tier: declare an interface and inject the dependency",
+					p.ImportPath, tiers[tier].name, imported)
 			case within(path, "examples") && !slices.Contains(public, local(imported)):
 				problem("%s imports %s, which no user's program can import", p.ImportPath, imported)
 			}
@@ -127,9 +127,22 @@ func local(path string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(path, module), "/")
 }
 
-// layerOf returns the index in layers of the package at path, or -1.
-func layerOf(path string) int {
-	return slices.IndexFunc(layers, func(layer []string) bool { return listed(layer, path) })
+// tierOf returns the index in tiers of the package at path, or -1.
+func tierOf(path string) int {
+	tier, longest := -1, -1
+	for i := range tiers {
+		for _, entry := range tiers[i].packages {
+			// An exact path wins over a pattern with the same parent.
+			n := 2 * len(strings.TrimSuffix(entry, "/..."))
+			if entry == path {
+				n++
+			}
+			if n > longest && listed([]string{entry}, path) {
+				tier, longest = i, n
+			}
+		}
+	}
+	return tier
 }
 
 // listed reports whether an entry matches the package at path.
@@ -164,14 +177,17 @@ func TestCheck(t *testing.T) {
 		want string // part of the only problem; "" for none
 	}{
 		{"downwards", pkg{ImportPath: in("internal/store"), Imports: []string{in("internal/recordbatch"), in("internal/base"), "os"}}, ""},
-		{"two layers down", pkg{ImportPath: module, Imports: []string{in("internal/store"), in("internal/kafka")}}, ""},
+		{"several tiers down", pkg{ImportPath: module, Imports: []string{in("internal/store"), in("internal/kafka")}}, ""},
 		{"a command", pkg{ImportPath: in("cmd/leat"), Imports: []string{module}}, ""},
-		{"upwards", pkg{ImportPath: in("internal/base"), Imports: []string{in("internal/store")}}, "not in a layer below"},
-		{"to the root", pkg{ImportPath: in("internal/kafka"), Imports: []string{module}}, "not in a layer below"},
-		{"sideways", pkg{ImportPath: in("internal/kafka"), Imports: []string{in("internal/coordinator")}}, "not in a layer below"},
-		{"example to example", pkg{ImportPath: in("examples/a"), Imports: []string{in("examples/b")}}, "not in a layer below"},
-		{"unknown", pkg{ImportPath: in("internal/misc")}, "add it to layers"},
-		{"unknown below known", pkg{ImportPath: in("internal/kafka/wire")}, "add it to layers"},
+		{"upwards", pkg{ImportPath: in("internal/base"), Imports: []string{in("internal/store")}}, "from a higher tier"},
+		{"to the root", pkg{ImportPath: in("internal/kafka"), Imports: []string{module}}, "from a higher tier"},
+		{"within a tier", pkg{ImportPath: in("internal/tx/update"), Imports: []string{in("internal/table")}}, ""},
+		{"a feature to the store", pkg{ImportPath: in("internal/topic/new"), Imports: []string{in("internal/store")}}, "from a higher tier"},
+		{"upkeep to the store", pkg{ImportPath: in("internal/topic/policy"), Imports: []string{in("internal/store")}}, ""},
+		{"a pattern below a package", pkg{ImportPath: in("internal/queue"), Imports: []string{in("internal/queue/worker")}}, "from a higher tier"},
+		{"example to example", pkg{ImportPath: in("examples/a"), Imports: []string{in("examples/b")}}, "no user's program"},
+		{"unknown", pkg{ImportPath: in("internal/misc")}, "add it to tiers"},
+		{"unknown below known", pkg{ImportPath: in("internal/kafka/wire")}, "add it to tiers"},
 		{"example", pkg{ImportPath: in("examples/a"), Imports: []string{module, "fmt"}}, ""},
 		{"example of internals", pkg{ImportPath: in("examples/a"), Imports: []string{in("internal/base")}}, "no user's program"},
 		{"pure", pkg{ImportPath: in("internal/coordinator/assignor"), Imports: []string{"slices", "cmp"}}, ""},
@@ -179,7 +195,7 @@ func TestCheck(t *testing.T) {
 		{"randomness in pure", pkg{ImportPath: in("internal/coordinator/assignor"), Imports: []string{"math/rand/v2"}}, "must be pure"},
 		{"rapid with random seeds", pkg{ImportPath: module, TestImports: []string{"pgregory.net/rapid"}}, "call testenv.Main"},
 		{"Pebble at home", pkg{ImportPath: in("internal/store"), Imports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, ""},
-		{"Pebble elsewhere", pkg{ImportPath: module, Imports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, "which only [internal/store internal/store/cryptfs internal/store/diskfs internal/store/inuse internal/store/integrity internal/store/overlay internal/store/purge internal/store/salvage internal/store/tuning internal/store/vlog internal/store/volume internal/sim/faultdisk internal/test/scale] may"},
+		{"Pebble elsewhere", pkg{ImportPath: module, Imports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, "which only [internal/store "},
 		{"Pebble in a test of leat", pkg{ImportPath: module, XTestImports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, ""},
 		{"Pebble in another's test", pkg{ImportPath: in("internal/kafka"), TestImports: []string{"github.com/cockroachdb/pebble/v2"}}, "the tests of"},
 		{"dragonboat elsewhere", pkg{ImportPath: in("raftmeta"), Imports: []string{"github.com/lni/dragonboat/v4"}}, "which only [replication] may"},

@@ -3,59 +3,42 @@ package archtest
 // module is this module's path. Paths in the tables are relative to it; "" is the root package.
 const module = "github.com/leatlog/leat"
 
-// layers lists every package of the module, from the bottom up. A package may import from lower
-// layers, but not from its own. A path ending in /... matches all packages below it.
-var layers = [][]string{
-	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/sim/faultdisk", "internal/sim/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/registrytest", "internal/test/testenv", "internal/wire/wiretest"}, // test helpers
-	{"internal/base", "internal/backup/bucket", "internal/queue/cron", "internal/table/keyshape", "internal/directory/dirsocket", "internal/base/memory"},
-	{"internal/base/progress", "internal/wire/eraseapi", "internal/base/binfmt", "internal/cluster/placement", "internal/sim/fakeclock", "internal/backup/bucket/audit", "internal/backup/bucket/buckettest", "internal/sim/faultbucket", "internal/test/golden", "internal/test/miniotest"},
-	{"internal/adminclient/bytesize", "internal/base/bufpool", "internal/base/buildinfo", "internal/base/clockguard", "internal/base/fanout", "internal/base/gather", "internal/base/goroutine", "internal/base/openfiles", "internal/adminclient/recordjson", "internal/base/stdlog/saved", "internal/base/textfile"},
-	{"internal/recordbatch"},
-	{"internal/base/detach", "internal/base/stdlog", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/wire/errortext", "internal/wire/properties", "internal/base/ratelimit", "internal/base/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
-	{"internal/store/kv", "internal/queue", "internal/tx/turn", "internal/store/diskfs", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/overlay", "internal/store/rowcache", "internal/wire/tableapi", "internal/wire/mirrorstate"},
-	{"internal/store/cryptfs"},
-	{"internal/wire/queueapi", "internal/store/inuse", "internal/store/producers", "internal/store/tuning", "internal/store/vlog"},
-	{"internal/store/integrity", "internal/store/purge", "internal/store/volume"},
-	{"internal/store/salvage"},
-	{"internal/access", "internal/access/accesstest", "internal/test/batchtest", "internal/store"},
-	{"internal/adminclient", "internal/access/sasl", "internal/dial/handover", "internal/directory/dirlock", "internal/table/expiry", "internal/backup/segments", "internal/queue/share"},
-	{"internal/adminclient/accessadmin", "internal/coordinator", "internal/cluster/peer", "internal/coordinator/txn", "internal/kafka", "replication"},
-	{"internal/engine", "internal/coordinator/coordapi"},
-	{"internal/directory/readonly"},
-	{"internal/backup/archive", "internal/engine/calls", "internal/engine/restart", "internal/sim/seam", "internal/topic/topicconfig", "internal/backup", "internal/cluster/clusterinfo", "internal/group/groupconfig", "internal/table/watch", "internal/cluster/identity", "internal/cluster/routing", "internal/cluster/eligibility", "internal/cluster/health/latepeers", "internal/cluster/health/slownodes"},
-	{"internal/cluster/recovery", "internal/cluster/rpc", "internal/directory/convert"},
-	{"internal/cluster/core"},
-	{"internal/cluster/core/coretest", "internal/cluster/fetch", "internal/cluster/hanging", "internal/cluster/join", "internal/cluster/listen", "internal/cluster/health/cutlinks", "internal/cluster/repair"},
-	{"internal/cluster/leadership"},
-	{"internal/cluster/health"},
-	{"internal/cluster/appends", "internal/cluster/coordinators", "internal/cluster/replicas"},
-	{"internal/cluster/cleanup", "internal/cluster/controller", "internal/cluster/queues"},
-	{"internal/cluster/onephase"},
-	{"internal/cluster/admin", "internal/cluster/checkpoint", "internal/cluster/updates"},
-	{"internal/cluster/broker"},
-	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/topic/produce"},
-	{"internal/cluster/clustertest"},
-	{"internal/tx/txbuf"},
-	{"internal/topic/catalog", "internal/access/clientauth", "internal/tx/update/merge"},
-	{"internal/topic/consume", "internal/coordinator/coordhost", "internal/topic/maintenance", "internal/topic/policy", "internal/test/enginetest", "internal/backup/tier"},
-	{"internal/topic/erasure", "internal/backup/remote", "internal/group/groupadmin", "internal/group/member", "internal/table"},
-	{"internal/tx/update"},
-	{"internal/table/index"},
-	{"internal/queue/schedule"},
-	{"internal/queue/queueadmin"},
-	{"internal/queue/worker", "internal/directory/loss"},
-	{"internal/queue/deadletter"},
-	{"internal/queue/jobadmin"},
-	{"internal/operations", "internal/dial/protocol"},
-	{"internal/dial/session"},
-	{"internal/kafkabackend", "internal/tx/process", "internal/dial/client", "internal/dial/server"},
-	{""},
-	{"internal/sim/simcluster", "internal/adminclient/backupsource", "internal/adminclient/inprocess"},
-	{"leattest", "leatprom", "console", "mirror", "internal/test/queuetest"},
-	{"cmd/leat/internal/...", "mirror/mirrorprom", "internal/test/e2e/fixture"},
-	{"cmd/...", "examples/...", "internal/test/compattest/updater", "internal/test/platform", "internal/test/scale"},
-	// Packages that contain only tests.
-	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/damage", "internal/test/doctest", "internal/test/globals", "internal/test/nocluster", "internal/test/tablerecipes", "internal/test/torture", "internal/test/e2e/...", "internal/test/unattended", "internal/test/availability", "docs/dashboard", "deploy"},
+// tiers lists every package of the module, from the bottom up. A package may import from its own tier and from lower ones.
+// A path ending in /... matches a package and all below it, and the longest match wins.
+var tiers = []struct {
+	name     string
+	packages []string
+}{
+	{"foundations", []string{
+		"internal/base/...", "internal/recordbatch", "internal/wire/...", "internal/access/...", "internal/coordinator/...", "raftmeta",
+		"internal/queue", "internal/queue/cron", "internal/table/keyshape", "internal/tx/turn", "internal/cluster/placement", "internal/cluster/peer",
+		"internal/backup/bucket/...", "leats3", "leatschema", "internal/directory/dirsocket",
+	}},
+	{"contract", []string{"internal/engine/...", "internal/cluster/clusterinfo"}},
+	{"features", []string{
+		"internal/topic/...", "internal/group/...", "internal/tx/...", "internal/table/...", "internal/queue/...",
+		"internal/coordinator/coordhost", "internal/dial/protocol", "internal/dial/session",
+	}},
+	// Nothing above this line depends on the store or the listener.
+	{"store and listener", []string{
+		"internal/store/...", "internal/directory/dirlock", "internal/directory/readonly",
+		"internal/kafka", "internal/access/clientauth", "internal/coordinator/coordapi",
+	}},
+	{"replication", []string{"replication"}},
+	{"upkeep", []string{
+		"internal/engine/local", "internal/sim/seam", "internal/backup/...", "internal/queue/share",
+		"internal/topic/maintenance", "internal/topic/policy", "internal/topic/erasure",
+	}},
+	{"engines", []string{"internal/standalone", "internal/cluster/...", "internal/directory/convert", "internal/directory/loss"}},
+	{"adapters", []string{
+		"internal/kafkabackend", "internal/operations", "internal/dial/client", "internal/dial/server", "internal/adminclient/...",
+	}},
+	{"API", []string{
+		"", "console", "mirror/...", "leatprom", "internal/adminclient/backupsource", "internal/adminclient/inprocess",
+		"leattest", "internal/sim/...",
+	}},
+	{"programs", []string{"cmd/...", "examples/..."}},
+	{"tests", []string{"internal/test/...", "internal/cluster/clustertest", "internal/cluster/core/coretest", "docs/dashboard", "deploy"}},
 }
 
 // public lists the packages intended for users. Examples may import no other package of the module.
@@ -69,7 +52,7 @@ var owners = []struct {
 }{
 	{
 		dependency: "github.com/cockroachdb/pebble",
-		from:       []string{"internal/store", "internal/store/cryptfs", "internal/store/diskfs", "internal/store/inuse", "internal/store/integrity", "internal/store/kv", "internal/store/overlay", "internal/store/purge", "internal/store/salvage", "internal/store/tuning", "internal/store/vlog", "internal/store/volume", "internal/sim/faultdisk", "internal/test/scale"},
+		from:       []string{"internal/store", "internal/store/cryptfs", "internal/store/db", "internal/store/diskfs", "internal/store/inuse", "internal/store/integrity", "internal/store/kv", "internal/store/overlay", "internal/store/purge", "internal/store/salvage", "internal/store/tuning", "internal/store/vlog", "internal/store/volume", "internal/sim/faultdisk", "internal/test/scale"},
 		inTests:    []string{"", "cmd/leat", "internal/backup", "internal/test/damage", "internal/test/e2e/...", "replication"}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
 	},
 	{
@@ -86,12 +69,12 @@ var owners = []struct {
 	},
 	{
 		dependency: module + "/leats3", // a program that does not use S3 must not build minio-go
-		from:       []string{"cmd/leat", "examples/recovertopic"},
+		from:       []string{"cmd/leat/internal/serve", "examples/recovertopic"},
 		inTests:    []string{"leats3", "internal/test/..."},
 	},
 	{
 		dependency: module + "/leatschema", // a program that embeds the console must not build its libraries unasked
-		from:       []string{"cmd/leat"},
+		from:       []string{"cmd/leat/internal/settings"},
 		inTests:    []string{"leatschema", "console"},
 	},
 	{
@@ -104,8 +87,8 @@ var owners = []struct {
 	},
 	{
 		dependency: "github.com/prometheus/client_golang",
-		from:       []string{"leatprom", "mirror/mirrorprom", "cmd/leat"},
-		inTests:    []string{"docs/dashboard", "internal/test/nocluster"},
+		from:       []string{"leatprom", "mirror/mirrorprom", "cmd/leat/internal/serve"},
+		inTests:    []string{"cmd/leat", "docs/dashboard", "internal/test/nocluster"},
 	},
 }
 
@@ -126,6 +109,9 @@ var exempt = map[string][]string{
 	"mirror/mirrorprom":                 {"github.com/twmb/franz-go/pkg/kgo"},                                // imports mirror
 	"examples/edge":                     {"github.com/twmb/franz-go/pkg/kgo"},                                // passes options to mirror.Remote
 	"cmd/leat":                          {"github.com/twmb/franz-go/pkg/kgo"},                                // a client of any broker
+	"cmd/leat/internal/cli":             {"github.com/twmb/franz-go/pkg/kgo"},                                // part of the command
+	"cmd/leat/internal/serve":           {"github.com/twmb/franz-go/pkg/kgo"},                                // part of the command
+	"cmd/leat/internal/settings":        {"github.com/twmb/franz-go/pkg/kgo"},                                // part of the command
 	"internal/adminclient":              {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
 	"internal/adminclient/accessadmin":  {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
 	"internal/adminclient/backupsource": {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code

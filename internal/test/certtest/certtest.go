@@ -16,8 +16,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/stretchr/testify/require"
 )
 
 // Authority signs certificates.
@@ -40,13 +38,9 @@ func New(t testing.TB) *Authority {
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &a.key.PublicKey, a.key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	a.cert, err = x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	a.Pool.AddCert(a.cert)
 	a.PEM = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 	return a
@@ -65,19 +59,13 @@ func (a *Authority) Sign(t testing.TB, changes ...func(*x509.Certificate)) (cert
 		change(template)
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, &key.PublicKey, a.key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	keyDER, err := x509.MarshalECPrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	certPEM = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 	keyPEM = pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: keyDER})
 	cert, err = tls.X509KeyPair(certPEM, keyPEM)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return cert, certPEM, keyPEM
 }
 
@@ -91,9 +79,7 @@ func (a *Authority) Config(t testing.TB, changes ...func(*x509.Certificate)) *tl
 func newKey(t testing.TB) *ecdsa.PrivateKey {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return key
 }
 
@@ -105,19 +91,19 @@ func SelfSignedFiles(t testing.TB) (certFile, keyFile string, cert tls.Certifica
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	require.NoError(t, err)
+	check(t, err)
 	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	require.NoError(t, err)
+	check(t, err)
 	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})
 	dir := t.TempDir()
 	certFile, keyFile = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
-	require.NoError(t, os.WriteFile(certFile, certPEM, 0o600))
-	require.NoError(t, os.WriteFile(keyFile, keyPEM, 0o600))
+	check(t, os.WriteFile(certFile, certPEM, 0o600))
+	check(t, os.WriteFile(keyFile, keyPEM, 0o600))
 	cert, err = tls.X509KeyPair(certPEM, keyPEM)
-	require.NoError(t, err)
+	check(t, err)
 	pool = x509.NewCertPool()
-	require.True(t, pool.AppendCertsFromPEM(certPEM))
+	pool.AddCert(cert.Leaf)
 	return certFile, keyFile, cert, pool
 }
 
@@ -128,7 +114,14 @@ func (a *Authority) Files(t testing.TB) (cert, key, ca string) {
 	_, certPEM, keyPEM := a.Sign(t)
 	cert, key, ca = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), filepath.Join(dir, "ca.pem")
 	for name, b := range map[string][]byte{cert: certPEM, key: keyPEM, ca: a.PEM} {
-		require.NoError(t, os.WriteFile(name, b, 0o600))
+		check(t, os.WriteFile(name, b, 0o600))
 	}
 	return cert, key, ca
+}
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

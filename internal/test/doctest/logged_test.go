@@ -114,7 +114,7 @@ var notLogger = regexp.MustCompile(`\b(http|Host)\.Error$`)
 
 // unlisted has the functions whose messages cannot be listed, with the reason.
 var unlisted = map[string]string{
-	"store.Errorf":      "forwards Pebble's messages",
+	"db.Errorf":         "forwards Pebble's messages",
 	"replication.log":   "forwards dragonboat's messages",
 	"statelog.Begin":    "logs the message of its caller, which is checked",
 	"statelog.Repeated": "logs the message of its caller, which is checked",

@@ -27,7 +27,7 @@ func TestWording(t *testing.T) {
 				return err
 			}
 			for i, line := range strings.Split(string(text), "\n") {
-				if phrase := discouragedPhrase(path, line); phrase != "" {
+				if phrase := discouragedPhrase(line); phrase != "" {
 					t.Errorf("%s:%d: replace %q with the standard term", path, i+1, phrase)
 				}
 			}
@@ -39,29 +39,24 @@ func TestWording(t *testing.T) {
 	}
 }
 
-// discouragedPhrase returns the first discouraged phrase in a line of the file at path, or "". It
-// ignores JSON field names, which cannot change, and the old messages quoted in docs/upgrades.
-func discouragedPhrase(path, line string) string {
-	if strings.HasSuffix(filepath.ToSlash(filepath.Dir(path)), "docs/upgrades") && strings.HasPrefix(line, "| `") {
-		_, line, _ = strings.Cut(line, "` | ")
-	}
+// discouragedPhrase returns the first discouraged phrase in a line, or "". It
+// ignores JSON field names, which cannot change.
+func discouragedPhrase(line string) string {
 	line, _, _ = strings.Cut(line, "`json:")
 	line = strings.NewReplacer("| `anew` |", "", `"Report.anew"`, "").Replace(line) // that field in the list of commands
 	return discouraged.FindString(line)
 }
 
 func TestDiscouragedPhrase(t *testing.T) {
-	for _, c := range []struct{ path, line, want string }{
-		{"a.go", "// The file is read anew.", "anew"},
-		{"a.md", "He is a superuser.", "He"},
-		{"a.md", "the history of this header", ""},
-		{"a.go", "Anew int `json:\"anew\"`", ""},
-		{"../docs/upgrades/0.3.0.md", "| `a node is taken for dead` | `node fenced` |", ""},
-		{"../docs/upgrades/0.3.0.md", "| `old` | `lost for good` |", "for good"},
-		{"a.md", "| `a node is taken for dead` | `node fenced` |", "taken for dead"},
+	for line, want := range map[string]string{
+		"// The file is read anew.":  "anew",
+		"He is a superuser.":         "He",
+		"the history of this header": "",
+		"Anew int `json:\"anew\"`":   "",
+		"a node is taken for dead":   "taken for dead",
 	} {
-		if got := discouragedPhrase(c.path, c.line); got != c.want {
-			t.Errorf("discouragedPhrase(%q, %q) = %q, want %q", c.path, c.line, got, c.want)
+		if got := discouragedPhrase(line); got != want {
+			t.Errorf("discouragedPhrase(%q) = %q, want %q", line, got, want)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/leatlog/leat/internal/adminclient/bytesize"
+	"github.com/leatlog/leat/internal/base/bytesize"
 	"github.com/leatlog/leat/internal/store/tuning"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/leatlog/leat/internal/adminclient/bytesize"
+	"github.com/leatlog/leat/internal/base/bytesize"
 )
 
 // ByteSize is a flag for a number of bytes, such as 1048576, 64MiB or 10MB.
