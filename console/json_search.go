@@ -14,7 +14,6 @@ import (
 // hundred times as much memory.
 
 const (
-	jsonSpace = " \t\r\n"
 	// searchWindowBytes is how much of a value is unescaped at a time.
 	searchWindowBytes = 16 << 10
 )

@@ -364,7 +364,7 @@ func (s *clusterStatus) write(w io.Writer) {
 		fmt.Fprintln(w, "metadata voters:", brokerIDs(s.MetadataVoters))
 	}
 	if v := s.MetadataVersion; v != nil && *v < int(raftmeta.MetadataVersionBaseline) {
-		fmt.Fprintf(w, "metadata version %d of %d: upgrade or remove the nodes of releases before 0.6.0 to use all features\n", *v, raftmeta.MetadataVersionMax)
+		fmt.Fprintf(w, "metadata version %d of %d: to use all features, upgrade or remove the nodes of earlier releases\n", *v, raftmeta.MetadataVersionMax)
 	}
 	s.writeDrains(w)
 	s.writeBackups(w)

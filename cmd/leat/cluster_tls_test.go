@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -28,8 +29,9 @@ const slowHandshakes = "--timeout=4m"
 // openNode opens the node that serve's flags describe.
 func openNode(t *testing.T, args ...string) (*leat.Log, error) {
 	var c serve.Config
-	f := c.FlagSet()
-	if err := f.Parse(append(args, "--dir", t.TempDir())); err != nil {
+	var cmd cobra.Command
+	c.AddFlagsTo(&cmd)
+	if err := cmd.Flags().Parse(append(args, "--dir", t.TempDir())); err != nil {
 		return nil, err
 	}
 	cfg, err := c.LogConfig(slog.New(slog.DiscardHandler))

@@ -49,8 +49,8 @@ func CheckRelease(node raftmeta.NodeID, highest raftmeta.MetadataVersion) error 
 	if highest >= raftmeta.MetadataVersionBaseline {
 		return nil
 	}
-	return fmt.Errorf("leat: node %d runs a release before 0.6.0, which cannot run beside this one; upgrade all nodes to 0.6.0 first, "+
-		"or stop them all and upgrade them together%.0w", node, errors.ErrUnsupported)
+	return fmt.Errorf("leat: node %d runs a release before 0.6.0, which cannot run beside this one; upgrade it to 0.6.0 first, "+
+		"or stop every such node before you upgrade it%.0w", node, errors.ErrUnsupported)
 }
 
 // HasVersion reports whether the cluster uses at least the metadata version v.

@@ -2,6 +2,8 @@ package join
 
 import (
 	"io"
+	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -15,16 +17,24 @@ import (
 
 func TestNodeOfAnOldReleaseIsRefused(t *testing.T) {
 	t.Parallel()
-	const remedy = "node 2 runs a release before 0.6.0, which cannot run beside this one; upgrade all nodes to 0.6.0 first"
+	const remedy = "node 2 runs a release before 0.6.0, which cannot run beside this one; upgrade it to 0.6.0 first"
 	j := New(core.New(nil, local.Machine{Clock: base.SystemClock{}}, core.Config{NodeID: 1}))
-	_, err := j.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataV10})
-	require.ErrorContains(t, err, remedy)
-	_, err = j.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataV11})
+	var log strings.Builder
+	j.core.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	for range 2 {
+		_, err := j.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataV10})
+		require.ErrorContains(t, err, remedy)
+	}
+	require.Equal(t, 1, strings.Count(log.String(), remedy))
+	_, err := j.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataV11})
 	require.NoError(t, err)
 
 	down, current := helloResult{err: io.EOF}, helloResult{reply: helloReply{Node: 3, MaxVersion: raftmeta.MetadataV11}}
 	require.NoError(t, checkReleases([]helloResult{down, current}))
 	require.ErrorContains(t, checkReleases([]helloResult{down, current, {reply: helloReply{Node: 2, MaxVersion: raftmeta.MetadataV10}}}), remedy)
+
+	current.reply.RefusesOld = true
+	require.NoError(t, checkReleases([]helloResult{{reply: helloReply{Node: 2}}, current}), "a forgotten node must not block a restart")
 }
 
 // Earlier builds may not read what the standalone Log has stored.

@@ -41,6 +41,8 @@ type helloReply struct {
 	Node base.NodeID `json:"node"`
 	// MaxVersion is as in helloRequest.
 	MaxVersion raftmeta.MetadataVersion `json:"max_version,omitempty"`
+	// RefusesOld is set by a running member that admits no node older than the previous release.
+	RefusesOld bool `json:"refuses_old,omitempty"`
 	// ClusterID and Founders are empty while the node belongs to no cluster. Proposal is the id
 	// that it proposes for a new cluster.
 	ClusterID string            `json:"cluster_id,omitempty"`
@@ -131,6 +133,9 @@ func (j *Joiner) hello() helloRequest {
 
 func (j *Joiner) serveHello(ctx context.Context, req helloRequest) (helloReply, error) {
 	if err := core.CheckRelease(req.Node, req.MaxVersion); err != nil {
+		if j.refused.Swap(uint64(req.Node)) != uint64(req.Node) { // it keeps asking
+			j.core.Logger.Warn("refusing a node of an old release", "peer", req.Node, "err", err)
+		}
 		return helloReply{}, err
 	}
 	if req.Holds {
@@ -144,6 +149,7 @@ func (j *Joiner) serveHello(ctx context.Context, req helloRequest) (helloReply, 
 		Incarnations: j.identity.Incarnations, Outdated: j.outdated.Load(), Locations: j.locations.all()}
 	replica := j.identity.Replica
 	j.mu.Unlock()
+	r.RefusesOld = j.core.Epoch() > 0
 	if len(r.Founders) > 0 {
 		// Read from the store, because the node may be starting. The log begins with one entry per
 		// founder.
@@ -258,7 +264,13 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 }
 
 // checkReleases returns an error if a node that has responded is too old to run beside this one.
+//
+// An operator may start a forgotten old node after the others were upgraded. It cannot join them, but it responds, and
+// must not keep them from restarting. So the check ends once another member of this release runs.
 func checkReleases(responses []helloResult) error {
+	if slices.ContainsFunc(responses, func(g helloResult) bool { return g.err == nil && g.reply.RefusesOld }) {
+		return nil
+	}
 	for _, g := range responses {
 		if err := core.CheckRelease(g.reply.Node, g.reply.MaxVersion); g.err == nil && err != nil {
 			return &base.SettingError{Err: err}

@@ -74,7 +74,7 @@ func (names Names) checkValue(file string, s Setting, raw string) error {
 // checkComment returns an error for a setting that follows the text of a comment without a space, as in
 // "# the endssl.client.auth=required". A comment may mention a setting, or disable it, and may say "sysadmin: Ada".
 func (names Names) checkComment(file string, line int, comment string) error {
-	comment = strings.TrimLeft(comment, "#!- \t")
+	comment = commentMark.ReplaceAllString(comment, "")
 	for name, text := range names.assignments(comment) {
 		before := text[max(0, len(text)-NameRunesMax):]
 		glued := before[strings.LastIndexAny(before, " \t")+1:]
@@ -85,8 +85,10 @@ func (names Names) checkComment(file string, line int, comment string) error {
 		}
 		last := rune(glued[len(glued)-1])
 		_, isSecurity := SecurityProperties[name]
-		endsNoWord := strings.ContainsAny(name, ".-") || name == "authorize"
-		if isSecurity || slices.Contains(ClientProperties, name) || unicode.IsDigit(last) || unicode.IsLetter(last) && endsNoWord {
+		isSecurity = isSecurity || SecurityWords.MatchString(name) || slices.Contains(ClientProperties, name) || name == "listeners"
+		// A name that is an ordinary word may also end a longer word.
+		isWord := !strings.ContainsAny(name, ".-")
+		if isSecurity || unicode.IsDigit(last) || unicode.IsLetter(last) && !isWord || !unicode.IsLetter(last) && (name == "admin" || name == "listener") {
 			return cli.Usagef("%s:%d: the comment is joined to the setting %s; %s, or put a space before the name if it is part of the comment",
 				file, line, name, adviceOnePerLine)
 		}
@@ -156,7 +158,9 @@ var (
 	// namePrefix matches what precedes a known name in a longer one, as in metadata.log.dir.
 	namePrefix = regexp.MustCompile(`^[a-z][\w.-]*[._-]$`)
 	// gluedText matches text that has not merely quoted a name, or commented it out.
-	gluedText = regexp.MustCompile(`[\pL\pN]|##`)
+	gluedText = regexp.MustCompile(`[\pL\pN]|##|---|===`)
+	// commentMark matches the start of a comment, but not a whole banner.
+	commentMark = regexp.MustCompile(`^\s*[#!]{0,2}\s*(-\s+)?`)
 )
 
 var variableAssignment = regexp.MustCompile(`(` + EnvPrefix + `[A-Z0-9_]+)=`)
