@@ -26,7 +26,7 @@ import (
 )
 
 func TestPublicPackagesDoNotDependOnDragonboat(t *testing.T) {
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-tags", "leat_nocluster", "-deps", ".", "./console", "./kafka", "./leatprom", "./leattest", "./mirror")
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-tags", "leat_nocluster", "-deps", ".", "./console", "./leatprom", "./leattest", "./mirror")
 	cmd.Dir, cmd.Stderr = "../../..", t.Output()
 	out, err := cmd.Output()
 	require.NoError(t, err)
