@@ -183,6 +183,17 @@ func TestFirstRowSkipsDeletedRows(t *testing.T) {
 	}
 }
 
+func TestScanSkipsOldVersions(t *testing.T) {
+	forScannedTables(t, func(t *testing.T, x *scannedTable) {
+		counters := numbered(0, 10)
+		for i := range 200 {
+			x.set(fmt.Sprint(i), counters...)
+		}
+		visited := x.visited(func() { require.Equal(t, counters, x.scan(nil, storetype.KeyRange{}, -1)) })
+		require.LessOrEqual(t, visited, 3*len(counters))
+	})
+}
+
 // A long run of puts on either side of the deleted rows does not displace their gap.
 func TestGapsSurviveManyPuts(t *testing.T) {
 	forScannedTables(t, func(t *testing.T, x *scannedTable) {

@@ -227,7 +227,8 @@ func openPebble(db *DB) (p *pebble.DB, err error) {
 		return nil, db.openError(err)
 	}
 	o := PebbleOptions(db)
-	o.Lock, o.Cache = lock, pebble.NewCache(db.opts.CacheBytes)
+	// Pebble counts its memtables against the cache, and keeps two of them even after the writes have stopped.
+	o.Lock, o.Cache = lock, pebble.NewCache(db.opts.CacheBytes+2*db.opts.MemTableBytes)
 	defer o.Cache.Unref() // the database holds its own reference
 	db.blocks.Cache = kv.CacheOf(o.Cache)
 	o.Experimental.CompactionScheduler = db.compactions

@@ -38,7 +38,8 @@ type Options struct {
 	Logger *slog.Logger
 	// Memory scales the defaults of the three sizes below, and the store's other buffers.
 	Memory memory.Budget
-	// CacheBytes bounds the block cache. Default 32 MiB. If it is set, ReleaseIdle spares that cache.
+	// CacheBytes is the size of the block cache, which also uses what two memtables leave of their size.
+	// Default 32 MiB. If it is set, ReleaseIdle spares that cache.
 	CacheBytes int64
 	// MemTableBytes is the size of one memtable, of which up to four exist under
 	// load. Default 16 MiB.

@@ -17,6 +17,7 @@ func iter(it *Iterator) *pebble.Iterator { return (*pebble.Iterator)(unsafe.Poin
 func (it *Iterator) First() bool                   { return iter(it).First() }
 func (it *Iterator) Last() bool                    { return iter(it).Last() }
 func (it *Iterator) Next() bool                    { return iter(it).Next() }
+func (it *Iterator) NextPrefix() bool              { return iter(it).NextPrefix() }
 func (it *Iterator) Prev() bool                    { return iter(it).Prev() }
 func (it *Iterator) SeekGE(key []byte) bool        { return iter(it).SeekGE(key) }
 func (it *Iterator) SeekLT(key []byte) bool        { return iter(it).SeekLT(key) }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
 
 	"github.com/leatlog/leat/internal/base/openfiles"
 )
@@ -42,6 +43,9 @@ func Configure(o *pebble.Options, blobs *BlobMerger) {
 			o.TargetFileSizes[i] *= largeTableFactor
 		}
 	}
+	// The sstables of L0 overlap, so a lookup of a missing key would read each of them. The other levels have no filter: a
+	// lookup needs the whole filter of an sstable, and those of a large store would not stay in the cache.
+	o.Levels[0].FilterPolicy, o.Levels[1].FilterPolicy = bloom.FilterPolicy(10), pebble.NoFilterPolicy
 	o.EnsureDefaults()
 	// Batches are either already compressed or intentionally uncompressed. The profile is a copy, because
 	// Pebble ignores a span policy's request to compress the index if it finds the address of its own.
