@@ -1,6 +1,11 @@
 package coordinator
 
-import "log/slog"
+import (
+	"log/slog"
+	"strings"
+
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
+)
 
 // prepareRebalance asks all members to rejoin, or starts the first generation of an empty group. It
 // does nothing if the group is already in PreparingRebalance.
@@ -28,7 +33,8 @@ func (t *tx) prepareRebalance(g *group, why string) {
 		return
 	}
 	delay := min(t.opts.Classic.InitialRebalanceDelay, limit)
-	if delay <= 0 {
+	// The first member of a mirror takes every partition, so it gains nothing from waiting for its standbys.
+	if delay <= 0 || strings.HasPrefix(g.id, mirrorstate.SourcePrefix) {
 		t.completeJoin(g)
 		return
 	}
