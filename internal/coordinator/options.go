@@ -62,6 +62,8 @@ type Options struct {
 	// MemberNode returns the state of a member's node; see Coordinator.NodesChanged. It must not block. If nil, all
 	// nodes are healthy.
 	MemberNode func(member string) NodeState
+	// WakeMember, if not nil, receives the signals of Coordinator.Watch for members without a watcher. It must not block.
+	WakeMember func(group, member string)
 	// Logger defaults to discarding all output.
 	Logger *slog.Logger
 	// Labels identify the Log in profiles, and may be nil.

@@ -162,7 +162,7 @@ func (t *tx) followTopics() {
 // notifyWatchers signals the in-process members affected by the changes that are now durable.
 func (p *partition) notifyWatchers() {
 	for _, name := range p.state.gone {
-		p.c.watchers.fire(name)
+		p.c.wake(name)
 	}
 	p.state.gone = p.state.gone[:0]
 	for id := range p.state.touched {
@@ -170,7 +170,7 @@ func (p *partition) notifyWatchers() {
 			for _, m := range g.members {
 				if g.awaited || !m.notified && g.hasUpdate(m) {
 					m.notified = true
-					p.c.watchers.fire(memberName{id, m.id})
+					p.c.wake(memberName{id, m.id})
 				}
 			}
 			g.awaited = false

@@ -31,7 +31,7 @@ func (t *tx) requireReclaim(m *member) {
 		m.sessionEnds = end
 		t.timers.set(m)
 	}
-	t.partition.c.watchers.fire(memberName{m.group, m.id})
+	t.partition.c.wake(memberName{m.group, m.id})
 }
 
 // followServerStarts requires one reclaim for each NodeState.ServerStart.

@@ -46,12 +46,21 @@ func (c *Coordinator) Watch(group, member string) (changes <-chan struct{}, stop
 	}
 }
 
-// fire signals the watchers of a member.
-func (w *watchers) fire(name memberName) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for watcher := range w.by[name] {
+// Wake signals the watchers of a member, and reports whether it has any.
+func (c *Coordinator) Wake(group, member string) bool {
+	c.watchers.mu.Lock()
+	defer c.watchers.mu.Unlock()
+	found := c.watchers.by[memberName{group, member}]
+	for watcher := range found {
 		watcher.signal()
+	}
+	return len(found) > 0
+}
+
+// wake signals the watchers of a member, which may be on another node.
+func (c *Coordinator) wake(name memberName) {
+	if !c.Wake(name.group, name.member) && c.opts.WakeMember != nil {
+		c.opts.WakeMember(name.group, name.member)
 	}
 }
 

@@ -20,8 +20,9 @@ type GroupBackend interface {
 	// NewMemberID returns the id for an embedded member. With endsWithNode, a cluster removes the member when its
 	// node is gone, which can be after session without a heartbeat. Otherwise session is 0.
 	NewMemberID(endsWithNode bool) (id string, session time.Duration)
-	// MemberNode is coordinator.Options.MemberNode.
+	// MemberNode and WakeMember are those of coordinator.Options.
 	MemberNode(member string) coordinator.NodeState
+	WakeMember(group, member string)
 	// GroupLog returns a __consumer_offsets partition for the local coordinator.
 	GroupLog(ctx context.Context, number int32) (coordinator.Log, error)
 }

@@ -365,6 +365,9 @@ func (e *Engine) GroupMembersLocal() bool { return true }
 // NewMemberID implements engine.GroupBackend.
 func (e *Engine) NewMemberID(bool) (string, time.Duration) { return coordinator.NewMemberID(), 0 }
 
+// WakeMember implements engine.GroupBackend. There is no other node.
+func (e *Engine) WakeMember(string, string) {}
+
 // MemberNode implements engine.GroupBackend.
 func (e *Engine) MemberNode(member string) coordinator.NodeState {
 	if coordinator.IsDialedMember(member) {

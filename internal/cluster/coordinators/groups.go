@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
@@ -26,12 +25,15 @@ type Groups struct {
 
 	Logs   loadedLogs
 	starts nodeStarts
+	wakes  pendingWakes
 }
 
 // NewGroups returns the node's Groups, and registers the calls that it serves.
 func NewGroups(c *core.Core) *Groups {
 	g := &Groups{core: c, Logs: loadedLogs{core: c}}
+	g.wakes.by = make(map[base.NodeID]map[[2]string]bool)
 	c.Handle(rpc.KindGroup, rpc.ToMembersOnceServing, rpc.JSONHandler(g.serveShareGroup))
+	c.Handle(rpc.KindWake, rpc.ToMembersOnceServing, rpc.JSONHandler(g.serveWake))
 	return g
 }
 
@@ -81,65 +83,6 @@ func (g *Groups) Heartbeat(ctx context.Context, req coordinator.HeartbeatRequest
 		return err
 	})
 	return resp, err
-}
-
-// remotePollInterval is how often a member polls a remote coordinator, which cannot push changes.
-const remotePollInterval = time.Second
-
-// Watch forwards the local coordinator's notifications. With a remote coordinator it fires
-// periodically, so that the member polls.
-func (g *Groups) Watch(group, member string) (changes <-chan struct{}, stop func()) {
-	out := make(chan struct{}, 1)
-	ctx, cancel := context.WithCancel(g.core.Ctx)
-	done := make(chan struct{})
-	g.tasks.Go(func() {
-		defer close(done)
-		g.watch(ctx, group, member, out)
-	})
-	var once sync.Once
-	return out, func() {
-		once.Do(func() {
-			cancel()
-			<-done
-		})
-	}
-}
-
-func (g *Groups) watch(ctx context.Context, group, member string, out chan<- struct{}) {
-	notify := func() { base.Signal(out) }
-	timer := g.core.Clock.NewTimer(remotePollInterval)
-	defer timer.Stop()
-	var local <-chan struct{}
-	unwatch := func() {}
-	defer func() { unwatch() }()
-	for {
-		changed := g.core.Leaders.Next()
-		p, err := g.GroupPartition(ctx, group)
-		here := err == nil && p.Leader().Node == g.core.Self
-		if here && local == nil { // this node has become the coordinator
-			if coord := g.core.Host.ExistingCoordinator(); coord != nil {
-				local, unwatch = coord.Watch(group, member)
-				notify() // for changes before the Watch
-			}
-		} else if !here && local != nil { // the group has moved away, so the member polls again
-			unwatch()
-			local, unwatch = nil, func() {}
-		}
-		select {
-		case <-local:
-			notify()
-		case <-changed:
-			// The group may have a new coordinator, which must hear from the member before its session expires.
-			notify()
-		case <-timer.C():
-			if !here {
-				notify()
-			}
-			timer.Reset(remotePollInterval)
-		case <-ctx.Done():
-			return
-		}
-	}
 }
 
 // CommitOffsets implements engine.Groups.

@@ -42,6 +42,7 @@ const (
 
 	KindTransactions uint8 = 62 // transactionsRequest, to a partition leader
 	KindCommitting   uint8 = 63 // partitions of __transaction_state, to their leader: the producers whose commits may lack markers
+	KindWake         uint8 = 64 // a list of wakeRequest: group members that should send a heartbeat
 )
 
 // The codes of a CallError.

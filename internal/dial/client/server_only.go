@@ -15,6 +15,9 @@ import (
 // MemberNode implements engine.GroupBackend.
 func (*Client) MemberNode(string) coordinator.NodeState { return coordinator.NodeState{} }
 
+// WakeMember implements engine.GroupBackend.
+func (*Client) WakeMember(string, string) {}
+
 // GroupLog implements engine.GroupBackend.
 func (*Client) GroupLog(context.Context, int32) (coordinator.Log, error) {
 	return nil, engine.ErrDialed
