@@ -208,6 +208,7 @@ func (w *Worker) endCallLocked(j *Job, outcome queue.Ack) {
 		w.set.overdue.Add(-1)
 	}
 	w.finished++
+	w.recent, w.recentTime = w.recent+1, w.recentTime+w.now().Sub(j.since)
 	w.finishLocked(j, outcome, nil)
 }
 

@@ -78,7 +78,7 @@ func (w *Worker) configure(c *queueadmin.Config) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	changed := w.paused != c.Paused
-	w.paused, w.singleAttempt = c.Paused, c.MaxAttempts == 1
+	w.paused, w.singleAttempt, w.ordered = c.Paused, c.MaxAttempts == 1, c.OrderByKey
 	if changed {
 		w.hasReadyLocked()
 		w.scheduleLocked()

@@ -34,6 +34,8 @@ const (
 	quotaHoldMax = 500 * time.Millisecond
 	// exchangeRetry is the delay after a temporary error, in real time.
 	exchangeRetry = time.Second
+	// askAgainMax limits the pause before a worker of an ordered queue asks a partition that has just had no further job.
+	askAgainMax = 10 * time.Millisecond
 	// heldRetry is the delay after an outcome has met the hold of a transaction, in real time.
 	heldRetry = 100 * time.Millisecond
 )
@@ -42,13 +44,16 @@ const (
 // Worker.mu.
 type demand struct {
 	wanted    int   // by the goroutines that are waiting for a job
-	ahead     int   // to acquire beyond that; follows the number that Work finishes during a request
+	ahead     int   // to acquire beyond that; follows the number that Work can finish during a request
 	aheadMax  int   // limits ahead and its margin
 	finished  int   // jobs that Work has finished so far
 	jobBytes  int   // the size of recent jobs; follows an increase at once, and a decrease slowly
 	granted   int   // the sum of all quotas
 	released  int   // the part of granted that has been held for quotaHoldMax
 	acquiring []int // the number of sources with a quota, by rank
+	// recent counts the calls of Work's function since ahead was last adjusted, and recentTime is their total duration.
+	recent     int
+	recentTime time.Duration
 	// candidates may have records and have no quota. They are sorted by rank, and then served round-robin.
 	candidates []*source
 }
@@ -79,6 +84,7 @@ type source struct {
 	held    []heldAck
 	// quotaTimer calls releaseQuota. It is nil until its first use.
 	quotaTimer *time.Timer
+	askTimer   *time.Timer // see askLaterLocked; nil until its first use
 }
 
 // heldAck is an outcome that waits for the end of a transaction which has acknowledged its job.
@@ -112,7 +118,14 @@ func (w *Worker) creditLocked() int {
 }
 
 // adjustAheadLocked is called after a request for records, during which Work has finished a number of jobs.
-func (w *Worker) adjustAheadLocked(finished int, acquired []queue.Delivery) {
+func (w *Worker) adjustAheadLocked(took time.Duration, finished int, acquired []queue.Delivery) {
+	// Goroutines that were waiting for this request have finished nothing during it. So the recent calls count too, as far as
+	// they would have fit into it. That adds nothing for a function that is slower than a request.
+	if w.recent > finished {
+		callTime := max(1, w.recentTime/time.Duration(w.recent))
+		finished = max(finished, int(min(time.Duration(w.recent), took*time.Duration(w.cfg.Workers)/callTime)))
+	}
+	w.recent, w.recentTime = 0, 0
 	if len(acquired) > 0 {
 		bytes := 0
 		for i := range acquired {
@@ -191,6 +204,16 @@ func (s *source) wakeLocked() {
 	s.w.scheduleLocked()
 }
 
+// askLaterLocked postpones the next request to an ordered queue that has had no further job. A busy key's next job becomes
+// available with the outcome of the current one, which would have to wait behind a request that finds nothing.
+func (s *source) askLaterLocked(requestTime time.Duration) {
+	if s.askTimer == nil {
+		s.askTimer = time.AfterFunc(min(requestTime, askAgainMax), s.wake)
+	} else {
+		s.askTimer.Reset(min(requestTime, askAgainMax))
+	}
+}
+
 func (s *source) nominateLocked() {
 	w := s.w
 	w.candidates = slices.Insert(w.candidates, w.candidatesUpToLocked(s.rank), s)
@@ -244,7 +267,11 @@ func (s *source) run() {
 		if s.leaving {
 			req.Leave = queue.Return
 		}
-		settles, finished, suspects, expires := s.quota > 0, w.finished, s.suspects, w.now().Add(w.lease)
+		began := w.now()
+		settles, finished, suspects, expires := s.quota > 0, w.finished, s.suspects, began.Add(w.lease)
+		if settles && s.askTimer != nil {
+			s.askTimer.Stop()
+		}
 		w.mu.Unlock()
 		res, jobs, err := s.exchange(req, suspects, expires)
 		w.mu.Lock()
@@ -263,8 +290,13 @@ func (s *source) run() {
 		recovered := s.failing && err == nil
 		s.failing = err != nil
 		if settles {
-			w.adjustAheadLocked(w.finished-finished, res.Deliveries)
-			s.settleLocked(jobs, len(jobs) > 0 || res.More || res.Suspects && !suspects)
+			took := w.now().Sub(began)
+			w.adjustAheadLocked(took, w.finished-finished, res.Deliveries)
+			drained := w.ordered && len(jobs) > 0 && len(jobs) < req.MaxRecords
+			if drained {
+				s.askLaterLocked(took)
+			}
+			s.settleLocked(jobs, len(jobs) > 0 && !drained || res.More || res.Suspects && !suspects)
 			s.suspects, s.warned = res.Suspects, s.warned && s.failing
 		}
 		if recovered {

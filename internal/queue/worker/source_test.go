@@ -32,7 +32,7 @@ func TestWorkReadsAheadWithinBudget(t *testing.T) {
 		w := newWorker(set, strconv.Itoa(queues), 1, DefaultConfig())
 		w.fn = func(context.Context, *Job) error { return nil }
 		require.NoError(t, set.add(w))
-		w.adjustAheadLocked(aheadRecordsMax, large)
+		w.adjustAheadLocked(0, aheadRecordsMax, large)
 		require.Equal(t, aheadBytesMax/queues/size, w.creditLocked())
 	}
 }
@@ -40,7 +40,7 @@ func TestWorkReadsAheadWithinBudget(t *testing.T) {
 func TestWorkAcquiresAheadInBatches(t *testing.T) {
 	set := NewSet(Options{Clock: base.SystemClock{}, Configs: defaultConfigs{}, Queues: namingQueues{}})
 	w := newWorker(set, "q", 1, DefaultConfig())
-	w.adjustAheadLocked(10, nil)
+	w.adjustAheadLocked(0, 10, nil)
 	for ready, want := range map[int]int{0: 40, 19: 21, 20: 0, 39: 0} {
 		w.ready = make([]*Job, ready)
 		require.Equal(t, want, w.creditLocked(), "%d ready jobs", ready)

@@ -57,9 +57,10 @@ type Worker struct {
 	// lease is how long a lock lasts after the request that acquired or renewed it was sent. It is 0 in a
 	// standalone Log, whose leader is never out of reach, and pauses together with the worker.
 	lease time.Duration
-	// paused and singleAttempt follow the queue's settings.
-	paused, singleAttempt bool
-	tokens                *tokenBucket // nil without Config.Rate
+	// These follow the queue's settings.
+	paused, singleAttempt, ordered bool
+
+	tokens *tokenBucket // nil without Config.Rate
 	demand
 	workCalls
 	failures, overruns, stalls jobReport
@@ -73,7 +74,7 @@ func newWorker(set *Set, group string, topics int, cfg Config) *Worker {
 		overruns: jobReport{message: "job ignores its context and is still running"},
 		stalls:   jobReport{message: "too many jobs ignore their context; running fewer jobs at a time"}}
 	c := w.queueConfig()
-	w.paused, w.singleAttempt = c.Paused, c.MaxAttempts == 1
+	w.paused, w.singleAttempt, w.ordered = c.Paused, c.MaxAttempts == 1, c.OrderByKey
 	if set.o.Clustered {
 		w.lease = c.LockDuration
 	}
@@ -253,6 +254,9 @@ func (w *Worker) finishLocked(j *Job, outcome queue.Ack, call *finishCall) bool 
 	}
 	outcome.First, outcome.Last, outcome.Lock = j.offset, j.offset, j.lock
 	j.source.sendLocked(outcome, ackWaiter{call: call})
+	if w.ordered { // the same request can acquire the next job of the key
+		j.source.wakeLocked()
+	}
 	return true
 }
 
