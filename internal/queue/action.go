@@ -68,7 +68,9 @@ type Outcome struct {
 // Act applies an action. It must be the only operation of its step, and the Log's records must stay valid.
 func (q *Queue) Act(a Action) Outcome {
 	if a.Kind == Stage {
-		return q.stage(&a)
+		var o Outcome
+		q.withCopies(func() { o = q.stage(&a) })
+		return o
 	}
 	receipts := q.get(makeKey(kindActions))
 	if state, ok := q.findReceipt(receipts, a.ID); ok {
@@ -94,7 +96,9 @@ func (q *Queue) act(a *Action) Outcome {
 		if key == nil { // without next, the item has moved, or this step has yet to store it
 			return Outcome{Again: true, Next: next}
 		} else if !a.Dead || key[0] == kindDead {
-			return q.actOnItem(a, key)
+			it, err := decodeItem(q.get(key))
+			q.fail(err)
+			return q.actOnItem(a, key, it)
 		}
 	case !a.Dead && max(q.cursor, start) <= a.Offset && a.Offset < end:
 		return q.actOnUnread(a)
@@ -123,9 +127,7 @@ func (q *Queue) actOnAcquired(a *Action, l *lock, i int) Outcome {
 	return Outcome{State: InFlight, Again: true}
 }
 
-func (q *Queue) actOnItem(a *Action, key []byte) Outcome {
-	it, err := decodeItem(q.get(key))
-	q.fail(err)
+func (q *Queue) actOnItem(a *Action, key []byte, it item) Outcome {
 	o := Outcome{State: q.stateOf(key, &it), Applied: true}
 	switch {
 	case o.State == Blocked: // a line cannot have gaps

@@ -119,10 +119,10 @@ func (l *lister) endAt(position []byte, stalled bool) {
 }
 
 // add adds a job to the page. key is that of its item in a list or a line, or nil.
-func (l *lister) add(j Job, key []byte) {
+func (l *lister) add(j Job, key []byte, it item) {
 	l.bytesRead += j.Size()
 	if l.selector != nil {
-		l.selector.visit(&j, key)
+		l.selector.visit(&j, key, it)
 	} else if j.hasHeaders(l.Headers) {
 		l.Jobs, l.bytes = append(l.Jobs, j), l.bytes+j.Size()
 	}
@@ -157,7 +157,7 @@ func (l *lister) addItem(key, value []byte, want State) {
 	if key[0] == kindDelayed {
 		j.Due = q.keyNumber(key)
 	}
-	l.add(j, key)
+	l.add(j, key, it)
 }
 
 // stateOf returns the state of the item with a key in a list or a line.
@@ -257,7 +257,7 @@ func (l *lister) acquired(from []byte) {
 			l.endAt(copyKey(it.offset), true)
 			return
 		}
-		l.add(j, nil)
+		l.add(j, nil, item{})
 	}
 }
 
@@ -270,9 +270,9 @@ func (l *lister) unread(from []byte) {
 				return false
 			}
 			if due, wanted := q.route(r); wanted && due > 0 {
-				l.add(Job{Record: *r, State: Ready, Since: -1, Due: due}, nil)
+				l.add(Job{Record: *r, State: Ready, Since: -1, Due: due}, nil, item{})
 			} else if wanted {
-				l.add(Job{Record: *r, State: Ready, Since: -1, Due: -1}, nil)
+				l.add(Job{Record: *r, State: Ready, Since: -1, Due: -1}, nil, item{})
 			}
 			return true
 		})

@@ -9,8 +9,8 @@ import (
 
 // A step of Take ends after this many records or bytes, which fit in one transaction.
 const (
-	takeRecordsMax = 256
-	takeBytesMax   = 256 << 10
+	takeRecordsMax = 1024
+	takeBytesMax   = 1 << 20
 )
 
 // Selection is one step of an action on many records. Reschedule makes the records due now.
@@ -132,8 +132,8 @@ func (s *selector) matches(r *Record) bool {
 	return inRange && (s.Key == nil || r.Key != nil && bytes.Equal(r.Key, s.Key)) && r.hasHeaders(s.Headers)
 }
 
-// visit applies the action to an item, if that is selected. key is nil for an item in a lock.
-func (s *selector) visit(j *Job, key []byte) {
+// visit applies the action to an item, if that is selected. For an item in a lock, key and it are zero.
+func (s *selector) visit(j *Job, key []byte, it item) {
 	q, o := s.l.q, Outcome{}
 	s.Offset = j.Offset
 	if !s.matches(&j.Record) {
@@ -146,13 +146,11 @@ func (s *selector) visit(j *Job, key []byte) {
 		}
 	case key[0] == kindAvailable && q.keyNumber(key) >= s.At.Sequence && (s.State == Ready || s.Kind == Take):
 	case s.Kind == Take:
-		it, err := decodeItem(q.get(key))
-		q.fail(err)
 		q.unlist(key, &it)
 		s.take(it, &j.Record)
 		o = Outcome{State: Ready, Applied: true}
 	default:
-		o = q.actOnItem(&s.Action, key)
+		o = q.actOnItem(&s.Action, key, it)
 	}
 	s.out.Full = o.Full
 	if o.Full || o.Again {

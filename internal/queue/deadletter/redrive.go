@@ -26,8 +26,8 @@ import (
 
 // The limits of one transaction of Redrive.
 const (
-	redriveRecordsMax = 256
-	redriveBytesMax   = 256 << 10
+	redriveRecordsMax = 1024
+	redriveBytesMax   = 1 << 20
 )
 
 // Redrive returns the jobs of a queue's dead letters to the queue, if authorize allows it to read the dead letter topic

@@ -390,5 +390,5 @@ func TestSelectionsAtScale(t *testing.T) {
 
 	fill(ctx, t, l, letterOf(jobRecord("other")), letterOf(job), n)
 	measure("redrive by key", l.RunJobs, leat.JobSelection{State: leat.JobDead, Key: wrongKey})
-	measure("cancel all unread", l.CancelJobs, leat.JobSelection{State: leat.JobReady})
+	measure("cancel redriven", l.CancelJobs, leat.JobSelection{State: leat.JobReady})
 }
