@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"time"
 
+	fastjson "github.com/go-json-experiment/json/v1"
+
 	"github.com/leatlog/leat/internal/table/keyshape"
 )
 
@@ -44,7 +46,11 @@ func JSONCodec[T any]() Codec[T] {
 	c := NewCodec(
 		func(v T) ([]byte, error) { return json.Marshal(v) },
 		func(b []byte) (v T, err error) {
-			err = json.Unmarshal(b, &v)
+			if fastjson.Unmarshal(b, &v) == nil {
+				return v, nil
+			}
+			v = *new(T)
+			err = json.Unmarshal(b, &v) // programs rely on its error types, and only it knows json.Number
 			return v, err
 		})
 	c.shape = keyshape.JSON

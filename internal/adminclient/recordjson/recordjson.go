@@ -5,17 +5,18 @@ package recordjson
 
 import (
 	"bytes"
-	"encoding/json"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
 
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+	jsonv1 "github.com/go-json-experiment/json/v1"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/table/keyshape"
@@ -84,32 +85,21 @@ func Parse(line []byte) (*kgo.Record, error) { return ParseRow(line, keyshape.Sh
 
 // ParseRow is Parse for a table with a key shape.
 func ParseRow(line []byte, shape keyshape.Shape) (*kgo.Record, error) {
-	if !utf8.Valid(line) { // package json would replace the bytes
-		return nil, errors.New("is not UTF-8; use key_base64 and value_base64 for binary data")
-	}
-	if e := unpairedSurrogate(line); e != "" {
-		return nil, fmt.Errorf("has the unpaired surrogate %s; use key_base64 and value_base64 for binary data", e)
-	}
-	switch start := bytes.TrimSpace(line); {
-	case bytes.HasPrefix(start, []byte("[")):
-		return nil, errors.New("starts a JSON array; write one object on each line, as jq -c '.[]' does")
-	case !bytes.HasPrefix(start, []byte("{")):
-		return nil, errors.New(`is not a JSON object, such as {"key":"ada","value":"lamp"}`)
-	}
 	var j struct {
 		Record
 		Timestamp *timestamp `json:"timestamp"`
 		Value     value      `json:"value"`
 	}
-	dec := json.NewDecoder(bytes.NewReader(line))
-	dec.DisallowUnknownFields()
-	if err := dec.Decode(&j); errors.Is(err, io.ErrUnexpectedEOF) {
-		return nil, errors.New("ends inside a JSON object, which is pretty-printed or truncated; write one object on each line, as jq -c . does")
-	} else if err != nil {
-		return nil, fmt.Errorf("is not a valid JSON record: %w", err)
+	switch start := bytes.TrimSpace(line); {
+	case !utf8.Valid(line):
+		return nil, errors.New("is not UTF-8; use key_base64 and value_base64 for binary data")
+	case bytes.HasPrefix(start, []byte("[")):
+		return nil, errors.New("starts a JSON array; write one object on each line, as jq -c '.[]' does")
+	case !bytes.HasPrefix(start, []byte("{")):
+		return nil, errors.New(`is not a JSON object, such as {"key":"ada","value":"lamp"}`)
 	}
-	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("has more than one JSON value, or other text after its object; write one object on each line")
+	if err := json.Unmarshal(line, &j, parseOptions); err != nil {
+		return nil, explain(err)
 	}
 	r := &kgo.Record{Partition: -1}
 	var err error
@@ -148,20 +138,53 @@ func ParseRow(line []byte, shape keyshape.Shape) (*kgo.Record, error) {
 	return r, nil
 }
 
+// parseOptions match names as encoding/json does, and accept line breaks in base64. Package json rejects duplicate names, and
+// unpaired surrogates, which would make different keys collide.
+var parseOptions = json.JoinOptions(json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true),
+	jsonv1.MatchCaseSensitiveDelimiter(true), jsonv1.ParseBytesWithLooseRFC4648(true))
+
+// explain returns the message for a line that package json has rejected.
+func explain(err error) error {
+	var field string
+	if e, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		field, err = e.JSONPointer.LastToken(), e.Err
+	} else if e, ok := errors.AsType[*json.SemanticError](err); ok {
+		field, err = e.JSONPointer.LastToken(), cmp.Or(e.Err, fmt.Errorf("must have the type %v", e.GoType))
+	}
+	switch {
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		return errors.New("ends inside a JSON object, which is pretty-printed or truncated; write one object on each line, as jq -c . does")
+	case strings.HasSuffix(err.Error(), "after top-level value"):
+		return errors.New("has more than one JSON value, or other text after its object; write one object on each line")
+	case strings.HasPrefix(err.Error(), "invalid surrogate pair"):
+		return fmt.Errorf("has an unpaired surrogate in %q; use key_base64 and value_base64 for binary data", field)
+	case errors.Is(err, json.ErrUnknownName):
+		err = fmt.Errorf("unknown field %q", field)
+	case errors.Is(err, jsontext.ErrDuplicateName):
+		err = fmt.Errorf("%s appears twice", field)
+	case field != "":
+		err = fmt.Errorf("%s %w", field, err)
+	}
+	return fmt.Errorf("is not a valid JSON record: %w", err)
+}
+
 // value tells a null value from a missing one.
 type value struct {
 	text  *string
 	given bool
 }
 
-func (v *value) UnmarshalJSON(b []byte) error {
-	if v.given {
-		return errors.New("value appears twice")
+func (v *value) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
+	token, err := dec.ReadToken()
+	switch {
+	case err != nil:
+		return err
+	case token.Kind() == '"':
+		v.text = new(token.String())
+	case token.Kind() != 'n':
+		return errors.New("must be a string or null")
 	}
 	v.given = true
-	if err := json.Unmarshal(b, &v.text); err != nil {
-		return fmt.Errorf("value must be a string or null: %w", err)
-	}
 	return nil
 }
 
@@ -176,37 +199,7 @@ func (t *timestamp) UnmarshalJSON(b []byte) error {
 		text[separator] = 'T'
 	}
 	if err := t.Time.UnmarshalJSON(text); err != nil { // its text shows Go's layout
-		return fmt.Errorf(`timestamp %.50s must be an RFC 3339 time with a zone, such as "2026-01-31T12:00:00Z"`, b)
+		return fmt.Errorf(`%.50s must be an RFC 3339 time with a zone, such as "2026-01-31T12:00:00Z"`, b)
 	}
 	return nil
-}
-
-// unpairedSurrogate returns the first escape in line that is an unpaired UTF-16 surrogate, or "".
-// Package json decodes all of them to U+FFFD, so different keys would collide.
-func unpairedSurrogate(line []byte) string {
-	for i := 0; i < len(line); i++ {
-		if line[i] != '\\' {
-			continue
-		}
-		high, ok := unicodeEscape(line[i:])
-		i++
-		if !ok || !utf16.IsSurrogate(high) {
-			continue
-		}
-		i += 5
-		if low, ok := unicodeEscape(line[i:]); !ok || utf16.DecodeRune(high, low) == unicode.ReplacementChar {
-			return string(line[i-6 : i])
-		}
-		i += 5
-	}
-	return ""
-}
-
-// unicodeEscape parses the \uXXXX escape at the start of b.
-func unicodeEscape(b []byte) (rune, bool) {
-	if len(b) < 6 || b[0] != '\\' || b[1] != 'u' {
-		return 0, false
-	}
-	n, err := strconv.ParseUint(string(b[2:6]), 16, 16)
-	return rune(n), err == nil
 }

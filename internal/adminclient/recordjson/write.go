@@ -8,15 +8,17 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 	"unicode/utf8"
 
+	"github.com/go-json-experiment/json/jsontext"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // pieceBytes is how much of a key, value or header is escaped at a time. Escaping multiplies the
-// size by up to six.
-const pieceBytes = 32 << 10
+// size by up to six, and the result fits in the default buffer of a bufio.Writer.
+const pieceBytes = 512
 
 // Write writes a record as a line of JSON, in the form of Record, and escaped as by Escape. It uses
 // little memory regardless of the record's size.
@@ -30,22 +32,33 @@ func WriteDecoded(w *bufio.Writer, r *kgo.Record, key, value Decoded) error {
 }
 
 // WriteRow is WriteDecoded with the field key_text, unless keyText is empty.
-func WriteRow(w *bufio.Writer, r *kgo.Record, key, value Decoded, keyText string) error {
-	place, err := json.Marshal(Record{Topic: r.Topic, Partition: &r.Partition, Offset: &r.Offset})
-	if err != nil {
-		return err
+func WriteRow(out *bufio.Writer, r *kgo.Record, key, value Decoded, keyText string) error {
+	var decoded string
+	if key.SchemaID != 0 || value.SchemaID != 0 {
+		var b bytes.Buffer
+		if err := errors.Join(appendDecoded(&b, "key", key), appendDecoded(&b, "value", value)); err != nil {
+			return err
+		}
+		decoded = Escape(b.String(), "")
 	}
-	start := bytes.NewBuffer(bytes.TrimSuffix(place, []byte(`"key":null,"value":null}`)))
-	// Package json rejects a year above 9999, which a record can have.
-	start.WriteString(`"timestamp":"` + r.Timestamp.UTC().Format(time.RFC3339Nano) + `",`)
+	w := lineWriter{out}
+	w.raw("{")
+	if r.Topic != "" {
+		w.raw(`"topic":`)
+		w.text([]byte(r.Topic))
+		w.raw(",")
+	}
+	b := strconv.AppendInt(append(out.AvailableBuffer(), `"partition":`...), int64(r.Partition), 10)
+	b = strconv.AppendInt(append(b, `,"offset":`...), r.Offset, 10)
+	b = r.Timestamp.UTC().AppendFormat(append(b, `,"timestamp":"`...), time.RFC3339Nano)
+	_, _ = out.Write(append(b, `",`...))
 	if keyText != "" {
-		quoted, _ := json.Marshal(keyText) // a string always encodes
-		fmt.Fprintf(start, `"key_text":%s,`, quoted)
+		w.raw(`"key_text":`)
+		w.text([]byte(keyText))
+		w.raw(",")
 	}
-	if err := errors.Join(appendDecoded(start, "key", key), appendDecoded(start, "value", value)); err != nil {
-		return err
-	}
-	return writeLine(w, start.String(), r, true)
+	w.raw(decoded)
+	return w.content(r, true)
 }
 
 // appendDecoded appends the fields of a framed key or value, each followed by a comma.
@@ -70,27 +83,21 @@ func appendDecoded(to *bytes.Buffer, name string, d Decoded) (err error) {
 // AppendContent appends a record as Write writes it, without topic, partition, offset and timestamp.
 func AppendContent(to []byte, r *kgo.Record) ([]byte, error) {
 	b := bytes.NewBuffer(to)
-	w := bufio.NewWriter(b)
-	err := writeLine(w, "{", r, len(r.Headers) > 0)
+	w := lineWriter{bufio.NewWriter(b)}
+	w.raw("{")
+	err := w.content(r, len(r.Headers) > 0)
 	if err == nil {
-		err = w.Flush()
+		err = w.out.Flush()
 	}
 	return b.Bytes(), err
 }
 
 // lineWriter writes the parts of a line. A bufio.Writer keeps its first error, so only the last
 // write of a line is checked.
-type lineWriter struct {
-	out   *bufio.Writer
-	piece bytes.Buffer
-	enc   *json.Encoder // writes to piece
-}
+type lineWriter struct{ out *bufio.Writer }
 
-func writeLine(out *bufio.Writer, start string, r *kgo.Record, withHeaders bool) error {
-	w := &lineWriter{out: out}
-	w.enc = json.NewEncoder(&w.piece)
-	w.enc.SetEscapeHTML(false)
-	w.raw(Escape(start, ""))
+// content writes the rest of a line.
+func (w lineWriter) content(r *kgo.Record, withHeaders bool) error {
 	w.field("key", r.Key)
 	w.raw(",")
 	w.field("value", r.Value)
@@ -108,14 +115,14 @@ func writeLine(out *bufio.Writer, start string, r *kgo.Record, withHeaders bool)
 		}
 		w.raw("]")
 	}
-	_, err := out.WriteString("}\n")
+	_, err := w.out.WriteString("}\n")
 	return err
 }
 
-func (w *lineWriter) raw(s string) { _, _ = w.out.WriteString(s) }
+func (w lineWriter) raw(s string) { _, _ = w.out.WriteString(s) }
 
 // field writes b as text, or in the _base64 field if it is not valid UTF-8.
-func (w *lineWriter) field(name string, b []byte) {
+func (w lineWriter) field(name string, b []byte) {
 	w.raw(`"` + name + `":`)
 	switch {
 	case b == nil:
@@ -132,17 +139,22 @@ func (w *lineWriter) field(name string, b []byte) {
 }
 
 // text writes a JSON string.
-func (w *lineWriter) text(b []byte) {
+func (w lineWriter) text(b []byte) {
 	w.raw(`"`)
 	for len(b) > 0 {
 		n := min(len(b), pieceBytes)
 		for n < min(len(b), pieceBytes+utf8.UTFMax) && !utf8.RuneStart(b[n]) {
 			n++
 		}
-		w.piece.Reset()
-		_ = w.enc.Encode(string(b[:n])) // encoding a string to a bytes.Buffer cannot fail
-		encoded := w.piece.Bytes()[1 : w.piece.Len()-len("\"\n")]
-		if slices.Max(encoded) > '~' { // the encoder has escaped the controls below that
+		if w.out.Available() < 6*n+len(`""`) {
+			_ = w.out.Flush()
+		}
+		quoted, invalid := jsontext.AppendQuote(w.out.AvailableBuffer(), b[:n])
+		encoded := quoted[1 : len(quoted)-1]
+		if invalid != nil { // only a header's key can be invalid UTF-8
+			encoded = bytes.ReplaceAll(encoded, []byte("\uFFFD"), []byte(`\ufffd`))
+		}
+		if slices.Max(encoded) > '~' { // the controls below that are escaped already
 			encoded = []byte(Escape(string(encoded), ""))
 		}
 		_, _ = w.out.Write(encoded)

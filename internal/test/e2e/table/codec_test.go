@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"math"
 	"math/rand/v2"
@@ -188,4 +189,37 @@ func FuzzKeyCodecs(f *testing.F) {
 		checkCanonical(t, leat.IntCodec[int16](), b)
 		checkCanonical(t, leat.IntCodec[uint32](), b)
 	})
+}
+
+func TestJSONCodecDecodesAsEncodingJSON(t *testing.T) {
+	type Inner struct{ A, B int }
+	type row struct {
+		*Inner
+		Named   Inner `json:"named,inline"`
+		Quoted  int64 `json:",string"`
+		Number  json.Number
+		Raw     json.RawMessage
+		Bytes   []byte
+		Array   [2]byte
+		Time    time.Time
+		Elapsed time.Duration
+		ByInt   map[int]string
+		Any     any
+		Text    string `json:"the_text,omitempty"`
+		Skipped int    `json:"-"`
+	}
+	for _, text := range []string{
+		`{"a":1,"named":{"B":2},"Quoted":"3","Raw":{"x": [1]},"Bytes":"YQ==","Array":[1],"Time":"2026-01-31T12:00:00+01:00","Elapsed":5}`,
+		`{"ByInt":{"-1":"a"},"Any":{"x":[1.5,null,"\ud83d"]},"THE_TEXT":"a","thetext":"b","Skipped":1,"unknown":1}`,
+		`{"Number":1e400}`, `{"A":1,"A":2,"named":null}`, "{\"the_text\":\"\xff\"}", `null`,
+		`{"A":"1"}`, `{"A":1.5}`, `{"Quoted":3}`, `{"Time":"now"}`, `{"A":1} x`, `{`, ``,
+	} {
+		var want row
+		wantErr := json.Unmarshal([]byte(text), &want)
+		got, err := leat.JSONCodec[row]().Decode([]byte(text))
+		require.Equal(t, wantErr, err, text)
+		if err == nil {
+			require.Equal(t, want, got, text)
+		}
+	}
 }
