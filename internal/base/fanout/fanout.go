@@ -2,6 +2,7 @@
 package fanout
 
 import (
+	"cmp"
 	"fmt"
 	"runtime/debug"
 	"slices"
@@ -38,6 +39,25 @@ func Each(n int, fn func(i int)) {
 	if text := panicked.Load(); text != nil {
 		panic(*text)
 	}
+}
+
+// Map is Each for a function with a result. After an error it starts no more calls, and returns the error of the first item
+// that has one.
+func Map[T, R any](items []T, fn func(T) (R, error)) ([]R, error) {
+	results, errs := make([]R, len(items)), make([]error, len(items))
+	var failed atomic.Bool
+	Each(len(items), func(i int) {
+		if failed.Load() {
+			return
+		}
+		if results[i], errs[i] = fn(items[i]); errs[i] != nil {
+			failed.Store(true)
+		}
+	})
+	if err := cmp.Or(errs...); err != nil {
+		return nil, err
+	}
+	return results, nil
 }
 
 // Step is the part of an item that waits, and that may run concurrently with those of other items.

@@ -48,3 +48,18 @@ func TestBatchOrdersResponsesAndEqualKeys(t *testing.T) {
 		require.Equal(t, 2*time.Second, time.Since(began))
 	})
 }
+
+func TestMapKeepsTheOrderAndStopsAtAnError(t *testing.T) {
+	doubled, err := Map([]int{1, 2, 3}, func(n int) (int, error) { return 2 * n, nil })
+	require.NoError(t, err)
+	require.Equal(t, []int{2, 4, 6}, doubled)
+
+	var calls atomic.Int64
+	failure := errors.New("failed")
+	_, err = Map(make([]int, 10*width), func(int) (int, error) {
+		calls.Add(1)
+		return 0, failure
+	})
+	require.ErrorIs(t, err, failure)
+	require.LessOrEqual(t, calls.Load(), int64(width))
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
@@ -86,12 +87,11 @@ func (a *Admin) measureLag(ctx context.Context, lags map[base.TopicPartition]*Pa
 	var first error
 	unknown, all := 0, sortedKeys(lags)
 	measure := func(ctx context.Context, wantOffline bool) {
-		for _, tp := range all {
-			if offline[tp] != wantOffline {
-				continue
-			}
-			p := lags[tp]
-			switch err := a.measure(ctx, p); {
+		some := slices.DeleteFunc(slices.Clone(all), func(tp base.TopicPartition) bool { return offline[tp] != wantOffline })
+		errs := make([]error, len(some))
+		fanout.Each(len(some), func(i int) { errs[i] = a.measure(ctx, lags[some[i]]) })
+		for i, tp := range some {
+			switch p, err := lags[tp], errs[i]; {
 			case catalog.IsGone(err):
 				delete(lags, tp) // deleted concurrently
 			case err != nil:

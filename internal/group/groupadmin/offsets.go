@@ -27,22 +27,25 @@ func (a *Admin) ResetOffsets(ctx context.Context, group string, to consume.Start
 	if err != nil {
 		return nil, err
 	}
-	at := make(map[base.TopicPartition]base.Offset, len(tps))
-	offsets := make(map[base.TopicPartition]coordhost.OffsetAndMetadata, len(tps))
-	for _, tp := range tps {
+	targets := consume.Lookups(to, tps, func(tp base.TopicPartition) (base.Offset, error) {
 		part, err := a.Catalog.Find(tp)
 		if err != nil {
-			return nil, err
+			return 0, err
 		}
-		o, err := to(ctx, part, false)
+		o, err := to.Offset(ctx, part, false)
 		if err != nil {
-			return nil, err
+			return 0, err
 		}
 		low, hw, err := part.LeaderBounds(ctx)
+		return min(max(o, low), hw), err
+	})
+	at := make(map[base.TopicPartition]base.Offset, len(tps))
+	offsets := make(map[base.TopicPartition]coordhost.OffsetAndMetadata, len(tps))
+	for i, tp := range tps {
+		o, err := targets[i]()
 		if err != nil {
 			return nil, err
 		}
-		o = min(max(o, low), hw)
 		at[tp], offsets[tp] = o, coordhost.OffsetAndMetadata{Offset: o, LeaderEpoch: -1}
 	}
 	return at, a.SetOffsets(ctx, group, offsets)

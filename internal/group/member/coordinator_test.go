@@ -175,7 +175,7 @@ func TestMemberWaitsForTransactions(t *testing.T) {
 			require.NoError(t, err)
 
 			opts := DefaultOptions()
-			opts.Start = consume.Earliest
+			opts.Start = consume.Earliest()
 			m, err := Join(t.Context(), l.env, "g", []string{"t"}, opts)
 			require.NoError(t, err)
 			rs, err := m.Poll(t.Context(), 10)

@@ -165,9 +165,9 @@ func TestMemberPartitionMovesDuringStart(t *testing.T) {
 			moved = true
 			return 0, p.MapError(storetype.ErrPartitionDropped)
 		}
-		return consume.Earliest(ctx, p, committed)
+		return consume.Earliest().Offset(ctx, p, committed)
 	}
-	m := memberOf(t, l, l.service, func(o *Options) { o.Start = start })
+	m := memberOf(t, l, l.service, func(o *Options) { o.Start.Offset = start })
 	for range 20 {
 		_ = m.reconcile(t.Context())
 		require.NoError(t, m.heartbeat(t.Context()))

@@ -47,7 +47,7 @@ type Callback func(ctx context.Context, tps []base.TopicPartition)
 type Options struct {
 	Consumer consume.Options
 	// Start applies to partitions without a committed offset, and its result is committed with the next marks.
-	// If it is nil, they are read from their log start offset, which is committed only if the topic has a retention.
+	// If it is zero, they are read from their log start offset, which is committed only if the topic has a retention.
 	Start consume.Start
 
 	OnAssigned, OnRevoked, OnLost Callback // may be nil

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/consume"
 )
 
 // reconcile does the work pending between records: it reports errors, revokes partitions and takes
@@ -195,14 +196,19 @@ func (m *Member) take(ctx context.Context) error {
 	if err != nil {
 		return done(coordhost.MapError(err))
 	}
-	var taken []base.TopicPartition
-	for _, tp := range tps {
-		if slices.Contains(unstable, tp) {
-			continue
-		}
-		o := missing[tp]
+	tps = slices.DeleteFunc(tps, func(tp base.TopicPartition) bool { return slices.Contains(unstable, tp) })
+	located := consume.Lookups(m.opts.Start, tps, func(tp base.TopicPartition) (func() error, error) {
 		at, resumes := committed[tp]
-		if err = m.takeOne(bounded, o, at, resumes); err != nil {
+		return m.locate(bounded, missing[tp], at, resumes)
+	})
+	var taken []base.TopicPartition
+	for i, tp := range tps {
+		o := missing[tp]
+		var assign func() error
+		if assign, err = located[i](); err == nil {
+			err = assign()
+		}
+		if err != nil {
 			if catalog.IsGone(err) && !m.knows(tp, o.topicID) {
 				err = nil // the coordinator will revoke it
 				continue

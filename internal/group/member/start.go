@@ -13,25 +13,26 @@ import (
 	"github.com/leatlog/leat/internal/topic/consume"
 )
 
-// takeOne starts reading a partition: at the committed offset if it resumes, and otherwise at the member's Start.
-func (m *Member) takeOne(ctx context.Context, o *Partition, committed coordhost.OffsetAndMetadata, resumes bool) error {
+// locate finds where to read a partition: at the committed offset if it resumes, and otherwise at the member's Start. It
+// returns the function that starts reading there.
+func (m *Member) locate(ctx context.Context, o *Partition, committed coordhost.OffsetAndMetadata, resumes bool) (assign func() error, _ error) {
 	part, err := m.env.Catalog.Find(o.tp)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if coordinator.TopicID(part.Topic.ID) != o.topicID {
-		return engine.WithTopic(o.tp.Topic, engine.ErrTopicDeleted)
+		return nil, engine.WithTopic(o.tp.Topic, engine.ErrTopicDeleted)
 	}
 	at, cfg, logStart := committed.Offset, part.Topic.Config(), part.At.LogStart()
 	o.next, o.committed, o.epoch = at, at, committed.LeaderEpoch
 	if !resumes {
-		at, err = m.startOf(o)(ctx, part, !m.opts.Consumer.Uncommitted)
+		at, err = m.startOf(o).Offset(ctx, part, !m.opts.Consumer.Uncommitted)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		o.next, o.committed, o.epoch = 0, 0, -1
 		hasRetention := cfg.CleanupPolicy.Deletes() && (cfg.Retention > 0 || cfg.RetentionBytes > 0)
-		if m.opts.Start != nil || hasRetention {
+		if m.opts.Start.Offset != nil || hasRetention {
 			// Commit the start offset: a later start could be higher, and skip the records in between.
 			o.next, o.committed = at, -1
 		}
@@ -44,26 +45,28 @@ func (m *Member) takeOne(ctx context.Context, o *Partition, committed coordhost.
 		// The group starts here. An offset without an epoch comes from a reset, which accepts what is missing, as Seek does.
 		_, end, err := part.Bounds(ctx)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		tombstonesFrom = compactedTo(part, end)
 	}
-	o.cursor, err = m.consumer.Assign(part, at)
-	if err != nil {
-		return err
-	}
-	earliest := m.opts.Start == nil || logStart <= at && at <= part.At.LogStart()
-	o.cursor.AtLogStart.Store(!resumes && earliest && at < part.At.HighWatermark())
-	o.cursor.NeedsTombstonesFrom.Store(int64(tombstonesFrom))
-	return nil
+	return func() (err error) {
+		o.cursor, err = m.consumer.Assign(part, at)
+		if err != nil {
+			return err
+		}
+		earliest := m.opts.Start.Offset == nil || logStart <= at && at <= part.At.LogStart()
+		o.cursor.AtLogStart.Store(!resumes && earliest && at < part.At.HighWatermark())
+		o.cursor.NeedsTombstonesFrom.Store(int64(tombstonesFrom))
+		return nil
+	}, nil
 }
 
 // startOf returns the Start of a partition without a committed offset.
 func (m *Member) startOf(o *Partition) consume.Start {
 	was := m.found[o.tp.Topic]
 	newer := was.id != o.topicID || int(o.tp.Partition) >= was.partitions // than the member, as are all its records
-	if newer || m.opts.Start == nil {
-		return consume.Earliest
+	if newer || m.opts.Start.Offset == nil {
+		return consume.Earliest()
 	}
 	return m.opts.Start
 }

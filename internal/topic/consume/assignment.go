@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -25,10 +26,12 @@ func (c *Consumer) AssignTopic(name string, numbers []int32, start Start) error 
 			numbers = append(numbers, int32(i))
 		}
 	}
-	for _, n := range numbers {
-		if err := c.add(base.TopicPartition{Topic: name, Partition: n}, start); err != nil {
-			return err
-		}
+	tps := make([]base.TopicPartition, len(numbers))
+	for i, n := range numbers {
+		tps[i] = base.TopicPartition{Topic: name, Partition: n}
+	}
+	if err := c.add(tps, start); err != nil {
+		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -144,17 +147,28 @@ func (c *Consumer) unwatchLocked(topic string) {
 	}
 }
 
-func (c *Consumer) add(tp base.TopicPartition, start Start) error {
-	part, err := c.env.Catalog.Find(tp)
-	if err != nil {
-		return err
+// add assigns partitions in order, up to the first that fails.
+func (c *Consumer) add(tps []base.TopicPartition, start Start) error {
+	type position struct {
+		part *catalog.Partition
+		at   base.Offset
 	}
-	at, err := start(context.Background(), part, !c.opts.Uncommitted)
-	if err != nil {
-		return err
+	for _, lookup := range Lookups(start, tps, func(tp base.TopicPartition) (p position, err error) {
+		p.part, err = c.env.Catalog.Find(tp)
+		if err == nil {
+			p.at, err = start.Offset(context.Background(), p.part, !c.opts.Uncommitted)
+		}
+		return p, err
+	}) {
+		p, err := lookup()
+		if err == nil {
+			_, err = c.Assign(p.part, p.at)
+		}
+		if err != nil {
+			return err
+		}
 	}
-	_, err = c.Assign(part, at)
-	return err
+	return nil
 }
 
 // Assign starts reading a partition at the given non-negative offset and wakes a blocked Poll. If
@@ -263,12 +277,7 @@ func (c *Consumer) AddPartitions(start Start, tps ...base.TopicPartition) error 
 		return err
 	}
 	defer c.env.Calls.End()
-	for _, tp := range tps {
-		if err := c.add(tp, start); err != nil {
-			return err
-		}
-	}
-	return nil
+	return c.add(tps, start)
 }
 
 // RemovePartitions is like Unassign, but returns ErrNotAssigned if one of the partitions was not assigned. It stops
@@ -387,8 +396,8 @@ func negativeOffset(tp base.TopicPartition, r interface {
 		Offset: o, LogStart: r.LogStart(), HighWatermark: r.HighWatermark()}
 }
 
-// SeekTo moves the given partitions, or all if none is given, to the offsets that start returns. On error, no
-// position changes.
+// SeekTo moves the given partitions, or all if none is given, to the offsets of a Start without InTurn. On error,
+// no position changes.
 func (c *Consumer) SeekTo(ctx context.Context, tps []base.TopicPartition, start Start) error {
 	if err := c.env.Calls.Begin(ctx); err != nil {
 		return c.ended(err)
@@ -401,15 +410,14 @@ func (c *Consumer) SeekTo(ctx context.Context, tps []base.TopicPartition, start 
 		return err
 	}
 	// A timestamp lookup reads from disk, so do not hold c.mu.
-	targets := make([]base.Offset, len(ps))
-	for i, p := range ps {
+	targets, err := fanout.Map(ps, func(p *Cursor) (base.Offset, error) {
 		if err := ctx.Err(); err != nil {
-			return err
+			return 0, err
 		}
-		targets[i], err = start(ctx, p.part, !c.opts.Uncommitted)
-		if err != nil {
-			return err
-		}
+		return start.Offset(ctx, p.part, !c.opts.Uncommitted)
+	})
+	if err != nil {
+		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

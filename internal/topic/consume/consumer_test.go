@@ -29,7 +29,7 @@ func follow(t *testing.T, l *enginetest.Log, opts Options, topics ...string) *Co
 	c := New(Env{Catalog: l.Catalog, Calls: l.Calls, Logger: l.Logger, Metrics: new(Metrics)}, opts)
 	t.Cleanup(c.Close)
 	for _, name := range topics {
-		require.NoError(t, c.AssignTopic(name, nil, Earliest))
+		require.NoError(t, c.AssignTopic(name, nil, Earliest()))
 	}
 	return c
 }
@@ -320,7 +320,7 @@ func TestConsumerBoundsDecompressedBytes(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, len(rs))
 	}
-	require.NoError(t, c.SeekTo(ctx, nil, Earliest))
+	require.NoError(t, c.SeekTo(ctx, nil, Earliest()))
 	for _, err := range c.Records(ctx) {
 		require.NoError(t, err)
 		break

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
@@ -37,16 +36,6 @@ func (m *Metrics) Fetched(bytes int) {
 // Delivered counts records returned to the program.
 func (m *Metrics) Delivered(records int) { m.Records.Add(int64(records)) }
 
-// A Start returns the offset at which to start reading p. committed reports whether the reader is limited to
-// committed records, and ctx bounds the requests to other nodes.
-type Start func(ctx context.Context, p *catalog.Partition, committed bool) (base.Offset, error)
-
-// Earliest is the Start that returns the log start offset.
-func Earliest(ctx context.Context, p *catalog.Partition, _ bool) (base.Offset, error) {
-	low, _, err := p.Bounds(ctx)
-	return low, err
-}
-
 // ResetPolicy determines where a position that is out of range moves (auto.offset.reset).
 type ResetPolicy uint8
 
@@ -68,6 +57,9 @@ type Options struct {
 	FetchBytes     int
 	// BeforeWait, if not nil, is called before a poll blocks. If it returns an error, the poll fails with it.
 	BeforeWait func(ctx context.Context) error
+	// BeforeRun, if not nil, is called with consecutive records of a partition, before an iteration yields the first of them.
+	// They are valid until the next call, or the end of the iteration.
+	BeforeRun func([]engine.Record)
 }
 
 const (

@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -54,15 +55,19 @@ func (c *Consumer) ends(ctx context.Context) (map[*Cursor]base.Offset, error) {
 	if err != nil {
 		return nil, err
 	}
-	ends := make(map[*Cursor]base.Offset, len(ps))
-	for _, p := range ps {
+	offsets, err := fanout.Map(ps, func(p *Cursor) (base.Offset, error) {
 		end, err := p.part.End(ctx, !c.opts.Uncommitted)
 		if catalog.IsGone(err) {
-			end = math.MaxInt64 // never reached; the iteration yields the error
-		} else if err != nil {
-			return nil, err
+			return math.MaxInt64, nil // never reached; the iteration yields the error
 		}
-		ends[p] = end
+		return end, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	ends := make(map[*Cursor]base.Offset, len(ps))
+	for i, p := range ps {
+		ends[p] = offsets[i]
 	}
 	return ends, nil
 }
@@ -120,6 +125,9 @@ func (c *Consumer) nextRun(ctx context.Context, buffer []engine.Record, rest *ru
 func (c *Consumer) yieldRun(ctx context.Context, rest *run, changes uint64, yield func(*engine.Record, error) bool) bool {
 	done := ctx.Done()
 	p, at, records := rest.p, rest.at, rest.records
+	if c.opts.BeforeRun != nil {
+		c.opts.BeforeRun(records)
+	}
 	defer func() {
 		c.env.Metrics.Delivered(len(rest.records) - len(records))
 		rest.at, rest.records = at, records
