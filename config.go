@@ -141,7 +141,7 @@ type Config struct {
 	// [Topic.Compact].
 	CompactionInterval time.Duration
 	// CompactionBytesPerSecond limits the read and write rate of all compactions together
-	// (log.cleaner.io.max.bytes.per.second). Default 64 MiB; negative means no limit.
+	// (log.cleaner.io.max.bytes.per.second). Negative means no limit. The default is 64 MiB, and does not apply to [Log.Erase].
 	CompactionBytesPerSecond int64
 	// ScrubBytesPerSecond limits the read rate of the scrub, which verifies all stored data once a
 	// week to detect corruption before a reader hits it. Corruption is reported to

@@ -189,17 +189,28 @@ func (r IndexRange[K, V, I]) Page(ctx context.Context, n int) ([]IndexRow[K, V],
 	return rows, r.index.public(err)
 }
 
-// ScanTx iterates over the rows of the range as a transaction sees them when the iteration starts, including its writes so far. It first yields
-// a [*DecodeError] for each of up to 100 rows that cannot be indexed, and the loop may continue after those. If it stops
-// there, the transaction fails. Any other error ends the iteration.
+// Scan iterates over the rows of the range, from a snapshot like that of [Table.Scan]. It first yields a [*DecodeError] for each of
+// up to 100 rows that cannot be indexed, and the loop may continue after those. Any other error ends the iteration.
+//
+// A node without a replica reads the rows from the leader. A row that changes meanwhile may then come out of order, or again.
+func (r IndexRange[K, V, I]) Scan(ctx context.Context) iter.Seq2[IndexRow[K, V], error] {
+	return r.index.rows(r.inner.Scan(ctx))
+}
+
+// ScanTx is Scan for the rows as a transaction sees them when the iteration starts, including its writes so far. If the loop
+// stops at a [*DecodeError], the transaction fails.
 //
 // The transaction then depends on the whole table, so no row can enter the range before it commits. After a write to any row,
 // [Log.Update] runs the function again, while other Update calls on the table wait. A [Producer] does not wait. If it keeps writing
 // to the table, Update ends with a [*ContentionError] when its context does.
 func (r IndexRange[K, V, I]) ScanTx(tx *Tx) iter.Seq2[IndexRow[K, V], error] {
+	return r.index.rows(r.inner.ScanTx(&tx.inner))
+}
+
+func (x *Index[K, V, I]) rows(matches iter.Seq2[index.Match, error]) iter.Seq2[IndexRow[K, V], error] {
 	return func(yield func(IndexRow[K, V], error) bool) {
-		for m, err := range r.inner.Scan(&tx.inner) {
-			if !yield(r.index.row(m), r.index.public(err)) {
+		for m, err := range matches {
+			if !yield(x.row(m), x.public(err)) {
 				return
 			}
 		}

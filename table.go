@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/table"
 )
@@ -53,7 +54,7 @@ func (t *Table) inner() *table.Table {
 // Topic returns the table's topic.
 func (t *Table) Topic() *Topic { return t.topic }
 
-// AllowStale returns the same table with a Get and a Scan that read this node's replica without a round trip to the leader.
+// AllowStale returns the same table with a Get, a GetMany and a Scan that read this node's replica without a round trip to the leader.
 // On a standalone Log it makes no difference, and neither does it for transactions, indexes or Changes.
 //
 // Such a read can miss recent writes, also the caller's own. It sees all that an ordinary Get would have seen 10 s earlier.
@@ -76,15 +77,33 @@ func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err err
 	return Record(row), ok, public(err)
 }
 
+// GetMany is [Table.Get] for several keys, whose reads share a round trip: one for about each megabyte of rows, to all leaders
+// at once. rows[i] is the row for keys[i] if found[i] is true. After an error it returns no rows.
+//
+// The rows of one partition are not necessarily from the same moment as those of another. For that, use [Tx.GetMany] in [Log.View].
+func (t *Table) GetMany(ctx context.Context, keys ...[]byte) (rows []Record, found []bool, err error) {
+	return withFound(t.rows.GetMany(ctx, keys, t.consistency))
+}
+
+// withFound converts the result of a read of several rows, in which a missing row is the zero value.
+func withFound(rows []engine.Record, err error) ([]Record, []bool, error) {
+	if err != nil {
+		return nil, nil, public(err)
+	}
+	found := make([]bool, len(rows))
+	for i := range rows {
+		found[i] = rows[i].Topic != ""
+	}
+	return publicRecords(rows), found, nil
+}
+
 // Scan iterates over the rows in a key range, in the range's order, from a snapshot taken when
 // iteration starts. The records are durable, and the caller owns their bytes. Iteration must finish
 // within 5 minutes. An error is yielded with an empty Record and ends the iteration.
 //
 // Scan sees every write that Get would have seen when iteration started, or else yields a
 // [*LeaderError]. In a cluster, each partition has its own snapshot, and a partition without a
-// local replica is fetched in pages, each from a separate snapshot. If the leader of such a
-// partition runs a version without reverse scans, a reverse scan yields an error that matches
-// [errors.ErrUnsupported].
+// local replica is fetched in pages, each from a separate snapshot.
 func (t *Table) Scan(ctx context.Context, keys KeyRange) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		for r, err := range t.rows.Scan(ctx, keys.internal(), t.consistency) {
@@ -136,6 +155,6 @@ func ExpiresAt(t time.Time) Header { return table.ExpiresAt(base.UnixMillis(t)) 
 // newTables returns the set that serves the reads of the Log's tables.
 func (l *Log) newTables() *table.Set {
 	return table.NewSet(table.Options{Calls: l.calls, Catalog: l.catalog, Clock: l.cfg.Clock, Guard: l.clock, Logger: l.cfg.Logger, Labels: &l.labels,
-		Memory: l.memory, View: l.backend.Rows, StaleView: l.backend.StaleRows,
+		Memory: l.memory, View: l.backend.Rows, StaleView: l.backend.StaleRows, Clustered: l.backend.LocksReads,
 		ReadAt: l.readAt, Fetched: l.metrics.fetch.Fetched, Delivered: l.metrics.fetch.Delivered})
 }

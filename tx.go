@@ -87,6 +87,16 @@ func (tx *Tx) Get(t *Table, key []byte) (value []byte, ok bool, err error) {
 	return r.Value, ok, err
 }
 
+// GetMany is [Tx.Get] for several keys, whose reads share a round trip as in [Table.GetMany]. values[i] is the value for keys[i]
+// if found[i] is true.
+func (tx *Tx) GetMany(t *Table, keys ...[]byte) (values [][]byte, found []bool, err error) {
+	rows, found, err := withFound(tx.inner.GetRows(t.inner(), keys))
+	for _, r := range rows {
+		values = append(values, r.Value)
+	}
+	return values, found, err
+}
+
 // getRow is GetRecord for a caller that does not need the offset.
 func (tx *Tx) getRow(t *Table, key []byte) (Record, bool, error) {
 	r, ok, err := tx.inner.GetRow(t.inner(), key, false)
@@ -145,8 +155,7 @@ func (tx *Tx) PutWithTTL(t *Table, key, value []byte, ttl time.Duration) error {
 // Delete deletes the row for key, if any. It produces a tombstone and returns the same errors as
 // [Tx.Produce].
 //
-// Delete also removes copies of the row that an earlier version stored in other partitions, so it
-// reads those partitions until they are known to have no misplaced rows.
+// Delete also removes copies of the row that release 0.2.0 stored in other partitions.
 func (tx *Tx) Delete(t *Table, key []byte) error {
 	return tx.wrote(tx.inner.Delete(t.inner(), key))
 }

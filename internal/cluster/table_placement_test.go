@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"maps"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -24,8 +26,13 @@ func TestMisplacedRowsOverNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx := newCluster(t, 3), kafkatest.Context(t)
-		_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 2, ReplicationFactor: 2, CleanupPolicy: leat.Compact, Table: true})
+		topic, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 2, ReplicationFactor: 2, CleanupPolicy: leat.Compact, Table: true})
 		require.NoError(t, err)
+		require.NoError(t, c.at(1).AlterTopic(ctx, engine.TopicID(topic.ID()), func(s engine.Settings) (engine.Settings, error) {
+			s.Properties = maps.Clone(s.Properties)
+			delete(s.Properties, topicconfig.PlacedProperty) // as in a table of an earlier version
+			return s, nil
+		}))
 		key := []byte("a")
 		wrong := 1 - recordbatch.KeyPartition(key, 2)
 		batch := batchtest.New(t, recordbatch.FinishOptions{ProducerID: -1}, func(b *recordbatch.Builder) error { return b.Append(1, key, key, nil) })

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"iter"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -70,26 +69,6 @@ type MergeCommitter interface {
 
 // A Remainder waits for the end of an interrupted commit, and returns its result as Commit does. It is safe for concurrent use.
 type Remainder func(ctx context.Context) error
-
-// Rows is a view of the tables. It is one consistent snapshot on a standalone Log, and consistent
-// per partition in a cluster. The methods match store.RowView. It is not safe for concurrent use.
-type Rows interface {
-	Row(p Partition, key []byte) (r storetype.Row, ok bool, err error)
-	Rows(p Partition, keys storetype.KeyRange) iter.Seq2[storetype.Row, error]
-	Newest(p Partition) (base.Offset, error)
-	// LastRecord returns a partition's last committed record. Only a result that equals expected may
-	// be stale; any other includes the writes acknowledged before the view was created.
-	LastRecord(p Partition, expected base.Offset) (storetype.LastRecord, error)
-	AsOf() uint64
-	Durable() error
-	Close() error
-}
-
-// ValidatedRows is implemented by the Rows of a ReadTx that validates its reads.
-type ValidatedRows interface {
-	// ReadAll makes every row of a partition count as read.
-	ReadAll(p Partition) error
-}
 
 // Seen is a transaction's read set: the table rows and ranges that its commit depends on, and the acquired
 // records that it accepts.

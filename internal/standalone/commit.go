@@ -70,6 +70,8 @@ func (r rows) Newest(p engine.Partition) (base.Offset, error) {
 	return r.RowView.Newest(in)
 }
 
+func (r rows) Prefetch(engine.Read, iter.Seq[engine.Read]) error { return nil }
+
 func (r rows) LastRecord(p engine.Partition, _ base.Offset) (storetype.LastRecord, error) {
 	in, err := local.Open(p)
 	if err != nil {

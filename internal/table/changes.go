@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -107,15 +108,15 @@ func (f *changeFeed) open(ctx context.Context, from Position) (ends []base.Offse
 		return nil, err
 	}
 	if from.IsZero() {
-		f.cursors = make([]cursor, len(parts))
-		for i, p := range parts {
-			f.cursors[i].logStart, _, err = p.LeaderBounds(ctx)
+		f.cursors, err = fanout.Map(parts, func(p *catalog.Partition) (c cursor, err error) {
+			c.logStart, _, err = p.LeaderBounds(ctx)
 			if err == nil {
-				f.cursors[i].next, err = p.End(ctx, true)
+				c.next, err = p.End(ctx, true)
 			}
-			if err != nil {
-				return nil, err
-			}
+			return c, err
+		})
+		if err != nil {
+			return nil, err
 		}
 	} else {
 		ends, err = f.t.checkPosition(ctx, parts, f.keys, from)
@@ -256,12 +257,16 @@ func (t *Table) checkPosition(ctx context.Context, parts []*catalog.Partition, k
 	}
 	cursors := from.cursors()
 	unverified := make(map[*catalog.Partition]base.Offset) // the offsets of the last records read
-	for i, p := range parts {
-		c := cursors[i]
+	bounds, err := fanout.Map(parts, func(p *catalog.Partition) ([2]base.Offset, error) {
 		start, end, err := p.LeaderBounds(ctx)
+		return [2]base.Offset{start, end}, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for i, p := range parts {
+		c, start, end := cursors[i], bounds[i][0], bounds[i][1]
 		switch {
-		case err != nil:
-			return nil, err
 		case max(c.next, c.seen) > end:
 			return nil, t.positionError("partition %d ends at offset %d, before the position's %d; it may have been restored from an older backup", i, end, max(c.next, c.seen))
 		case min(c.next, c.logStart) < start:

@@ -1,99 +1,79 @@
 package table
 
 import (
-	"bytes"
 	"context"
 	"errors"
 
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
 
-// Earlier versions accepted a key in any partition of a table, so a Delete must look for the key in
-// all of them. Each Delete also scans a page of every partition. Once the scan of a partition ends
-// without finding a misplaced row, Delete skips that partition until the Log is closed.
+// Release 0.2.0 accepted a key in any partition of a table. So a Delete looks for its key in all of them, unless the table
+// has topicconfig.Config.Placed. A new table has that from the start, and CheckPlacement gives it to the others.
 
-// placementScanRows is how many rows of a partition one Delete scans.
-const placementScanRows = 256
-
-// placementScan is the immutable progress of the search for misplaced rows in a partition.
-type placementScan struct {
-	next  []byte // the key at which the scan resumes
-	done  bool
-	found bool // the partition has a misplaced row
-}
+// placementScanRows is how many rows CheckPlacement reads from one snapshot.
+const placementScanRows = 100_000
 
 // MisplacedCopies returns the partitions other than home that have a row with the key.
-func (t *Table) MisplacedCopies(ctx context.Context, home *catalog.Partition, key []byte) (numbers []int32, err error) {
-	parts := t.Topic.Partitions()
-	for _, p := range parts {
+func (t *Table) MisplacedCopies(ctx context.Context, home *catalog.Partition, key []byte) (numbers []int32, _ error) {
+	if t.isPlaced() {
+		return nil, nil
+	}
+	exists, err := fanout.Map(t.Topic.Partitions(), func(p *catalog.Partition) (bool, error) {
 		if p == home {
-			continue
+			return false, nil
 		}
-		known, _ := t.placement.Load(p)
-		scan, _ := known.(*placementScan)
-		if scan == nil || !scan.done {
-			next, err := t.scanPlacement(ctx, p, scan, len(parts))
-			if err != nil {
-				return nil, p.MapError(err)
-			}
-			if scan == nil {
-				t.placement.LoadOrStore(p, next)
-			} else {
-				t.placement.CompareAndSwap(p, scan, next)
-			}
-			scan = next
-		}
-		if scan.done && !scan.found {
-			continue
-		}
-		_, exists, err := p.At.Row(ctx, key)
-		if err != nil {
-			return nil, p.MapError(err)
-		}
-		if exists {
-			numbers = append(numbers, p.Number)
+		_, ok, err := p.At.Row(ctx, key)
+		return ok, p.MapError(err)
+	})
+	for n, ok := range exists {
+		if ok {
+			numbers = append(numbers, int32(n))
 		}
 	}
-	return numbers, nil
+	return numbers, err
 }
 
-// scanPlacement scans the next page of rows. A nil scan starts at the first row.
-func (t *Table) scanPlacement(ctx context.Context, p *catalog.Partition, scan *placementScan, partitions int) (_ *placementScan, err error) {
-	if _, err := p.At.Local(); err != nil && !errors.Is(err, engine.ErrNoReplica) { // opens the partition for the view
-		return nil, err
-	}
-	view, err := t.set.opts.View(ctx, true)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, view.Close()) }()
-	var from []byte
-	if scan != nil {
-		from = scan.next
-	}
-	at, scanned := recordbatch.Placement{Partition: p.Number, Partitions: int32(partitions)}, 0
-	for row, err := range view.Rows(p.At, storetype.KeyRange{From: from}) {
-		switch {
-		case err != nil:
-			return nil, err
-		case !at.Holds(row.Key):
-			return &placementScan{done: true, found: true}, nil
-		case scanned == placementScanRows:
-			return &placementScan{next: bytes.Clone(row.Key)}, nil
+func (t *Table) isPlaced() bool { return t.Topic.Given().Placed || len(t.Topic.Partitions()) == 1 }
+
+// CheckPlacement scans each table that may have misplaced rows and whose first partition is stored here. If it finds none,
+// it stores that result.
+func (s *Set) CheckPlacement(ctx context.Context, admin *catalog.Admin) {
+	for _, topic := range s.opts.Catalog.All() {
+		if !topic.Config().Table || s.Of(topic).isPlaced() {
+			continue
 		}
-		scanned++
+		if _, err := topic.Partitions()[0].Local(); errors.Is(err, engine.ErrNoReplica) {
+			continue
+		}
+		misplaced, err := s.Of(topic).hasMisplacedRow(ctx)
+		if err == nil && !misplaced {
+			err = admin.Alter(ctx, topic, func(cfg *topicconfig.Config) error { cfg.Placed = true; return nil }, false)
+		}
+		if err != nil && ctx.Err() == nil {
+			s.opts.Logger.Info("checking the partitions of a table's rows failed; the next start repeats it", "topic", topic.Name, "err", err)
+		}
 	}
-	return &placementScan{done: true}, nil
 }
 
-// notePlacement records that a read has found a misplaced row. During a rolling upgrade, a leader of
-// an earlier version can still accept one after the scan has ended.
-func (t *Table) notePlacement(number int32, key []byte) {
-	parts := t.Topic.Partitions()
-	if at := (recordbatch.Placement{Partition: number, Partitions: int32(len(parts))}); !at.Holds(key) {
-		t.placement.Store(parts[number], &placementScan{done: true, found: true})
+func (t *Table) hasMisplacedRow(ctx context.Context) (bool, error) {
+	partitions := int32(len(t.Topic.Partitions()))
+	var rest storetype.KeyRange
+	for scanned := placementScanRows; scanned == placementScanRows; {
+		scanned = 0
+		for r, err := range t.Scan(ctx, rest, Current) {
+			if err != nil || recordbatch.KeyPartition(r.Key, partitions) != r.Partition {
+				return err == nil, err
+			}
+			if scanned++; scanned == placementScanRows {
+				rest.From = r.Key // another partition may have the same key
+				break
+			}
+		}
 	}
+	return false, nil
 }

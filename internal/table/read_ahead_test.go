@@ -21,6 +21,8 @@ type sameKeys struct {
 // view names the embedded interface, since Rows is also one of its methods.
 type view = engine.Rows
 
+func (sameKeys) Prefetch(engine.Read, iter.Seq[engine.Read]) error { return nil }
+
 func (v sameKeys) Rows(_ engine.Partition, in storetype.KeyRange) iter.Seq2[storetype.Row, error] {
 	keys := slices.Clone(v.keys)
 	if in.Reverse {

@@ -2,6 +2,7 @@ package table
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"sync"
 
@@ -17,90 +18,96 @@ func (t *Table) Scan(ctx context.Context, keys storetype.KeyRange, c Consistency
 
 // scan is Scan. If budget is not nil, it limits the rows that are read ahead.
 func (t *Table) scan(ctx context.Context, keys storetype.KeyRange, c Consistency, budget *readAhead) iter.Seq2[engine.Record, error] {
-	return func(yield func(engine.Record, error) bool) {
-		s, err := t.newScan(ctx, keys, c, budget)
+	return Iterate(ctx, t, func() (*Snapshot, Iterator[engine.Record], error) {
+		s, err := t.snapshot(ctx, c)
 		if err != nil {
-			yield(engine.Record{}, err)
-			return
+			return nil, nil, err
 		}
-		s.each(ctx, yield)
+		if err := s.confirm(s.parts, nil); err != nil {
+			return nil, nil, errors.Join(err, s.view.Close())
+		}
+		if budget != nil {
+			s.mayAdvance = true // the changes follow
+			return s, &liveRows{ctx, s, &pagedRows{budget: budget, view: s.view, parts: s.parts, keys: keys}}, nil
+		}
+		return s, &liveRows{ctx, s, txbuf.NewRows(s.view, s.parts, keys)}, nil
+	})
+}
+
+// liveRows skips the expired rows of an Iterator.
+type liveRows struct {
+	ctx context.Context
+	s   *Snapshot
+	Iterator[txbuf.Row]
+}
+
+func (l *liveRows) Next() (engine.Record, bool, error) {
+	for {
+		r, ok, err := l.Iterator.Next()
+		if !ok {
+			return engine.Record{}, false, l.s.t.MapError(err)
+		}
+		if !l.s.expiry.Expired(l.s.t, &r.Row) {
+			return l.s.t.Record(&r), true, nil
+		}
+		if err := l.ctx.Err(); err != nil {
+			return engine.Record{}, false, err
+		}
 	}
 }
 
-// scan iterates over a snapshot of a table's rows.
-type scan struct {
-	t      *Table
-	view   engine.Rows
-	rows   rowIterator
-	expiry ExpiryCheck
-}
-
-// rowIterator is a *txbuf.Rows or a *pagedRows.
-type rowIterator interface {
-	Next() (txbuf.Row, bool, error)
+// An Iterator reads elements from a snapshot. Next returns false at the end, and with an error.
+type Iterator[T any] interface {
+	Next() (T, bool, error)
 	Close()
 }
 
-func (t *Table) newScan(ctx context.Context, keys storetype.KeyRange, c Consistency, budget *readAhead) (*scan, error) {
-	gate := t.set.opts.Calls
-	if err := gate.Begin(ctx); err != nil {
-		return nil, err
-	}
-	defer gate.End()
-	snapshot, err := t.snapshot(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	view, parts := snapshot.view, snapshot.parts
-	s := &scan{t: t, view: view, expiry: snapshot.expiry}
-	if budget != nil {
-		s.rows = &pagedRows{budget: budget, view: view, parts: parts, keys: keys}
-	} else {
-		s.rows = txbuf.NewRows(view, parts, keys)
-	}
-	return s, nil
-}
-
-// each yields the rows and closes the scan.
-func (s *scan) each(ctx context.Context, yield func(engine.Record, error) bool) {
-	end := sync.OnceValue(func() error {
-		s.rows.Close()
-		return s.view.Close()
-	})
-	defer end()
-	defer s.t.set.scans.Enter(s)()
-	for {
-		r, ok, err := s.next(ctx)
-		if err == nil && !ok {
-			err = s.t.MapError(end())
+// Iterate yields the elements of an Iterator once they are durable, and then closes it and its snapshot. An error ends the
+// iteration. It enters Options.Calls for open and for each element, so that the program's loop does not delay Log.Close.
+func Iterate[T any](ctx context.Context, t *Table, open func() (*Snapshot, Iterator[T], error)) iter.Seq2[T, error] {
+	entered := func(call func() error) error {
+		if err := t.set.opts.Calls.Begin(ctx); err != nil {
+			return err
 		}
-		if err != nil {
-			yield(engine.Record{}, err)
+		defer t.set.opts.Calls.End()
+		return call()
+	}
+	return func(yield func(T, error) bool) {
+		var s *Snapshot
+		var elements Iterator[T]
+		var element, none T
+		var ok bool
+		if err := entered(func() (err error) { s, elements, err = open(); return err }); err != nil {
+			yield(none, err)
 			return
 		}
-		if !ok || !yield(s.t.Record(&r), nil) {
-			return
+		end := sync.OnceValue(func() error {
+			elements.Close()
+			return s.view.Close()
+		})
+		defer end()
+		defer t.set.scans.Enter(s)()
+		next := func() (err error) {
+			element, ok, err = elements.Next()
+			if err != nil {
+				return err
+			}
+			if err = s.view.Durable(); s.mayAdvance && err == engine.ErrSnapshotLost {
+				return nil
+			}
+			return t.MapError(err)
+		}
+		for {
+			err := entered(next)
+			if err == nil && !ok {
+				err = t.MapError(end())
+			}
+			if err != nil {
+				yield(none, err)
+			}
+			if err != nil || !ok || !yield(element, nil) {
+				return
+			}
 		}
 	}
-}
-
-func (s *scan) next(ctx context.Context) (txbuf.Row, bool, error) {
-	if err := s.t.set.opts.Calls.Begin(ctx); err != nil {
-		return txbuf.Row{}, false, err
-	}
-	defer s.t.set.opts.Calls.End()
-	r, ok, err := s.rows.Next()
-	for ok && s.expiry.Expired(s.t, &r.Row) {
-		if err := ctx.Err(); err != nil {
-			return txbuf.Row{}, false, err
-		}
-		r, ok, err = s.rows.Next()
-	}
-	if err == nil {
-		err = s.view.Durable()
-	}
-	if _, watching := s.rows.(*pagedRows); watching && err == engine.ErrSnapshotLost { // the changes follow
-		err = nil
-	}
-	return r, ok, s.t.MapError(err)
 }

@@ -21,17 +21,30 @@ type Snapshot struct {
 	view   engine.Rows
 	parts  []engine.Partition
 	expiry ExpiryCheck
+	// mayAdvance lets Iterate continue with newer rows after a dialed Log has reconnected.
+	mayAdvance bool
 }
 
 // Snapshot takes a snapshot. The caller must have entered Options.Calls for this call and those of the snapshot.
-func (t *Table) Snapshot(ctx context.Context) (*Snapshot, error) { return t.snapshot(ctx, Current) }
+func (t *Table) Snapshot(ctx context.Context) (*Snapshot, error) {
+	s, err := t.snapshot(ctx, Current)
+	if err != nil {
+		return nil, err
+	}
+	s.Newest, err = engine.NewestOffsets(s.view, s.parts, nil)
+	if err != nil {
+		return nil, t.MapError(errors.Join(err, s.view.Close()))
+	}
+	return s, nil
+}
 
+// snapshot returns a Snapshot without Newest. The caller must call confirm before it reads rows.
 func (t *Table) snapshot(ctx context.Context, c Consistency) (*Snapshot, error) {
 	parts, err := t.open()
 	if err != nil {
 		return nil, err
 	}
-	s := &Snapshot{Newest: make([]base.Offset, len(parts)), t: t, parts: parts, expiry: t.startExpiryCheck()}
+	s := &Snapshot{t: t, parts: parts, expiry: t.startExpiryCheck()}
 	if c == Stale {
 		s.view, err = t.set.opts.StaleView(ctx)
 	} else {
@@ -40,20 +53,28 @@ func (t *Table) snapshot(ctx context.Context, c Consistency) (*Snapshot, error) 
 	if err != nil {
 		return nil, t.MapError(err)
 	}
-	for n, p := range parts { // also chooses between the replica and the leader before the first row
-		s.Newest[n], err = s.view.Newest(p)
-		if err != nil {
-			return nil, t.MapError(errors.Join(err, s.view.Close()))
-		}
-	}
 	return s, nil
 }
 
-// Row returns the row for a key, or false if there is none. It may not be durable before Close.
-func (s *Snapshot) Row(key []byte) (r engine.Record, ok bool, err error) {
+// confirm makes a snapshot of a cluster include the committed transactions in some partitions; see engine.Committer.Rows.
+// The following reads, which may be nil, share its round trip.
+func (s *Snapshot) confirm(parts []engine.Partition, following iter.Seq[engine.Read]) error {
+	if !s.t.set.opts.Clustered() {
+		return nil
+	}
+	_, err := engine.NewestOffsets(s.view, parts, following)
+	return s.t.MapError(err)
+}
+
+// Row returns the row for a key, or false if there is none. It may not be durable before Close. The rows of the following keys
+// are prefetched with it.
+func (s *Snapshot) Row(key []byte, following iter.Seq[[]byte]) (r engine.Record, ok bool, err error) {
 	p, err := s.t.PartitionOf(key)
 	if err != nil {
 		return r, false, err
+	}
+	if err := s.view.Prefetch(engine.RowRead(p.At, key), s.t.RowReads(following)); err != nil {
+		return r, false, p.MapError(err)
 	}
 	row, ok, err := s.view.Row(p.At, key)
 	if err != nil || !ok || s.expiry.Expired(s.t, &row) {

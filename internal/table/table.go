@@ -6,7 +6,6 @@ import (
 	"iter"
 	"log/slog"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -38,6 +37,8 @@ type Options struct {
 	// View is engine.Committer.Rows, and StaleView engine.Committer.StaleRows.
 	View      func(ctx context.Context, current bool) (engine.Rows, error)
 	StaleView func(ctx context.Context) (engine.Rows, error)
+	// Clustered reports whether the views come from a cluster.
+	Clustered func() bool
 	// ReadAt yields, for each partition that has one, the first record at or after the given offset, whether or
 	// not it is committed.
 	ReadAt func(ctx context.Context, offsets map[*catalog.Partition]base.Offset) iter.Seq2[engine.Record, error]
@@ -93,8 +94,7 @@ func (s *Set) Has(t *Table) bool { return t.set == s }
 type Table struct {
 	Topic *catalog.Topic
 
-	set       *Set
-	placement sync.Map // *catalog.Partition to *placementScan; empty until a row is deleted
+	set *Set
 }
 
 // Partitions returns the topic's partitions, or an error if the topic is not a table.
@@ -140,7 +140,6 @@ func (t *Table) PartitionOf(key []byte) (*catalog.Partition, error) {
 
 // Record converts a row that a read has found. The record shares the row's bytes.
 func (t *Table) Record(r *txbuf.Row) engine.Record {
-	t.notePlacement(r.Partition, r.Key)
 	return engine.Record{Topic: t.Topic.Name, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Time(), Key: r.Key, Value: r.Value, Headers: r.Headers}
 }
 

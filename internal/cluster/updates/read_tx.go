@@ -9,9 +9,9 @@ import (
 	"iter"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
@@ -177,7 +177,14 @@ func (tb *Tables) confirmRows(ctx context.Context, seen engine.Seen) (decided bo
 			decided, err = true, closeErr
 		}
 	}()
-	for _, read := range seen.Rows {
+	reads := make([]engine.Read, len(seen.Rows))
+	for i, read := range seen.Rows {
+		reads[i] = engine.RowRead(read.In, read.Key)
+	}
+	for i, read := range seen.Rows {
+		if err := t.Prefetch(reads[i], slices.Values(reads[i+1:])); err != nil {
+			return true, err
+		}
 		row, exists, err := t.Row(read.In, read.Key)
 		if err != nil {
 			return true, err
@@ -214,45 +221,26 @@ func (t *readTx) check(reads map[*core.Partition]*partitionReads) error {
 				return err
 			}
 			t.later, t.looks = t.tables.newRows(t.ctx, true), t.rows.looks()
-			t.later.pin(reads)
 		}
 		second = t.later
 	}
-	for p, r := range reads {
-		a, err := t.tables.activity(t.ctx, p, r, second)
-		if err != nil {
-			return err
+	second.pin(reads) // so that the calls below only read it
+	_, err := fanout.Map(slices.Collect(maps.Values(reads)), func(r *partitionReads) (store.RowActivity, error) {
+		a, err := t.tables.activity(t.ctx, r.in, r, second)
+		if err == nil && (a.Changed || a.Pending >= 0) {
+			err = fmt.Errorf("topic %q partition %d: %w", r.in.Topic.Name, r.in.Number, storetype.ErrRowChanged)
 		}
-		if a.Changed || a.Pending >= 0 {
-			return fmt.Errorf("topic %q partition %d: %w", p.Topic.Name, p.Number, storetype.ErrRowChanged)
-		}
-	}
-	return nil
+		return a, err
+	})
+	return err
 }
 
 // looks counts the shards and remote partitions whose state r has fixed.
 func (r *rows) looks() int { return len(r.views) + len(r.newest) }
 
-// pin is viewFor for several partitions. Their shards catch up concurrently, and share one snapshot.
+// pin is viewFor for the partitions that were read.
 func (r *rows) pin(reads map[*core.Partition]*partitionReads) {
-	byShard := make(map[base.ShardID]*core.Partition)
-	for p := range reads {
-		byShard[p.Shard] = p
-	}
-	parts := slices.Collect(maps.Values(byShard))
-	current := make([]bool, len(parts))
-	var all sync.WaitGroup
-	for i, p := range parts {
-		all.Go(func() { current[i] = p.Current(r.ctx) != nil })
-	}
-	all.Wait()
-	snapshot := sync.OnceValue(r.tables.core.Store.RowView)
-	for i, p := range parts {
-		r.views[p.Shard] = nil
-		if current[i] {
-			r.views[p.Shard] = snapshot()
-		}
-	}
+	r.choose(slices.Collect(maps.Keys(reads)), r.readsLocally)
 }
 
 // look takes the first look at a partition.
@@ -322,9 +310,13 @@ func (t *readTx) Rows(in engine.Partition, keys storetype.KeyRange) iter.Seq2[st
 }
 
 // ReadAll implements engine.ValidatedRows.
-func (t *readTx) ReadAll(in engine.Partition) error {
-	_, _, err := t.note(in, storetype.KeyRange{})
-	return err
+func (t *readTx) ReadAll(parts []engine.Partition) error {
+	for _, in := range parts {
+		if _, _, err := t.note(in, storetype.KeyRange{}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Close implements engine.Rows. It ends an attempt.

@@ -4,18 +4,17 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"slices"
+	"sync"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/cluster/coordinators"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/engine/remoterows"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/replication"
 )
 
 // Rows are read from the local replica once it has caught up, and otherwise from the leader. Only
@@ -48,8 +47,9 @@ type rows struct {
 	decided bool // Newest waits for decided commits; a readTx finds them when it validates
 	// views holds a view for each shard that was read; nil if the leader is read instead.
 	views map[base.ShardID]*store.RowView
-	// newest caches Newest for partitions read from another node.
-	newest map[*core.Partition]base.Offset
+	// leaders reads the other partitions, and newest has the last offset of each at its first read.
+	leaders remoterows.View
+	newest  map[*core.Partition]base.Offset
 }
 
 var _ engine.Rows = (*rows)(nil)
@@ -69,7 +69,9 @@ func (cm *Committer) StaleRows(ctx context.Context) (engine.Rows, error) {
 }
 
 func (tb *Tables) newRows(ctx context.Context, current bool) *rows {
-	return &rows{tables: tb, ctx: ctx, current: current, views: make(map[base.ShardID]*store.RowView), newest: make(map[*core.Partition]base.Offset)}
+	r := &rows{tables: tb, ctx: ctx, current: current, views: make(map[base.ShardID]*store.RowView), newest: make(map[*core.Partition]base.Offset)}
+	r.leaders.Fetch = r.fetch
+	return r
 }
 
 // viewFor returns the local replica and its view, or nil if the leader must be read. The choice
@@ -80,18 +82,99 @@ func (r *rows) viewFor(p *core.Partition) (*store.RowView, *store.Partition) {
 
 // viewIf is viewFor with the function that makes the choice.
 func (r *rows) viewIf(p *core.Partition, local func(*core.Partition) bool) (*store.RowView, *store.Partition) {
-	v, chosen := r.views[p.Shard]
-	if !chosen {
-		if local(p) {
-			v = r.tables.core.Store.RowView()
-		}
-		r.views[p.Shard] = v
+	if _, chosen := r.views[p.Shard]; !chosen {
+		r.choose([]*core.Partition{p}, local)
 	}
 	stored := p.Here()
 	if _, remote := r.newest[p]; remote || stored == nil {
 		return nil, nil
 	}
-	return v, stored
+	return r.views[p.Shard], stored
+}
+
+// choose makes the choice for the shards of some partitions, unless they have one. They catch up concurrently, and share
+// one snapshot.
+func (r *rows) choose(parts []*core.Partition, local func(*core.Partition) bool) {
+	var open []*core.Partition
+	for _, p := range parts {
+		if _, chosen := r.views[p.Shard]; !chosen {
+			r.views[p.Shard], open = nil, append(open, p)
+		}
+	}
+	isLocal := make([]bool, len(open))
+	fanout.Each(len(open), func(i int) { isLocal[i] = local(open[i]) })
+	snapshot := sync.OnceValue(r.tables.core.Store.RowView)
+	for i, p := range open {
+		if isLocal[i] {
+			r.views[p.Shard] = snapshot()
+		}
+	}
+}
+
+// Prefetch implements engine.Rows.
+func (r *rows) Prefetch(next engine.Read, following iter.Seq[engine.Read]) error {
+	p, local := core.PartitionOf(next.In), r.readsLocally
+	if next.Kind == engine.ReadNewest {
+		local = r.scansLocally
+	}
+	mayWait := r.current || r.stale
+	if _, chosen := r.views[p.Shard]; !chosen && mayWait {
+		parts := []*core.Partition{p}
+		for read := range following {
+			parts = append(parts, core.PartitionOf(read.In))
+		}
+		r.choose(parts, local)
+	}
+	needsLeader := func(read engine.Read) bool {
+		p := core.PartitionOf(read.In)
+		v, _ := r.viewIf(p, local)
+		_, known := r.newest[p]
+		return v == nil && !(known && read.Kind == engine.ReadNewest)
+	}
+	if !needsLeader(next) {
+		return nil
+	}
+	return r.leaders.Prefetch(next, func(yield func(engine.Read) bool) {
+		for read := range following {
+			if needsLeader(read) && !yield(read) {
+				return
+			}
+		}
+	})
+}
+
+// fetch is the remoterows.Fetch of r.leaders. It makes one request for each partition, concurrently.
+func (r *rows) fetch(reads []engine.Read, rowsMax int) ([]*remoterows.Page, error) {
+	var parts []engine.Partition
+	indexes := make(map[engine.Partition][]int) // in reads
+	for i, read := range reads {
+		if indexes[read.In] == nil {
+			parts = append(parts, read.In)
+		}
+		indexes[read.In] = append(indexes[read.In], i)
+	}
+	pages, errs := make([]*remoterows.Page, len(reads)), make([]error, len(parts))
+	fanout.Each(len(parts), func(n int) {
+		own := indexes[parts[n]]
+		req := rowsRequest{pageRequest: newPageRequest(reads[own[0]], rowsMax), Decided: r.decided && reads[own[0]].Kind == engine.ReadNewest}
+		for _, i := range own[1:] {
+			req.Also = append(req.Also, newPageRequest(reads[i], rowsMax))
+		}
+		reply, err := r.tables.pageOfLeader(r.ctx, core.PartitionOf(parts[n]), req)
+		if errs[n] = err; err != nil {
+			return
+		}
+		for k, page := range append([]wirePage{reply.wirePage}, reply.Also...)[:min(1+len(reply.Also), len(own))] {
+			pages[own[k]] = page.page(reply.Newest)
+		}
+	})
+	for _, in := range parts {
+		p, first := core.PartitionOf(in), pages[indexes[in][0]]
+		if _, known := r.newest[p]; !known && first != nil {
+			r.newest[p] = first.Newest
+		}
+	}
+	return pages, errs[0]
 }
 
 // readsLocally reports whether the local replica is new enough for this view. It may wait for the replica.
@@ -128,7 +211,7 @@ func (r *rows) Row(in engine.Partition, key []byte) (storetype.Row, bool, error)
 			return row, ok, err
 		}
 	}
-	return r.tables.rowOfLeader(r.ctx, p, key, false)
+	return r.leaders.Row(in, key)
 }
 
 // Newest implements engine.Rows.
@@ -143,12 +226,7 @@ func (r *rows) Newest(in engine.Partition) (base.Offset, error) {
 			return at, err
 		}
 	}
-	page, err := r.tables.pageOfLeader(r.ctx, p, rowsRequest{Most: 1, Decided: r.decided})
-	if err != nil {
-		return 0, err
-	}
-	r.newest[p] = page.Newest
-	return page.Newest, nil
+	return r.leaders.Newest(in)
 }
 
 // Rows implements engine.Rows. Remote rows arrive in pages, which may be from different points in
@@ -169,33 +247,7 @@ func (r *rows) Rows(in engine.Partition, keys storetype.KeyRange) iter.Seq2[stor
 			}
 			return
 		}
-		pagedRows(keys, func(req rowsRequest) (rowsReply, error) { return r.tables.pageOfLeader(r.ctx, p, req) })(yield)
-	}
-}
-
-// pagedRows iterates over the rows in a key range, calling fetch for each page.
-func pagedRows(keys storetype.KeyRange, fetch func(rowsRequest) (rowsReply, error)) iter.Seq2[storetype.Row, error] {
-	return func(yield func(storetype.Row, error) bool) {
-		for req := (rowsRequest{From: keys.From, To: keys.To, Reverse: keys.Reverse, Most: rowsPage}); ; {
-			page, err := fetch(req)
-			if err != nil {
-				yield(storetype.Row{}, err)
-				return
-			}
-			for i := range page.Rows {
-				if !yield(page.Rows[i].row(), nil) {
-					return
-				}
-			}
-			switch {
-			case page.Next == nil:
-				return
-			case req.Reverse:
-				req.To = page.Next
-			default:
-				req.From = page.Next
-			}
-		}
+		r.leaders.Rows(in, keys)(yield)
 	}
 }
 
@@ -236,155 +288,4 @@ func (tb *Tables) row(ctx context.Context, p *core.Partition, stored *store.Part
 		}
 	}
 	return tb.rowOfLeader(ctx, p, key, decided)
-}
-
-// The limits of a page of rows. A page ends with the row that reaches either.
-const (
-	rowsPage      = 1000
-	rowsPageBytes = 256 << 10
-)
-
-// rowsRequest asks a partition leader for the rows with keys in [From, To).
-type rowsRequest struct {
-	Topic     engine.TopicID `json:"topic"`
-	Partition int32          `json:"partition"`
-	From      []byte         `json:"from"`
-	To        []byte         `json:"to"` // null means unbounded
-	Reverse   bool           `json:"reverse,omitempty"`
-	Most      int            `json:"most"`
-	// Decided makes the leader wait for the decided commits in the range.
-	Decided bool `json:"decided,omitempty"`
-}
-
-// rowsReply is one page of rows. Next is the From of the next request, or its To in reverse order.
-// It is null at the end.
-type rowsReply struct {
-	Rows   []wireRow   `json:"rows"`
-	Next   []byte      `json:"next"`
-	Newest base.Offset `json:"newest"`
-	// Reverse confirms descending order. Release 0.6.0 requires it.
-	Reverse bool `json:"reverse,omitempty"`
-}
-
-type wireRow struct {
-	Key       []byte       `json:"key"`
-	Value     []byte       `json:"value"`
-	Headers   []wireHeader `json:"headers,omitempty"`
-	Offset    base.Offset  `json:"offset"`
-	Timestamp int64        `json:"timestamp"`
-}
-
-// wireHeader has a []byte key, because header keys need not be UTF-8.
-type wireHeader struct {
-	Key   []byte `json:"key"`
-	Value []byte `json:"value"`
-}
-
-func newWireRow(r *storetype.Row) wireRow {
-	far := wireRow{Key: r.Key, Value: r.Value, Offset: r.Offset, Timestamp: r.Timestamp}
-	for _, h := range r.Headers {
-		far.Headers = append(far.Headers, wireHeader{[]byte(h.Key), h.Value})
-	}
-	return far
-}
-
-func (r *wireRow) row() storetype.Row {
-	row := storetype.Row{Key: r.Key, Value: r.Value, Offset: r.Offset, Timestamp: r.Timestamp}
-	for _, h := range r.Headers {
-		row.Headers = append(row.Headers, recordbatch.RecordHeader{Key: string(h.Key), Value: h.Value})
-	}
-	return row
-}
-
-func (tb *Tables) rowOfLeader(ctx context.Context, p *core.Partition, key []byte, decided bool) (storetype.Row, bool, error) {
-	page, err := tb.pageOfLeader(ctx, p, rowsRequest{From: key, To: keyAfter(key), Most: 1, Decided: decided})
-	if err != nil || len(page.Rows) == 0 {
-		return storetype.Row{Offset: -1}, false, err
-	}
-	return page.Rows[0].row(), true, nil
-}
-
-func (tb *Tables) pageOfLeader(ctx context.Context, p *core.Partition, req rowsRequest) (page rowsReply, err error) {
-	req.Topic, req.Partition = p.Topic.ID, p.Number
-	err = p.AskLeader(ctx, func() error {
-		page, err = tb.page(ctx, p, req)
-		return err
-	}, func(ctx context.Context, node base.NodeID) error {
-		page, err = rpc.Ask[rowsReply](ctx, tb.core.Transport, tb.core.RaftAddr(node), rpc.KindRows, req)
-		return p.CallError(err)
-	})
-	if err == nil {
-		p.NoteLeaderRead()
-	}
-	return page, err
-}
-
-// page reads one page of rows from the local replica, which leads and has passed a read barrier.
-func (tb *Tables) page(ctx context.Context, p *core.Partition, req rowsRequest) (page rowsReply, err error) {
-	if req.Decided {
-		found, err := tb.awaitDecided(ctx, storetype.KeyRange{From: req.From, To: req.To}, p)
-		if err != nil {
-			return page, err
-		}
-		if found {
-			if err := tb.core.Barrier(ctx, p.Shard); err != nil {
-				return page, p.NoResponseError(ctx.Err(), err)
-			}
-		}
-	}
-	stored := p.Here()
-	if stored == nil {
-		return page, tb.core.NotLeader(p.Shard)
-	}
-	v := tb.core.Store.RowView()
-	defer func() { err = errors.Join(err, v.Close()) }()
-	page.Newest, err = v.Newest(stored)
-	if err != nil {
-		return page, err
-	}
-	page.Reverse = req.Reverse
-	bytes := 0
-	for row, err := range v.Rows(stored, storetype.KeyRange{From: req.From, To: req.To, Reverse: req.Reverse}) {
-		if err != nil {
-			return page, err
-		}
-		if len(page.Rows) >= min(req.Most, rowsPage) || bytes >= rowsPageBytes {
-			page.Next = row.Key
-			if req.Reverse {
-				page.Next = append(slices.Clip(row.Key), 0)
-			}
-			return page, nil
-		}
-		page.Rows = append(page.Rows, newWireRow(&row))
-		bytes += len(row.Key) + len(row.Value)
-		for _, h := range row.Headers {
-			bytes += recordbatch.DecodedHeaderBytes + len(h.Key) + len(h.Value)
-		}
-	}
-	return page, nil
-}
-
-// ledHere returns a partition that this node must lead, once all acknowledged writes are applied.
-func (tb *Tables) ledHere(ctx context.Context, topic engine.TopicID, number int32) (*core.Partition, error) {
-	t := tb.core.TopicByID(topic)
-	if t == nil || t.Partition(number) == nil {
-		return nil, &replication.CallError{Code: rpc.CodeRetry, Message: "topic is unknown to this node, or was deleted"}
-	}
-	p := t.Partition(number)
-	if err := tb.core.Barrier(ctx, p.Shard); err != nil {
-		return nil, &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
-	}
-	return p, nil
-}
-
-func (tb *Tables) serveRows(ctx context.Context, req rowsRequest) (rowsReply, error) {
-	p, err := tb.ledHere(ctx, req.Topic, req.Partition)
-	if err != nil {
-		return rowsReply{}, err
-	}
-	page, err := tb.page(ctx, p, req)
-	if engine.IsRetriable(err) || errors.Is(err, engine.ErrClosed) || errors.Is(err, kafkatype.ErrNotLeader) || core.IsReplicaUnavailable(err) && !errors.Is(err, storetype.ErrNoRows) {
-		err = &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
-	}
-	return page, err
 }

@@ -3,23 +3,25 @@ package client
 import (
 	"cmp"
 	"context"
-	"iter"
-	"slices"
+	"errors"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/remoterows"
 	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
 // rows is a view on the server, which the first read opens. If the session ends, the reads continue in a new view, and the
 // attempt is discarded like after a conflict. An error would reach the program's function, which might act on it.
 type rows struct {
+	remoterows.View
 	c       *Client
 	ctx     context.Context
 	current bool
-	stale   bool          // for StaleRows, until the server turns out not to support it
+	stale   bool          // for StaleRows
+	singly  bool          // the server does not support protocol.ReadMany
 	attempt int           // of a read-only transaction; otherwise 0
 	view    *session.Call // keeps the server's view, or is nil
 	epoch   uint64        // of the attempt's first read, or 0
@@ -34,21 +36,27 @@ var (
 
 // Rows implements engine.Committer.
 func (c *Client) Rows(ctx context.Context, current bool) (engine.Rows, error) {
-	return &rows{c: c, ctx: ctx, current: current}, nil
+	return c.newRows(rows{ctx: ctx, current: current}), nil
 }
 
 // StaleRows implements engine.Committer.
 func (c *Client) StaleRows(ctx context.Context) (engine.Rows, error) {
-	return &rows{c: c, ctx: ctx, current: true, stale: true}, nil
+	return c.newRows(rows{ctx: ctx, current: true, stale: true}), nil
 }
 
 // ReadTx implements engine.Committer. The server does the waiting.
 func (c *Client) ReadTx(ctx context.Context, _ engine.Waiter) engine.ReadTx {
-	return &rows{c: c, ctx: ctx}
+	return c.newRows(rows{ctx: ctx})
+}
+
+func (c *Client) newRows(v rows) *rows {
+	v.c, v.Fetch = c, v.fetch
+	return &v
 }
 
 func (v *rows) Begin() (engine.Rows, error) {
 	v.attempt, v.epoch, v.torn = v.attempt+1, 0, false
+	v.View = remoterows.View{Fetch: v.fetch}
 	return v, nil
 }
 
@@ -94,80 +102,96 @@ func (v *rows) Durable() error {
 	return nil
 }
 
-func (v *rows) read(in engine.Partition, q protocol.ReadRequest) (r protocol.ReadReply, _ error) {
-	q.In, q.Current, q.Attempt = in.(*partition).ref, v.current, v.attempt
+// fetch is the remoterows.Fetch of the view.
+func (v *rows) fetch(reads []engine.Read, rowsMax int) ([]*remoterows.Page, error) {
+	requests := make([]protocol.ReadRequest, len(reads))
+	for i, r := range reads {
+		requests[i] = protocol.ReadRequest{Kind: r.Kind, In: r.In.(*partition).ref, Keys: r.Keys, RowsMax: rowsMax}
+	}
+	replies, err := v.read(reads[0].In, requests)
+	if err != nil {
+		return nil, err
+	}
+	pages := make([]*remoterows.Page, min(len(replies), len(reads)))
+	for i := range pages {
+		pages[i] = &remoterows.Page{Rows: replies[i].Rows, More: replies[i].More, Newest: replies[i].Last.Newest}
+	}
+	return pages, nil
+}
+
+// read returns the replies to the first requests, at least one. in is the partition of the first.
+func (v *rows) read(in engine.Partition, requests []protocol.ReadRequest) ([]protocol.ReadReply, error) {
+	first := &requests[0]
+	first.Current, first.Attempt = v.current, v.attempt
 	for {
 		view := cmp.Or(v.view, &session.Call{})
-		q.View = view.ID
-		op := protocol.Read
-		if v.stale {
-			op = protocol.ReadStale
-		}
-		p, err := start(v.ctx, v.c, op, view.Epoch, q)
-		if err == nil {
-			r, err = p.wait(v.ctx)
-		}
+		first.View = view.ID
+		many := len(requests) > 1 && !v.singly
+		call, replies, err := v.send(view.Epoch, requests, many)
 		switch {
 		case session.Ended(err):
 			v.view, v.torn = nil, v.epoch != 0
 			continue
+		case many && errors.Is(err, errors.ErrUnsupported):
+			v.singly = true
+			continue
 		case err == nil:
-			p.Reply = nil // the call lives as long as the view
-			v.view, v.epoch = cmp.Or(v.view, p.Call), cmp.Or(v.epoch, p.Epoch)
-			if err := v.c.catchUp(v.ctx); err != nil {
-				return protocol.ReadReply{}, err
-			}
-		case v.view == nil && p.Call != nil: // it may keep a view
-			p.CancelLater()
+			call.Reply = nil // the call lives as long as the view
+			v.view, v.epoch = cmp.Or(v.view, call), cmp.Or(v.epoch, call.Epoch)
+			return replies, v.c.catchUp(v.ctx)
+		case v.view == nil && call != nil: // it may keep a view
+			call.CancelLater()
 		}
-		return r, v.c.explain(v.ctx, err, in)
+		return nil, v.c.explain(v.ctx, err, in)
 	}
 }
 
-func (v *rows) Row(p engine.Partition, key []byte) (storetype.Row, bool, error) {
-	r, err := v.read(p, protocol.ReadRequest{Kind: protocol.ReadRow, Keys: storetype.KeyRange{From: key}})
-	if len(r.Rows) == 0 {
-		return storetype.Row{Offset: base.NoOffset}, false, err
-	}
-	return r.Rows[0], true, err
-}
-
-// Rows starts with a small page, because many scans end after a few rows. It yields copies, so that a retained row
-// does not keep its whole page in memory.
-func (v *rows) Rows(p engine.Partition, keys storetype.KeyRange) iter.Seq2[storetype.Row, error] {
-	return func(yield func(storetype.Row, error) bool) {
-		for q := (protocol.ReadRequest{Kind: protocol.ReadRows, Keys: keys, RowsMax: 64}); ; q.RowsMax = min(8*q.RowsMax, 4096) {
-			r, err := v.read(p, q)
-			if err != nil {
-				yield(storetype.Row{}, err)
-				return
-			}
-			if n := len(r.Rows); n > 0 && keys.Reverse {
-				q.Keys.To = append([]byte{}, r.Rows[n-1].Key...)
-			} else if n > 0 {
-				q.Keys.From = append(slices.Clone(r.Rows[n-1].Key), 0)
-			}
-			if slices.ContainsFunc(r.Rows, func(row storetype.Row) bool { return !yield(row.Clone(), nil) }) || !r.More {
-				return
-			}
+// send makes the call for all requests or, unless many is set, for the first.
+func (v *rows) send(epoch uint64, requests []protocol.ReadRequest, many bool) (_ *session.Call, replies []protocol.ReadReply, _ error) {
+	if many {
+		p, err := start(v.ctx, v.c, protocol.ReadMany, epoch, protocol.ReadManyRequest{Reads: requests, Stale: v.stale})
+		if err == nil {
+			replies, err = p.wait(v.ctx)
 		}
+		if err == nil && len(replies) == 0 {
+			err = errors.New("leat: invalid reply: the server has made no read")
+		}
+		return p.Call, replies, err
 	}
+	op := protocol.Read
+	if v.stale {
+		op = protocol.ReadStale
+	}
+	p, err := start(v.ctx, v.c, op, epoch, requests[0])
+	if err != nil {
+		return nil, nil, err
+	}
+	reply, err := p.wait(v.ctx)
+	return p.Call, []protocol.ReadReply{reply}, err
 }
 
-func (v *rows) Newest(p engine.Partition) (base.Offset, error) {
-	r, err := v.read(p, protocol.ReadRequest{Kind: protocol.ReadNewest})
-	return r.Last.Newest, err
-}
-
-func (v *rows) ReadAll(p engine.Partition) error {
+func (v *rows) ReadAll(parts []engine.Partition) error {
 	if v.attempt == 0 || !v.c.LocksReads() { // only a cluster validates the reads of a read-only transaction
 		return nil
 	}
-	_, err := v.read(p, protocol.ReadRequest{Kind: protocol.ReadAll})
-	return err
+	var reads []engine.Read
+	for _, p := range parts {
+		reads = append(reads, engine.Read{Kind: engine.ReadAll, In: p})
+	}
+	for len(reads) > 0 {
+		done, err := v.fetch(reads[:min(len(reads), remoterows.BatchReadsMax)], 0)
+		if err != nil {
+			return err
+		}
+		reads = reads[len(done):]
+	}
+	return nil
 }
 
 func (v *rows) LastRecord(p engine.Partition, expected base.Offset) (storetype.LastRecord, error) {
-	r, err := v.read(p, protocol.ReadRequest{Kind: protocol.ReadLast, Expected: expected})
-	return r.Last, err
+	replies, err := v.read(p, []protocol.ReadRequest{{Kind: engine.ReadLast, In: p.(*partition).ref, Expected: expected}})
+	if err != nil {
+		return storetype.LastRecord{}, err
+	}
+	return replies[0].Last, nil
 }

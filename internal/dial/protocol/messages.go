@@ -156,18 +156,6 @@ type (
 // IsResult reports whether f answers its reader's request.
 func (f *Fetched) IsResult() bool { return f.Err != nil || f.Next > f.From }
 
-// ReadKind selects a method of engine.Rows.
-type ReadKind int8
-
-// The kinds of a ReadRequest.
-const (
-	ReadRow ReadKind = iota + 1 // of Keys.From
-	ReadRows
-	ReadNewest
-	ReadLast
-	ReadAll // see engine.ValidatedRows
-)
-
 // The messages about transactions.
 type (
 	// ReadRequest reads from the view that the call View keeps, or with 0 from a new one. Attempt is 0, except in a
@@ -176,11 +164,16 @@ type (
 		View     uint64
 		Attempt  int
 		Current  bool
-		Kind     ReadKind
+		Kind     engine.ReadKind
 		In       Ref
 		Keys     storetype.KeyRange
 		RowsMax  int
 		Expected base.Offset
+	}
+	// ReadManyRequest has reads from one view, which the first of them names.
+	ReadManyRequest struct {
+		Reads []ReadRequest
+		Stale bool
 	}
 	// ReadReply has durable rows, or the offsets.
 	ReadReply struct {

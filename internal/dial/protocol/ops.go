@@ -103,6 +103,9 @@ const (
 	// GetStale and ReadStale are Get and Read for leat.Table.AllowStale.
 	GetStale  Op[At[[]byte], *storetype.Row] = 35 | Query | Reads
 	ReadStale Op[ReadRequest, ReadReply]     = 36 | Query | Reads
+	// ReadMany makes reads in order, until one fails or the reply is large. Only an error of the first read is reported.
+	// It is not supported by release 0.6.0.
+	ReadMany Op[ReadManyRequest, []ReadReply] = 37 | Query | Reads
 )
 
 // The operations on consumer groups.

@@ -37,6 +37,7 @@ func (s *Server) handleTransactions() {
 	onPartition(s, protocol.GetStale, aclRead, getWith(engine.Partition.StaleRow))
 	handle(s, protocol.Read, func(c *call, q *protocol.ReadRequest) (protocol.ReadReply, error) { return c.read(q, false) })
 	handle(s, protocol.ReadStale, func(c *call, q *protocol.ReadRequest) (protocol.ReadReply, error) { return c.read(q, true) })
+	handle(s, protocol.ReadMany, (*call).readMany)
 	handle(s, protocol.Validate, (*call).validate)
 	handle(s, protocol.TakeTurn, (*call).keepTurn)
 	handle(s, protocol.Commit, (*call).commit)

@@ -94,6 +94,9 @@ func (c *call) mutate(partitions int, change func() error) error {
 func configOf(s engine.Settings) (topicconfig.Config, error) {
 	cfg := topicconfig.Config{Partitions: s.Partitions, ReplicationFactor: s.Factor}
 	for name, value := range s.Properties {
+		if name == topicconfig.PlacedProperty { // a client returns it as it has received it
+			continue
+		}
 		if err := cfg.SetKafkaProperty(name, value); err != nil {
 			return cfg, err
 		}

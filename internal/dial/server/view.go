@@ -2,20 +2,22 @@ package server
 
 import (
 	"bytes"
-	"cmp"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/remoterows"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/tx/turn"
 )
 
 const (
 	// pageBytes is the size from which a page of rows ends, and rowBytes what a row or a header counts besides its data.
 	pageBytes, rowBytes = 256 << 10, 96
+	// replyBytes is the size from which a reply takes no further read.
+	replyBytes = 4 * pageBytes
 	// notedBytesMax is what a cluster's read-only transaction remembers about its reads in one partition, at most.
 	notedBytesMax = 256 << 10
 )
@@ -30,7 +32,7 @@ type view struct {
 	attempt int
 	began   time.Time  // of the last attempt
 	claim   turn.Claim // of all attempts
-	noted   map[*catalog.Partition]int
+	noted   map[engine.Partition]int
 }
 
 var _ engine.Waiter = (*view)(nil)
@@ -87,55 +89,108 @@ func (s *Server) openTables() {
 	s.opened.Store(version)
 }
 
-func (c *call) read(q *protocol.ReadRequest, stale bool) (r protocol.ReadReply, err error) {
-	if q.View == 0 && c.Kept(0) == nil { // unless the call runs again
-		if err := c.newView(q.Attempt != 0); err != nil {
-			return r, err
-		}
-	}
-	v, err := acquire[*view](c, q.View)
+func (c *call) read(q *protocol.ReadRequest, stale bool) (protocol.ReadReply, error) {
+	replies, err := c.readMany(&protocol.ReadManyRequest{Reads: []protocol.ReadRequest{*q}, Stale: stale})
 	if err != nil {
-		return r, err
-	}
-	defer v.done()
-	p, err := c.partition(aclRead, q.In)
-	if err == nil {
-		err = v.prepare(p, q, stale)
-	}
-	if err != nil {
-		return r, err
-	}
-	switch q.Kind {
-	case protocol.ReadRow:
-		row, ok, failed := v.rows.Row(p.At, q.Keys.From)
-		err = failed
-		if ok {
-			r.Rows = []storetype.Row{row}
-		}
-	case protocol.ReadRows:
-		if err = c.Reserve(pageBytes); err == nil {
-			err = v.readPage(&r, p, q)
-		}
-	case protocol.ReadNewest:
-		r.Last.Newest, err = v.rows.Newest(p.At)
-	case protocol.ReadLast:
-		r.Last, err = v.rows.LastRecord(p.At, q.Expected)
-	case protocol.ReadAll:
-		if validated, ok := v.rows.(engine.ValidatedRows); ok {
-			err = validated.ReadAll(p.At)
-		}
-	default:
-		err = malformed("read of kind %d", q.Kind)
-	}
-	// A client outlives a crash of the server, so it must see nothing that a crash can undo.
-	if err = cmp.Or(err, v.rows.Durable()); err != nil {
 		return protocol.ReadReply{}, err
 	}
-	return r, nil
+	return replies[0], nil
 }
 
-// prepare starts the attempt of a read if necessary, and accounts for what a cluster remembers about the read.
-func (v *view) prepare(p *catalog.Partition, q *protocol.ReadRequest, stale bool) (err error) {
+func (c *call) readMany(q *protocol.ReadManyRequest) (replies []protocol.ReadReply, err error) {
+	if n := len(q.Reads); n == 0 || n > remoterows.BatchReadsMax {
+		return nil, malformed("request has %d reads, and the limits are 1 and %d", n, remoterows.BatchReadsMax)
+	}
+	first := &q.Reads[0]
+	if first.View == 0 && c.Kept(0) == nil { // unless the call runs again
+		if err := c.newView(first.Attempt != 0); err != nil {
+			return nil, err
+		}
+	}
+	v, err := acquire[*view](c, first.View)
+	if err != nil {
+		return nil, err
+	}
+	defer v.done()
+	reads := make([]engine.Read, len(q.Reads))
+	for i, r := range q.Reads {
+		p, err := c.partition(aclRead, r.In)
+		if err != nil {
+			return nil, err
+		}
+		reads[i] = engine.Read{Kind: r.Kind, In: p.At, Keys: r.Keys}
+	}
+	if err := v.begin(first, q.Stale); err != nil {
+		return nil, err
+	}
+	if len(reads) > 1 || first.Kind == engine.ReadRows {
+		if err := c.Reserve(min(len(reads)*pageBytes, replyBytes)); err != nil {
+			return nil, err
+		}
+	}
+	for i, size := 0, 0; i < len(reads) && size < replyBytes; i++ {
+		r, err := v.read(reads[i], reads[i+1:], &q.Reads[i], &size)
+		if err != nil && i == 0 {
+			return nil, err
+		} else if err != nil {
+			break
+		}
+		replies = append(replies, r)
+	}
+	// A client outlives a crash of the server, so it must see nothing that a crash can undo.
+	if err := v.rows.Durable(); err != nil {
+		return nil, err
+	}
+	return replies, nil
+}
+
+// read makes one read, and adds the size of its rows to size.
+func (v *view) read(next engine.Read, following []engine.Read, q *protocol.ReadRequest, size *int) (r protocol.ReadReply, err error) {
+	err = v.note(&next)
+	if err == nil && len(following) > 0 && next.Kind <= engine.ReadNewest {
+		err = v.rows.Prefetch(next, slices.Values(following))
+	}
+	if err != nil {
+		return r, err
+	}
+	add := func(row storetype.Row) {
+		r.Rows = append(r.Rows, row)
+		*size += rowBytes*(1+len(row.Headers)) + recordbatch.RecordSizeMax(row.Key, row.Value, row.Headers)
+	}
+	switch next.Kind {
+	case engine.ReadRow:
+		row, ok, err := v.rows.Row(next.In, next.Keys.From)
+		if ok {
+			add(row)
+		}
+		return r, err
+	case engine.ReadRows:
+		end := *size + pageBytes
+		for row, err := range v.rows.Rows(next.In, next.Keys) {
+			if err != nil {
+				return r, err
+			}
+			add(row)
+			if r.More = len(r.Rows) >= q.RowsMax || *size >= end; r.More {
+				break
+			}
+		}
+	case engine.ReadNewest:
+		r.Last.Newest, err = v.rows.Newest(next.In)
+	case engine.ReadLast:
+		r.Last, err = v.rows.LastRecord(next.In, q.Expected)
+	case engine.ReadAll:
+		if validated, ok := v.rows.(engine.ValidatedRows); ok {
+			err = validated.ReadAll([]engine.Partition{next.In})
+		}
+	default:
+		err = malformed("read of kind %d", next.Kind)
+	}
+	return r, err
+}
+
+// begin starts the attempt of a read if necessary.
+func (v *view) begin(q *protocol.ReadRequest, stale bool) (err error) {
 	c := v.owner
 	if q.Attempt != v.attempt {
 		v.endAttempt()
@@ -153,16 +208,22 @@ func (v *view) prepare(p *catalog.Partition, q *protocol.ReadRequest, stale bool
 			v.rows, err = c.Engine.Rows(c.Ctx, q.Current)
 		}
 	}
-	if err != nil || v.tx == nil || !c.Engine.LocksReads() || q.Kind == protocol.ReadNewest {
-		return err
+	return err
+}
+
+// note accounts for what a cluster's read-only transaction remembers about a read.
+func (v *view) note(r *engine.Read) error {
+	c, p := v.owner, r.In
+	if v.tx == nil || !c.Engine.LocksReads() || r.Kind == engine.ReadNewest {
+		return nil
 	}
-	q.Keys.From, q.Keys.To = bytes.Clone(q.Keys.From), bytes.Clone(q.Keys.To) // they outlive the frame
-	span := turn.Span{Partition: p.At.ID(), From: q.Keys.From, To: q.Keys.To}
-	if q.Kind == protocol.ReadRow {
-		span = turn.Row(p.At.ID(), q.Keys.From, false)
+	r.Keys.From, r.Keys.To = bytes.Clone(r.Keys.From), bytes.Clone(r.Keys.To) // they outlive the frame
+	span := turn.Span{Partition: p.ID(), From: r.Keys.From, To: r.Keys.To}
+	if r.Kind == engine.ReadRow {
+		span = turn.Row(p.ID(), r.Keys.From, false)
 	}
 	if v.noted == nil {
-		v.noted = make(map[*catalog.Partition]int)
+		v.noted = make(map[engine.Partition]int)
 	}
 	if v.noted[p] >= notedBytesMax {
 		return nil
@@ -176,21 +237,6 @@ func (v *view) prepare(p *catalog.Partition, q *protocol.ReadRequest, stale bool
 		span.From, span.To = nil, nil
 	}
 	v.claim = append(v.claim, span)
-	return nil
-}
-
-func (v *view) readPage(r *protocol.ReadReply, p *catalog.Partition, q *protocol.ReadRequest) error {
-	size := 0
-	for row, err := range v.rows.Rows(p.At, q.Keys) {
-		if err != nil {
-			return err
-		}
-		r.Rows, size = append(r.Rows, row), size+rowBytes*(1+len(row.Headers))+recordbatch.RecordSizeMax(row.Key, row.Value, row.Headers)
-		r.More = len(r.Rows) >= q.RowsMax || size >= pageBytes
-		if r.More {
-			break
-		}
-	}
 	return nil
 }
 

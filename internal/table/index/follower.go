@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,6 +21,8 @@ import (
 const (
 	// fetchBytes limits a read of the log, unless its first batch is larger. Queries wait while its records are applied.
 	fetchBytes = 256 << 10
+	// readersMax is how many partitions are read at once.
+	readersMax = 32
 	// tooLargePause is for how long queries fail after a table's indexes have exceeded the limit. The next one builds
 	// them again, since rows may have been deleted meanwhile.
 	tooLargePause = time.Minute
@@ -94,11 +97,9 @@ func (f *follower) readThrough(ctx context.Context, newest []base.Offset) error 
 	}
 	r := logReader{follower: f, state: s, unpack: recordbatch.NewDecompressor(engine.MaxDecompressedBytes), logged: time.Now()}
 	began := time.Now()
-	for n, p := range parts {
-		if s.parts[n].next > newest[n] {
-			continue
-		}
-		if err := r.readPartition(ctx, p, newest[n]); err != nil {
+	behind := slices.DeleteFunc(slices.Clone(parts), func(p *catalog.Partition) bool { return s.parts[p.Number].next > newest[p.Number] })
+	for some := range slices.Chunk(behind, readersMax) {
+		if err := r.readPartitions(ctx, some, newest); err != nil {
 			return err
 		}
 	}
@@ -143,15 +144,31 @@ type logReader struct {
 	logged   time.Time // when progress was last logged
 }
 
-// readPartition applies a partition's records up to and including an offset.
-func (r *logReader) readPartition(ctx context.Context, p *catalog.Partition, through base.Offset) error {
-	opts, at := &r.follower.set.opts, &r.state.parts[p.Number]
+// readPartitions applies the records of some partitions up to and including their newest offsets. The readers of other
+// processes make their first fetches at the same time.
+func (r *logReader) readPartitions(ctx context.Context, parts []*catalog.Partition, newest []base.Offset) error {
 	wake := make(chan struct{}, 1)
-	log, err := p.At.Reader(wake, fetchBytes, true)
-	if err != nil {
-		return p.MapError(err)
+	logs := make([]engine.Reader, len(parts))
+	for i, p := range parts {
+		log, err := p.At.Reader(wake, fetchBytes, true)
+		if err != nil {
+			return p.MapError(err)
+		}
+		defer log.Close()
+		logs[i] = log
+		watch.Readable(log, r.state.parts[p.Number].next) // starts the fetch
 	}
-	defer log.Close()
+	for i, p := range parts {
+		if err := r.readPartition(ctx, p, logs[i], wake, newest[p.Number]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readPartition applies a partition's records up to and including an offset.
+func (r *logReader) readPartition(ctx context.Context, p *catalog.Partition, log engine.Reader, wake chan struct{}, through base.Offset) error {
+	opts, at := &r.follower.set.opts, &r.state.parts[p.Number]
 	stalled := time.NewTimer(stallCheck)
 	defer stalled.Stop()
 	for at.next <= through {

@@ -5,9 +5,8 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
 
-	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/table"
 )
 
 // snapshotsMax is how many snapshots Page takes before it scans the table. The first may have aged while the index was built.
@@ -19,8 +18,8 @@ func (r Range) Page(ctx context.Context, n int) ([]Match, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n <= 0 {
-		return nil, &engine.ConfigError{Property: "n", Value: strconv.Itoa(n), Rule: "must be positive"}
+	if err := table.CheckPageSize(n); err != nil {
+		return nil, err
 	}
 	f := r.index.follower
 	if err := f.set.opts.Calls.Begin(ctx); err != nil {
@@ -65,13 +64,8 @@ func (p *page) fill(q *query, n int) error {
 			return err
 		}
 		p.invalid = cmp.Or(p.invalid, row.invalid)
-		// A node without a replica has no real snapshot, and reads each row from the leader. A row may then have moved from one
-		// value in the range to another, which no proposal names. It counts with the values that it has now.
-		moved := row.packed != "" && row.record.Offset > q.newest[row.record.Partition]
-		for entry := range entriesOf(row.packed) {
-			if p.order.has(entry) && (entry == proposal || moved) {
-				p.add(Match{row.row, entry})
-			}
+		for entry := range q.matches(proposal, &row) {
+			p.add(Match{row.row, entry})
 		}
 		// Later proposals can only add matches after this one. Those of invalid rows are outside the order.
 		if p.order.has(proposal) && len(p.matches) >= n && p.order.compare(p.matches[n-1].entry, proposal) <= 0 {

@@ -22,7 +22,7 @@ type Match struct {
 
 // snapshot is the state of a table that a query reads.
 type snapshot interface {
-	Row(key []byte) (r engine.Record, ok bool, err error)
+	Row(key []byte, following iter.Seq[[]byte]) (r engine.Record, ok bool, err error)
 	All() iter.Seq2[engine.Record, error]
 }
 
@@ -44,6 +44,7 @@ type query struct {
 	extra   []string // proposals that do not come from the follower
 	scanned bool     // extra has all entries of the snapshot that the query needs
 	packer  packer
+	pending []string // the proposals that were taken from the index, and follow the last one yielded
 }
 
 // proposals yields the entries of the rows that cannot be indexed, while invalidLeft is positive. It then yields those in the
@@ -60,7 +61,8 @@ func (q *query) proposals() iter.Seq2[string, error] {
 					yield("", err)
 					return
 				}
-				for _, entry := range entries {
+				for n, entry := range entries {
+					q.pending = entries[n+1:]
 					if !yield(entry, nil) {
 						return
 					}
@@ -148,7 +150,7 @@ type proposedRow struct {
 
 // read returns the row of a proposal.
 func (q *query) read(entry string) (p proposedRow, err error) {
-	record, ok, err := q.rows.Row([]byte(keyOfEntry(entry)))
+	record, ok, err := q.rows.Row([]byte(keyOfEntry(entry)), q.pendingKeys)
 	if err != nil || !ok {
 		return p, err
 	}
@@ -158,6 +160,33 @@ func (q *query) read(entry string) (p proposedRow, err error) {
 		q.invalidLeft--
 	}
 	return p, nil
+}
+
+func (q *query) pendingKeys(yield func([]byte) bool) {
+	for _, entry := range q.pending {
+		if !yield([]byte(keyOfEntry(entry))) {
+			return
+		}
+	}
+}
+
+// matches yields the entries that a proposal contributes to a query outside a transaction.
+//
+// A node without a replica has no real snapshot, and reads each row from the leader. A row may then have moved from one
+// value in the range to another, which no proposal names. It counts with the values that it has now.
+func (q *query) matches(proposal string, row *proposedRow) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		moved := q.hasMoved(row)
+		for entry := range entriesOf(row.packed) {
+			if q.selected.has(entry) && (entry == proposal || moved) && !yield(entry) {
+				return
+			}
+		}
+	}
+}
+
+func (q *query) hasMoved(row *proposedRow) bool {
+	return row.packed != "" && row.record.Offset > q.newest[row.record.Partition]
 }
 
 // has reports whether a proposal is one of the row's entries.

@@ -1,12 +1,6 @@
 package index
 
-import (
-	"encoding/base64"
-	"fmt"
-	"strings"
-
-	"github.com/leatlog/leat/internal/engine"
-)
+import "strings"
 
 // Range selects entries of an index, and their order. Its methods return modified copies.
 type Range struct {
@@ -94,25 +88,19 @@ func (r Range) Reverse() Range {
 // After removes the entries up to and including that of an Index.Cursor, or none if the cursor is "". Whatever the cursor is,
 // the range can only shrink.
 func (r Range) After(cursor string) Range {
-	decoded, err := base64.RawURLEncoding.DecodeString(cursor)
-	entry, own := strings.CutPrefix(string(decoded), r.index.id)
-	valid := err == nil && own && strings.Contains(entry, valueEnd)
-	if cursor != "" && !valid {
-		const shownMax = 64
-		return r.Fail(&engine.ConfigError{Property: "cursor", Value: cursor[:min(len(cursor), shownMax)],
-			Rule: fmt.Sprintf("must be empty, or the Cursor of a row of index %q as it is now declared: start again from the first page", r.index.name)})
-	}
 	r.after = ""
-	if cursor != "" {
-		r.after = r.index.start(nil) + entry
+	if cursor == "" {
+		return r
 	}
-	return r
+	entry, err := r.index.cursors.Parse(cursor, valueEnd)
+	r.after = r.index.start(nil) + entry
+	return r.Fail(err)
 }
 
-// Cursor returns the argument of Range.After that continues after a match. It has the index's id in place of its number,
+// Cursor returns the argument of Range.After that continues after a match. It lacks the index's number,
 // which depends on the order in which a program declares its indexes.
 func (x *Index) Cursor(m Match) string {
-	return base64.RawURLEncoding.EncodeToString([]byte(x.id + m.entry[1:]))
+	return x.cursors.Format(m.entry[1:])
 }
 
 // Fail makes a query of the range return err, unless that is nil or the range is already invalid.

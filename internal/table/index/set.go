@@ -2,7 +2,6 @@ package index
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,9 +10,11 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/table"
+	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
 // perTableMax bounds the indexes of a table. The number of an index must fit in a byte, and stay below 0xff.
@@ -56,8 +57,8 @@ type Func func(row any, add func(value []byte)) error
 // Index is one index of a table. It is safe for concurrent use.
 type Index struct {
 	name     string
-	id       string // a hash of its table's name, its own name and its shape
-	number   byte   // its position in follower.indexes
+	cursors  table.Cursors
+	number   byte // its position in follower.indexes
 	decoder  Decoder
 	values   Func
 	follower *follower
@@ -70,8 +71,7 @@ func (s *Set) Declare(t *table.Table, name, shape string, d Decoder, values Func
 	f := s.followerOf(t)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	id := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", t.Topic.Name, name, shape))
-	x := &Index{name: name, id: string(id[:6]), decoder: d, values: values, follower: f, err: invalid}
+	x := &Index{name: name, cursors: table.NewCursors(t.Topic.Name, name, shape), decoder: d, values: values, follower: f, err: invalid}
 	switch {
 	case invalid != nil:
 	case name == "" || slices.ContainsFunc(f.indexes, func(other *Index) bool { return other.name == name }):
@@ -159,13 +159,12 @@ func (x *Index) Sync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	newest := make([]base.Offset, len(parts))
-	for n, p := range parts {
+	newest, err := fanout.Map(parts, func(p *catalog.Partition) (base.Offset, error) {
 		end, err := p.End(ctx, false)
-		if err != nil {
-			return err
-		}
-		newest[n] = end - 1
+		return end - 1, err
+	})
+	if err != nil {
+		return err
 	}
 	return f.whenRead(ctx, x, newest, func(*state) {})
 }

@@ -73,6 +73,7 @@ var imports = map[string]string{
 	"kgo":        "github.com/twmb/franz-go/pkg/kgo",
 	"scram":      "github.com/twmb/franz-go/pkg/sasl/scram",
 	"slices":     "slices",
+	"maps":       "maps",
 	"atomic":     "sync/atomic",
 	"cmp":        "cmp",
 	"context":    "context",

@@ -147,6 +147,7 @@ func (a *Admin) create(ctx context.Context, name string, cfg topicconfig.Config,
 		}
 		defer release()
 	}
+	cfg.Placed = a.Sync == nil && effective.Table && effective.Partitions > 1 // the server of a dialed Log sets it
 	n := engine.NewTopic{Name: name, Internal: IsInternal(name), Number: effective.Partitions, Settings: cfg.Settings()}
 	n.Factor, n.Placement = effective.ReplicationFactor, engine.PlacementOf(name, cfg.Spread || a.Catalog.Defaults().Spread)
 	_, _ = rand.Read(n.ID[:]) // documented never to fail
@@ -226,6 +227,7 @@ func (a *Admin) altered(topic string, cfg topicconfig.Config, alter func(*topicc
 	if err := alter(&cfg); err != nil {
 		return cfg, err
 	}
+	cfg.Placed = cfg.Placed || old.Placed // it stays true, because a topic with a misplaced key cannot become a table
 	if cfg.Partitions != old.Partitions {
 		return cfg, &engine.ConfigError{Property: "partitions", Value: fmt.Sprint(cfg.Partitions), Rule: "cannot be altered; use AddPartitions"}
 	}

@@ -229,9 +229,9 @@ func (r *run) compact(ctx context.Context, p *localPartition) error {
 			return r.o.Maintenance.ResumeTo(ctx, p.Partition, end, p.unread)
 		}
 		r.asked[p.At.ID()] = p.end
-		return r.o.Maintenance.CompactTo(ctx, p.Partition, p.end, p.unread)
+		return r.o.Maintenance.CompactTo(ctx, p.Partition, p.end, p.unread, false)
 	}
-	if err := r.o.Maintenance.CompactTo(ctx, p.Partition, p.end, p.unread); err != nil {
+	if err := r.o.Maintenance.CompactTo(ctx, p.Partition, p.end, p.unread, true); err != nil {
 		return err
 	}
 	lag := p.Topic.Config().MinCompactionLag

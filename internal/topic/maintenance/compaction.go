@@ -78,13 +78,13 @@ func (m *Manager) CompactLocal(ctx context.Context, id engine.TopicID, numbers [
 }
 
 // CompactTo compacts a local replica, unless it is compacted up to an offset and has no expired tombstones. It skips
-// the active segment from segmentFrom on.
-func (m *Manager) CompactTo(ctx context.Context, p *catalog.Partition, end, segmentFrom base.Offset) error {
+// the active segment from segmentFrom on. awaited is set if a caller of Erase waits for it.
+func (m *Manager) CompactTo(ctx context.Context, p *catalog.Partition, end, segmentFrom base.Offset, awaited bool) error {
 	r, err := local.Open(p)
 	// The first compaction that sees a tombstone never removes it.
 	for run := 0; run < 2 && err == nil; run++ {
 		if run == 0 && max(r.CompactedTo(), r.LogStart()) < end || isPast(r.Revisit(), m.o.Guard.Read().Reached) { // the store checks the confirmed time
-			_, err = m.compactNow(ctx, p, compactionScope{skipsSegment: true, segmentFrom: segmentFrom})
+			_, err = m.compactNow(ctx, p, compactionScope{skipsSegment: true, segmentFrom: segmentFrom, unlimited: awaited && !m.o.CompactionRateChosen})
 		}
 	}
 	return err
@@ -137,6 +137,7 @@ type compactionScope struct {
 	skipsSegment bool        // the active segment,
 	segmentFrom  base.Offset // except for its records below this offset
 	onlyResumes  bool        // see store.CompactOptions.OnlyResume
+	unlimited    bool        // by CompactionBytesPerSecond
 }
 
 // inBackground is the scope of background compaction. After an interrupted pass, a further one may not be due.
@@ -186,8 +187,10 @@ func (m *Manager) compact(ctx context.Context, p *catalog.Partition, lane *compa
 	o := m.compactOptions(s, scope)
 	var stopped error // the topic was deleted or is no longer compacted
 	o.Pace = func(ctx context.Context, s store.CompactStats) error {
-		if err := m.lanes.spend(ctx, lane, account(s)); err != nil {
-			return err
+		if bytes := account(s); !scope.unlimited {
+			if err := m.lanes.spend(ctx, lane, bytes); err != nil {
+				return err
+			}
 		}
 		_, stopped = toCompact(p.Topic)
 		return stopped

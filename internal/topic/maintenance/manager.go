@@ -38,6 +38,7 @@ type Options struct {
 	// disables them, as a negative Scrub.BytesPerSecond disables the scrub.
 	RetentionInterval, CompactionInterval time.Duration
 	CompactionBytesPerSecond              int64
+	CompactionRateChosen                  bool // CompactionBytesPerSecond is not the default, and so also limits Erase
 	Scrub                                 store.ScrubOptions
 	// CompactionLaneBytes replaces the partition sizes at which the medium and the large lane begin.
 	CompactionLaneBytes [2]int64

@@ -57,6 +57,9 @@ type Config struct {
 	RemoteCopyDisabled        bool          `json:"remote_copy_disabled,omitempty"`
 	RemoteDeleteOnDisable     bool          `json:"remote_delete_on_disable,omitempty"`
 
+	// Placed is set once every row of a table is known to be in the partition of its key. Users neither see nor set it.
+	Placed bool `json:"placed,omitempty"`
+
 	Spread bool  `json:"-"` // only for creating the topic
 	Texts  Texts `json:"-"`
 }

@@ -7,10 +7,17 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
+// PlacedProperty stands for Config.Placed in an engine.Settings.
+const PlacedProperty = "leat.table.placed"
+
 // Settings returns c in the form that an engine keeps.
 func (c Config) Settings() engine.Settings {
 	c = withTablePolicy(c)
-	return engine.Settings{Partitions: c.Partitions, Factor: c.ReplicationFactor, Properties: c.Written()}
+	s := engine.Settings{Partitions: c.Partitions, Factor: c.ReplicationFactor, Properties: c.Written()}
+	if c.Placed {
+		s.Properties[PlacedProperty] = "true"
+	}
+	return s
 }
 
 // FromSettings is the inverse of Settings. It logs and skips a property that it cannot set, because another node
@@ -18,7 +25,9 @@ func (c Config) Settings() engine.Settings {
 func FromSettings(topic string, s engine.Settings, logger *slog.Logger) Config {
 	c := Config{Partitions: s.Partitions, ReplicationFactor: s.Factor}
 	for name, value := range s.Properties {
-		if err := c.SetKafkaProperty(name, value); err != nil {
+		if name == PlacedProperty {
+			c.Placed = true
+		} else if err := c.SetKafkaProperty(name, value); err != nil {
 			logger.Warn("ignoring topic property not supported by this version", "topic", topic, "property", name, "err", err)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"sync"
@@ -71,6 +72,10 @@ type Call struct {
 	chunkAt int // index of chunk in chunks
 	overdue overdue
 
+	// upcoming has the records that the consumer has decoded and not yet yielded, and upcomingKeys is p.yieldUpcomingKeys.
+	upcoming     []engine.Record
+	upcomingKeys iter.Seq[[]byte]
+
 	rerun  rerun
 	again  bool  // this attempt follows a conflict
 	ranges bool  // fn reads ranges, which cannot see a committing chunk, so chunks do not overlap
@@ -97,7 +102,7 @@ func Join(ctx context.Context, env Env, group string, topics []string, o member.
 		}
 		p.chunks[i].buf = buf
 	}
-	p.chunk, p.overdue = &p.chunks[0], newOverdue(p.commitOverdue)
+	p.chunk, p.overdue, p.upcomingKeys = &p.chunks[0], newOverdue(p.commitOverdue), p.yieldUpcomingKeys
 	var err error
 	p.member, err = member.Join(ctx, env.Member, group, topics, p.configure(o))
 	if err != nil {
@@ -165,6 +170,7 @@ func (p *Call) configure(o member.Options) member.Options {
 		o.ToleratedTimeouts = math.MaxInt // nor must a slow connection, on which heartbeats wait behind records
 	}
 	o.Consumer.BeforeWait = p.beforeWait
+	o.Consumer.BeforeRun = func(run []engine.Record) { p.upcoming = run }
 	if onAssigned != nil {
 		o.OnAssigned = func(ctx context.Context, tps []base.TopicPartition) {
 			p.err = cmp.Or(p.err, p.flush(ctx)) // the callback may block
@@ -223,7 +229,8 @@ func (p *Call) handle(ctx context.Context, r *engine.Record) error {
 	}
 	p.rerun = rerun{}
 	h := heldRecord{Record: *r, of: o, mark: m}
-	failed, err := p.call(ctx, &h)
+	p.upcoming = p.upcoming[min(1, len(p.upcoming)):]
+	failed, err := p.call(ctx, &h, p.upcomingKeys)
 	others := !p.alone()
 	if others && (failed || err != nil || !p.buf.Fits()) {
 		// The call has failed or is too large, but the earlier, uncommitted records may be the cause. They count toward
@@ -255,9 +262,26 @@ func (p *Call) handle(ctx context.Context, r *engine.Record) error {
 	return p.drop(p.unlessLost(p.stream.Add(p.buf, o, m)))
 }
 
-// call runs fn for a record, and sets its jobs. failed reports whether a Tx method returned an error.
-func (p *Call) call(ctx context.Context, h *heldRecord) (failed bool, err error) {
+// prefetchMin is the least number of upcoming records whose rows are prefetched.
+const prefetchMin = 16
+
+// yieldUpcomingKeys yields the keys of the records that will probably join the current chunk. Rows that are prefetched for
+// later records are lost with the chunk's view, and a slow function has few records in each chunk.
+func (p *Call) yieldUpcomingKeys(yield func([]byte) bool) {
+	previous := &p.chunks[(p.chunkAt+len(p.chunks)-1)%len(p.chunks)]
+	expected := max(prefetchMin, 2*len(previous.held), 2*len(p.held))
+	for i := range min(expected, len(p.upcoming)) {
+		if !yield(p.upcoming[i].Key) {
+			return
+		}
+	}
+}
+
+// call runs fn for a record, and sets its jobs. failed reports whether a Tx method returned an error. following has the
+// keys of the next records, or is nil.
+func (p *Call) call(ctx context.Context, h *heldRecord, following iter.Seq[[]byte]) (failed bool, err error) {
 	tx := p.env.Updates.NewTx(ctx, p.buf, p.member)
+	tx.Expect(h.Key, following)
 	p.tx, p.start = tx, p.buf.Savepoint()
 	returned := false
 	defer func() {

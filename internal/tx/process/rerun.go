@@ -26,14 +26,20 @@ func (p *Call) redo(ctx context.Context, held []heldRecord) error {
 		return p.single(ctx, held[0])
 	}
 	defer p.endRerun()
-	for _, h := range held {
+	for i, h := range held {
 		if !p.mayRerun(h) {
 			continue
 		}
 		if err := p.beginRerun(ctx); err != nil {
 			return err
 		}
-		failed, err := p.call(ctx, &h)
+		failed, err := p.call(ctx, &h, func(yield func([]byte) bool) {
+			for _, next := range held[i+1:] {
+				if !yield(next.Key) {
+					return
+				}
+			}
+		})
 		mayShare := !failed && err == nil && len(h.jobs) == 0 && p.buf.Fits()
 		if mayShare {
 			p.held = append(p.held, h)
@@ -101,7 +107,7 @@ func (p *Call) single(ctx context.Context, h heldRecord) error {
 		if !p.mayRerun(h) {
 			return nil
 		}
-		failed, err := p.call(ctx, &h)
+		failed, err := p.call(ctx, &h, nil)
 		nesting.Note(p.buf)
 		if err != nil {
 			if err = p.fail(ctx, h, failed, err); !errors.Is(err, storetype.ErrRowChanged) {

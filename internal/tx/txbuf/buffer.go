@@ -53,6 +53,7 @@ type Buffer struct {
 	rows    touchedRows
 	puts    putIndex
 	resume  map[scanStart][]byte // see rowsWithWrites
+	derived map[any]any          // see Derived
 	reads   reads
 	nested  map[nestedRow]string // see NoteNested
 	stored  *Batches             // the batches that hold the records
@@ -197,6 +198,9 @@ func (u *Buffer) Undo(n int) {
 	if n < u.puts.records {
 		u.puts, u.resume = putIndex{}, nil
 	}
+	if n < len(u.records) {
+		u.derived = nil
+	}
 	for i := len(u.records) - 1; i >= n; i-- {
 		r := &u.records[i]
 		if r.row >= 0 {
@@ -220,7 +224,7 @@ func (u *Buffer) Reset() {
 	clear(u.parts)
 	u.records, u.bytes, u.memory = u.records[:0], 0, u.memory[:0]
 	u.rows.reset()
-	u.puts, u.resume = putIndex{}, nil
+	u.puts, u.resume, u.derived = putIndex{}, nil, nil
 	clear(u.nested)
 	u.Behind, u.stored, u.asOf, u.skip = nil, nil, 0, 0
 }

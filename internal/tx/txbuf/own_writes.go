@@ -15,12 +15,13 @@ type scanStart struct {
 	unbounded, reverse bool
 }
 
-// rowsWithWrites returns the rows of a partition as the records so far leave them. u.puts must be current.
+// rowsWithWrites returns the range that it reads from the view, and the rows of a partition as the records so far leave them.
+// u.puts must be current.
 //
 // A function that keeps deleting the first row of a range would step over all those rows in each scan.
 // So u.resume has, for the start of a scan, the bound up to which the transaction has replaced or deleted
 // every stored row.
-func (u *Buffer) rowsWithWrites(p engine.Partition, keys storetype.KeyRange) iter.Seq2[storetype.Row, error] {
+func (u *Buffer) rowsWithWrites(p engine.Partition, keys storetype.KeyRange) (storetype.KeyRange, iter.Seq2[storetype.Row, error]) {
 	puts, records := u.puts.roots[p], len(u.records)
 	rest := keys
 	bound := &rest.From
@@ -32,7 +33,7 @@ func (u *Buffer) rowsWithWrites(p engine.Partition, keys storetype.KeyRange) ite
 		*bound = resume
 	}
 	stored := u.reads.view.Rows(p, rest)
-	return func(yield func(storetype.Row, error) bool) {
+	return rest, func(yield func(storetype.Row, error) bool) {
 		next := puts.first(keys, nil)
 		// putsThrough yields the puts up to and including key, or all remaining puts if key is nil.
 		putsThrough := func(key []byte) bool {

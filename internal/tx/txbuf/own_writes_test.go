@@ -40,6 +40,8 @@ func (s *sortedTable) Topic(context.Context, string) (*produce.Topic, error) { r
 
 func (*sortedTable) Newest(engine.Partition) (base.Offset, error) { return 0, nil }
 
+func (*sortedTable) Prefetch(engine.Read, iter.Seq[engine.Read]) error { return nil }
+
 func (s *sortedTable) Rows(_ engine.Partition, keys storetype.KeyRange) iter.Seq2[storetype.Row, error] {
 	return func(yield func(storetype.Row, error) bool) {
 		for _, key := range inRange(s.keys, keys) {

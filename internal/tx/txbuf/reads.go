@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"hash/maphash"
+	"iter"
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
@@ -120,60 +121,77 @@ func (u *Buffer) beforeRow(p engine.Partition, key []byte) error {
 	if r := u.rows.find(p, key); r != nil && r.read != unread {
 		return nil
 	}
-	return u.noteRange(p)
+	return u.noteRanges([]engine.Partition{p})
 }
 
-// noteRange adds a whole partition to the read set, so that any further write to it is a conflict. It
+// noteRanges adds whole partitions to the read set, so that any further write to them is a conflict. It
 // covers only later reads.
-func (u *Buffer) noteRange(p engine.Partition) error {
-	if _, all := u.reads.ranges[p]; all {
+func (u *Buffer) noteRanges(parts []engine.Partition) error {
+	var added []engine.Partition
+	for _, p := range parts {
+		if _, all := u.reads.ranges[p]; !all {
+			added = append(added, p)
+		}
+	}
+	if len(added) == 0 {
 		return nil
 	}
 	if u.Behind != nil {
 		u.reads.rangeRejected = true
 		return errBehind
 	}
-	newest, err := u.reads.view.Newest(p)
+	newest, err := engine.NewestOffsets(u.reads.view, added, nil)
 	if err != nil {
 		return err
 	}
 	if u.reads.ranges == nil {
 		u.reads.ranges = make(map[engine.Partition]base.Offset)
 	}
-	u.reads.ranges[p] = newest
+	for i, p := range added {
+		u.reads.ranges[p] = newest[i]
+	}
 	return nil
 }
 
 // ReadAll adds whole partitions to the read set, and returns their last offsets in the view.
 func (u *Buffer) ReadAll(parts []engine.Partition) (newest []base.Offset, err error) {
-	for _, p := range parts {
-		if _, err := u.readView(p); err != nil {
+	if err := u.openView(parts); err != nil {
+		return nil, err
+	}
+	if err := u.noteRanges(parts); err != nil {
+		return nil, err
+	}
+	// A read-only transaction of a cluster keeps its own read set.
+	if validated, ok := u.reads.view.(engine.ValidatedRows); ok {
+		if err := validated.ReadAll(parts); err != nil {
 			return nil, err
 		}
 	}
 	for _, p := range parts {
-		if err := u.noteRange(p); err != nil {
-			return nil, err
-		}
-		// A read-only transaction of a cluster keeps its own read set.
-		if validated, ok := u.reads.view.(engine.ValidatedRows); ok {
-			if err := validated.ReadAll(p); err != nil {
-				return nil, err
-			}
-		}
 		newest = append(newest, u.reads.ranges[p])
 	}
 	return newest, nil
 }
 
-// WrittenKeys returns the keys of the rows in some partitions that u has written.
-func (u *Buffer) WrittenKeys(parts []engine.Partition) (keys [][]byte) {
-	for i := range u.rows.list {
-		if r := &u.rows.list[i]; r.newest > 0 && slices.Contains(parts, r.in) {
-			keys = append(keys, append([]byte{}, r.key...))
+// WrittenKeys returns the keys that u's records from an index on have written in some partitions. A key may occur repeatedly.
+func (u *Buffer) WrittenKeys(parts []engine.Partition, from int) (keys [][]byte) {
+	for i := from; i < len(u.records); i++ {
+		if r := &u.records[i]; r.row >= 0 && slices.Contains(parts, r.part.to) {
+			keys = append(keys, append([]byte{}, u.rows.list[r.row].key...))
 		}
 	}
 	return keys
+}
+
+// Derived returns what a reader has derived from u's records, or else the result of create. u keeps it until a record is removed.
+func (u *Buffer) Derived(reader any, create func() any) any {
+	if u.derived == nil {
+		u.derived = make(map[any]any)
+	}
+	if u.derived[reader] == nil {
+		u.derived[reader] = create()
+	}
+	return u.derived[reader]
 }
 
 // appendReadSet appends the transaction's read set to seen. u.Behind must already be stored.
@@ -258,13 +276,23 @@ func (u *Buffer) readView(p engine.Partition) (engine.Rows, error) {
 	return u.reads.view, err
 }
 
-// Get returns a row, whose bytes the caller owns. Its Offset is -1 if u or u.Behind wrote it.
-func (u *Buffer) Get(p engine.Partition, key []byte) (row storetype.Row, ok bool, err error) {
-	return u.GetBefore(len(u.records), p, key)
+// openView is readView for several partitions.
+func (u *Buffer) openView(parts []engine.Partition) error {
+	for _, p := range parts {
+		if _, err := u.readView(p); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// GetBefore is like Get, but ignores the records from index n on.
-func (u *Buffer) GetBefore(n int, p engine.Partition, key []byte) (row storetype.Row, ok bool, err error) {
+// Get returns a row, whose bytes the caller owns. Its Offset is -1 if u or u.Behind wrote it.
+func (u *Buffer) Get(p engine.Partition, key []byte) (row storetype.Row, ok bool, err error) {
+	return u.GetBefore(len(u.records), p, key, nil)
+}
+
+// GetBefore is like Get, but ignores the records from index n on. If following is not nil, it is prefetched with the row.
+func (u *Buffer) GetBefore(n int, p engine.Partition, key []byte, following iter.Seq[engine.Read]) (row storetype.Row, ok bool, err error) {
 	if r := u.writeBefore(n, p, key); r > 0 {
 		row = u.records[r-1].asRow()
 		return row.Clone(), row.Value != nil, nil
@@ -285,6 +313,9 @@ func (u *Buffer) GetBefore(n int, p engine.Partition, key []byte) (row storetype
 	v, err := u.readView(p)
 	if err == nil {
 		err = u.beforeRow(p, key)
+	}
+	if err == nil && following != nil {
+		err = v.Prefetch(engine.RowRead(p, key), following)
 	}
 	if err != nil {
 		return row, false, err
@@ -339,9 +370,10 @@ func (u *Buffer) Scan(parts []engine.Partition, keys storetype.KeyRange) (*Rows,
 		return nil, err
 	}
 	u.puts.update(u.records)
-	rows := &Rows{keys: keys, read: read}
+	rows := &Rows{view: u.reads.view, keys: keys, read: read}
 	for n, p := range parts {
-		rows.add(int32(n), u.rowsWithWrites(p, keys))
+		stored, merged := u.rowsWithWrites(p, keys)
+		rows.add(int32(n), p, stored, merged)
 	}
 	return rows, nil
 }

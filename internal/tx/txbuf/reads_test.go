@@ -1,6 +1,7 @@
 package txbuf
 
 import (
+	"iter"
 	"strconv"
 	"testing"
 
@@ -30,6 +31,8 @@ func (l *busyLeader) Newest(engine.Partition) (base.Offset, error) {
 	l.newest++
 	return l.newest, nil
 }
+
+func (*busyLeader) Prefetch(engine.Read, iter.Seq[engine.Read]) error { return nil }
 
 func (*busyLeader) AsOf() uint64 { return 0 }
 

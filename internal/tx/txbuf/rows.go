@@ -21,6 +21,7 @@ func (r *Row) Time() time.Time { return time.UnixMilli(r.Timestamp) }
 
 // Rows iterates over the rows of several partitions in the order of a key range. It must be closed.
 type Rows struct {
+	view  engine.Rows
 	keys  storetype.KeyRange
 	read  *scan        // in a transaction's read set, or nil
 	parts []*rowCursor // cursors with a row, sorted by that row
@@ -30,6 +31,7 @@ type Rows struct {
 // rowCursor is the position of Rows in one partition. Between rows, only the view stays open.
 type rowCursor struct {
 	number int32
+	first  engine.Read   // what its first pull reads; zero afterwards
 	row    storetype.Row // the next row
 	pull   func() (storetype.Row, error, bool)
 	stop   func()
@@ -37,15 +39,16 @@ type rowCursor struct {
 
 // NewRows returns the rows in a key range from parts, which is indexed by partition number.
 func NewRows(v engine.Rows, parts []engine.Partition, keys storetype.KeyRange) *Rows {
-	s := &Rows{keys: keys}
+	s := &Rows{view: v, keys: keys}
 	for n, p := range parts {
-		s.add(int32(n), v.Rows(p, keys))
+		s.add(int32(n), p, keys, v.Rows(p, keys))
 	}
 	return s
 }
 
-func (s *Rows) add(number int32, rows iter.Seq2[storetype.Row, error]) {
-	p := &rowCursor{number: number}
+// add adds the rows of a partition, which come from a key range of the view.
+func (s *Rows) add(number int32, in engine.Partition, keys storetype.KeyRange, rows iter.Seq2[storetype.Row, error]) {
+	p := &rowCursor{number: number, first: engine.Read{Kind: engine.ReadRows, In: in, Keys: keys}}
 	p.pull, p.stop = iter.Pull2(rows)
 	s.moved = append(s.moved, p)
 }
@@ -62,6 +65,12 @@ func (s *Rows) Close() {
 func (s *Rows) Next() (Row, bool, error) {
 	for len(s.moved) > 0 {
 		p := s.moved[len(s.moved)-1]
+		if p.first.Kind != 0 {
+			if err := s.view.Prefetch(p.first, s.firstReads); err != nil {
+				return Row{}, false, err
+			}
+			p.first = engine.Read{}
+		}
 		r, err, ok := p.pull()
 		if err != nil {
 			return Row{}, false, err
@@ -85,4 +94,13 @@ func (s *Rows) Next() (Row, bool, error) {
 	s.moved = append(s.moved, p)
 	s.read.reached(p.row.Key)
 	return Row{p.number, p.row}, true, nil
+}
+
+// firstReads yields the reads of the cursors, before the first row, in the order in which Next pulls them.
+func (s *Rows) firstReads(yield func(engine.Read) bool) {
+	for _, p := range slices.Backward(s.moved) {
+		if !yield(p.first) {
+			return
+		}
+	}
 }

@@ -29,14 +29,12 @@ type scan struct {
 
 // noteScan adds an iteration to the read set. The result is nil if its progress does not matter.
 func (u *Buffer) noteScan(parts []engine.Partition, keys storetype.KeyRange) (*scan, error) {
-	for _, p := range parts {
-		if _, err := u.readView(p); err != nil {
+	if err := u.openView(parts); err != nil {
+		return nil, err
+	}
+	if u.Behind != nil || u.reads.scans >= scansMax {
+		if err := u.noteRanges(parts); err != nil {
 			return nil, err
-		}
-		if u.Behind != nil || u.reads.scans >= scansMax {
-			if err := u.noteRange(p); err != nil {
-				return nil, err
-			}
 		}
 	}
 	if u.reads.scans >= scansMax {
@@ -44,14 +42,11 @@ func (u *Buffer) noteScan(parts []engine.Partition, keys storetype.KeyRange) (*s
 	}
 	t := u.reads.tables[parts[0]]
 	if t == nil {
-		t = &tableScans{parts: parts, newest: make([]base.Offset, len(parts))}
-		for n, p := range parts {
-			var err error
-			t.newest[n], err = u.reads.view.Newest(p)
-			if err != nil {
-				return nil, err
-			}
+		newest, err := engine.NewestOffsets(u.reads.view, parts, nil)
+		if err != nil {
+			return nil, err
 		}
+		t = &tableScans{parts: parts, newest: newest}
 		if u.reads.tables == nil {
 			u.reads.tables = make(map[engine.Partition]*tableScans)
 		}

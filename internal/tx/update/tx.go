@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"iter"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -40,7 +41,11 @@ type Tx struct {
 	resumed        atomic.Pointer[chan struct{}] // see Suspend
 	rejected       atomic.Pointer[error]         // see FailWrite
 
-	expiry txExpiry
+	expiry   txExpiry
+	expected struct { // see Expect
+		key       []byte
+		following iter.Seq[[]byte]
+	}
 
 	member *member.Member
 	marks  map[*member.Partition]member.Mark

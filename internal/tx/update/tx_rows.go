@@ -1,6 +1,7 @@
 package update
 
 import (
+	"bytes"
 	"errors"
 	"iter"
 	"math"
@@ -32,11 +33,28 @@ var errOffsetPending = errors.New("leat: row offset is unknown until the previou
 
 // GetRow reads a row. Unless needOffset is set, a row that Process has yet to commit has Offset -1.
 func (tx *Tx) GetRow(t *table.Table, key []byte, needOffset bool) (r engine.Record, ok bool, err error) {
-	return tx.getRowBefore(math.MaxInt, t, key, needOffset)
+	var following iter.Seq[[]byte]
+	if tx.expected.key != nil && bytes.Equal(key, tx.expected.key) {
+		following = tx.expected.following
+	}
+	return tx.getRowBefore(math.MaxInt, t, key, needOffset, following)
 }
 
-// getRowBefore is GetRow without the transaction's records from index n on.
-func (tx *Tx) getRowBefore(n int, t *table.Table, key []byte, needOffset bool) (r engine.Record, ok bool, err error) {
+// Expect says that if the function reads a row with the given key, later functions will probably read the rows with the
+// following keys from the same table.
+func (tx *Tx) Expect(key []byte, following iter.Seq[[]byte]) {
+	tx.expected.key, tx.expected.following = key, following
+}
+
+// GetRows is GetRow for several keys, without the offsets. A missing row is the zero Record.
+func (tx *Tx) GetRows(t *table.Table, keys [][]byte) ([]engine.Record, error) {
+	return table.ReadEach(keys, func(key []byte, following iter.Seq[[]byte]) (engine.Record, bool, error) {
+		return tx.getRowBefore(math.MaxInt, t, key, false, following)
+	})
+}
+
+// getRowBefore is GetRow without the transaction's records from index n on. It prefetches the rows of the following keys.
+func (tx *Tx) getRowBefore(n int, t *table.Table, key []byte, needOffset bool, following iter.Seq[[]byte]) (r engine.Record, ok bool, err error) {
 	if err := tx.enter(); err != nil {
 		return r, false, err
 	}
@@ -51,7 +69,7 @@ func (tx *Tx) getRowBefore(n int, t *table.Table, key []byte, needOffset bool) (
 	if !needOffset {
 		tx.noteCombinable()
 	}
-	row, ok, err := tx.buf.GetBefore(n, p.At, key)
+	row, ok, err := tx.buf.GetBefore(n, p.At, key, t.RowReads(following))
 	if err != nil || !ok {
 		return r, false, tx.fail(p.MapError(err))
 	}

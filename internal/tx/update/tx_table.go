@@ -37,22 +37,23 @@ func (tx *Tx) ReadTable(t *table.Table) (*TableRead, error) {
 	return &TableRead{Newest: newest, tx: tx, table: t, parts: parts, records: tx.buf.Len()}, nil
 }
 
-// Row is like Tx.GetRow.
-func (r *TableRead) Row(key []byte) (engine.Record, bool, error) {
-	return r.tx.getRowBefore(r.records, r.table, key, false)
+// Row is like Tx.GetRow. It prefetches the rows of the following keys, which may be nil.
+func (r *TableRead) Row(key []byte, following iter.Seq[[]byte]) (engine.Record, bool, error) {
+	return r.tx.getRowBefore(r.records, r.table, key, false, following)
 }
 
-// Written yields the rows whose keys the transaction has written by now. An error ends the iteration.
-func (r *TableRead) Written() iter.Seq2[engine.Record, error] {
+// Written yields the rows whose keys the transaction has written by now, with its records from an index on. A row may
+// occur repeatedly. An error ends the iteration.
+func (r *TableRead) Written(from int) iter.Seq2[engine.Record, error] {
 	return func(yield func(engine.Record, error) bool) {
 		if err := r.tx.enter(); err != nil {
 			yield(engine.Record{}, err)
 			return
 		}
-		keys := r.tx.buf.WrittenKeys(r.parts)
+		keys := r.tx.buf.WrittenKeys(r.parts, from)
 		r.tx.use.Unlock()
 		for _, key := range keys {
-			row, ok, err := r.Row(key)
+			row, ok, err := r.Row(key, nil)
 			if (ok || err != nil) && !yield(row, err) || err != nil {
 				return
 			}
@@ -60,10 +61,22 @@ func (r *TableRead) Written() iter.Seq2[engine.Record, error] {
 	}
 }
 
+// Records returns the number of the transaction's records at the moment of the read.
+func (r *TableRead) Records() int { return r.records }
+
+// Derived is txbuf.Buffer.Derived.
+func (r *TableRead) Derived(reader any, create func() any) (any, error) {
+	if err := r.tx.enter(); err != nil {
+		return nil, err
+	}
+	defer r.tx.use.Unlock()
+	return r.tx.buf.Derived(reader, create), nil
+}
+
 // All yields all rows in no order, and may also yield later versions of them. An error ends the iteration.
 func (r *TableRead) All() iter.Seq2[engine.Record, error] {
 	return func(yield func(engine.Record, error) bool) {
-		for _, rows := range []iter.Seq2[engine.Record, error]{r.tx.Scan(r.table, storetype.KeyRange{}), r.Written()} {
+		for _, rows := range []iter.Seq2[engine.Record, error]{r.tx.Scan(r.table, storetype.KeyRange{}), r.Written(0)} {
 			for row, err := range rows {
 				if !yield(row, err) || err != nil {
 					return

@@ -33,7 +33,7 @@ const (
 	// silenceMax is how long a node may be unreachable. It allows for a restart.
 	silenceMax = 30 * time.Second
 	// The bounds of the pause between two polls.
-	pauseMin, pauseMax = 5 * time.Millisecond, 500 * time.Millisecond
+	pauseMin, pauseMax = 5 * time.Millisecond, 100 * time.Millisecond
 )
 
 // State is how far a node is.

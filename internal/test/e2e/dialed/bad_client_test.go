@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/dial/protocol"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultnet"
@@ -62,7 +63,7 @@ func TestBadClientDelaysOthersForABoundedTime(t *testing.T) {
 		return request(protocol.TakeTurn, protocol.TurnRequest{Claim: list(at("rows", protocol.Span{Write: true})), Lease: lease})
 	}
 	get := request(protocol.Get, at("rows", []byte("k")))
-	view := request(protocol.Read, protocol.ReadRequest{Kind: protocol.ReadRow, In: ref("rows"), Keys: storetype.KeyRange{From: make([]byte, 1012<<10)}})
+	view := request(protocol.Read, protocol.ReadRequest{Kind: engine.ReadRow, In: ref("rows"), Keys: storetype.KeyRange{From: make([]byte, 1012<<10)}})
 	for name, x := range map[string]struct {
 		request []byte
 		times   int

@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/dial/protocol"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
@@ -143,7 +144,7 @@ func TestFullSessionReceivesEvents(t *testing.T) {
 		c := prepare(s.log, s.connect("a"))
 		var err error
 		for err == nil {
-			_, err = call(c, protocol.Read, protocol.ReadRequest{Kind: protocol.ReadNewest, In: ref("rows")})
+			_, err = call(c, protocol.Read, protocol.ReadRequest{Kind: engine.ReadNewest, In: ref("rows")})
 		}
 		require.ErrorIs(t, err, leat.ErrUnavailable)
 		fixture.CreateTopic(t, s.log, "new", leat.TopicConfig{})

@@ -47,7 +47,7 @@ func prepare(l *leat.Log, c *raw) *raw {
 	fixture.Produce(c.t, l, "in", 0, make([]string, 8)...)
 	require.NoError(c.t, l.AlterQueue(c.t.Context(), "q", func(q *leat.QueueConfig) { q.DeadLetterTopic = "dlq.q" }))
 	must(c.open(), protocol.OpenFeed, none{})
-	must(c, protocol.Read, protocol.ReadRequest{Attempt: 1, Kind: protocol.ReadRow, In: ref("rows")})
+	must(c, protocol.Read, protocol.ReadRequest{Attempt: 1, Kind: engine.ReadRow, In: ref("rows")})
 	must(c, protocol.AttachTopic, protocol.QueueTopic{Group: "q", Topic: "in"})
 	require.Len(c.t, must(c, protocol.Exchange, work(4)).Deliveries, 4)
 	return c
@@ -93,10 +93,12 @@ func samples(t testing.TB) []sample {
 		sampleOf(protocol.Ready, none{}),
 
 		sampleOf(protocol.Get, at("rows", keys.From), readRows),
-		sampleOf(protocol.Read, protocol.ReadRequest{Kind: protocol.ReadLast, In: ref("in")}, readIn),
-		sampleOf(protocol.Read, protocol.ReadRequest{View: viewCall, Attempt: 1, Kind: protocol.ReadRows, In: ref("rows"), Keys: keys, RowsMax: 1}, readRows),
+		sampleOf(protocol.Read, protocol.ReadRequest{Kind: engine.ReadLast, In: ref("in")}, readIn),
+		sampleOf(protocol.Read, protocol.ReadRequest{View: viewCall, Attempt: 1, Kind: engine.ReadRows, In: ref("rows"), Keys: keys, RowsMax: 1}, readRows),
 		sampleOf(protocol.GetStale, at("rows", keys.From), readRows),
-		sampleOf(protocol.ReadStale, protocol.ReadRequest{Kind: protocol.ReadLast, In: ref("in")}, readIn),
+		sampleOf(protocol.ReadMany, protocol.ReadManyRequest{Reads: []protocol.ReadRequest{{Kind: engine.ReadLast, In: ref("in")},
+			{Kind: engine.ReadRows, In: ref("rows"), Keys: keys, RowsMax: 1}}}, readIn, readRows),
+		sampleOf(protocol.ReadStale, protocol.ReadRequest{Kind: engine.ReadLast, In: ref("in")}, readIn),
 		sampleOf(protocol.Validate, viewCall),
 		sampleOf(protocol.TakeTurn, protocol.TurnRequest{Claim: list(at("rows", protocol.Span{}), at("rows", protocol.Span{From: keys.From, To: keys.To, Write: true}))}, readRows, writeRows),
 		sampleOf(protocol.Commit, protocol.CommitRequest{Batches: put, Ranges: list(at("rows", storetype.RangeCondition{Newest: -1, Keys: list(keys)}))}, readRows, writeRows),

@@ -357,3 +357,87 @@ func TestUndecodableRowsRaiseAnAlertAtBoundedCost(t *testing.T) {
 		require.NotContains(t, strings.Join(l.Alerts(), "\n"), alert)
 	})
 }
+
+func TestQueriesEvaluateEachWrittenRowOnce(t *testing.T) {
+	standalone(t, func(t *testing.T, l *leat.Log, table *docs, _ *docIndex) {
+		const rows = 200
+		calls := 0
+		x := leat.NewIndex(table, "counted", leat.StringCodec(), func(_ string, d doc) []string {
+			calls++
+			return d.Tags
+		})
+		require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error {
+			for i := range rows {
+				key := fmt.Sprint(i)
+				require.NoError(t, table.PutTx(tx, key, tagged(key)))
+				found, err := collect(x.Equal(key).ScanTx(tx))
+				require.NoError(t, err)
+				require.Equal(t, []string{key}, found)
+			}
+			require.Equal(t, 2*rows, calls, "one to find the row, and one to check the match")
+			return nil
+		}))
+	})
+}
+
+// The attempt that fails has overwritten a row before its query, which therefore never saw the row's first value.
+func TestQueryInProcessSeesARowAgainAfterARollback(t *testing.T) {
+	standalone(t, func(t *testing.T, l *leat.Log, table *docs, x *docIndex) {
+		fixture.CreateTopic(t, l, "in", leat.TopicConfig{})
+		require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error {
+			return errors.Join(tx.Produce(leat.Record{Topic: "in"}), tx.Produce(leat.Record{Topic: "in"}), tx.Produce(leat.Record{Topic: "in"}))
+		}))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var found []string
+		require.ErrorIs(t, l.Process(ctx, "g", []string{"in"}, func(tx *leat.Tx, r leat.Record) (err error) {
+			switch r.Offset {
+			case 0:
+				return table.PutTx(tx, "k", tagged("first"))
+			case 1:
+				require.NoError(t, table.PutTx(tx, "k", tagged("second")))
+				_, err = collect(x.Equal("second").ScanTx(tx))
+				return errors.Join(err, errors.New("failed"))
+			}
+			found, err = collect(x.Equal("first").ScanTx(tx))
+			return err
+		}, leat.WithDeadLetters("")), context.DeadlineExceeded)
+		require.Equal(t, []string{"k"}, found)
+	})
+}
+
+// The loop moves each row to the end of the range, where a scan without a snapshot would meet it again.
+func TestScanReadsOneSnapshot(t *testing.T) {
+	everywhere(t, func(t *testing.T, logs [3]*leat.Log) {
+		const rows = 3 * 32
+		for n, l := range logs {
+			table := openDocs(t, l, 3)
+			x := byTag(table)
+			putMany(t, l, table, "k", rows, tagged("a"))
+			want := page(t, x.All())
+			var got []string
+			for row, err := range x.All().Scan(t.Context()) {
+				require.NoError(t, err)
+				require.Equal(t, []string{"a"}, row.Value.Tags)
+				got = append(got, row.Key)
+				if len(got) == 1 {
+					putMany(t, l, table, "k", rows, tagged("z"))
+					require.NoError(t, x.Sync(t.Context()))
+				}
+			}
+			require.Equal(t, want, got, "Log %d", n)
+		}
+	})
+}
+
+func TestScanReportsUndecodableRowsFirst(t *testing.T) {
+	standalone(t, func(t *testing.T, l *leat.Log, table *docs, x *docIndex) {
+		putMany(t, l, table, "k", 2, tagged("a"))
+		require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error { return tx.Put(table.Untyped(), []byte("z"), []byte("{")) }))
+		var got []string
+		for row, err := range x.Equal("a").Scan(t.Context()) {
+			got = append(got, fmt.Sprint(row.Key, errors.As(err, new(*leat.DecodeError))))
+		}
+		require.Equal(t, []string{"true", "k0false", "k1false"}, got)
+	})
+}

@@ -9,11 +9,10 @@ import (
 
 // Values of package leat that the tests depend on.
 const (
-	placementScanRows = 256                  // rows that the search for misplaced rows reads at a time
-	roundRunTimeout   = time.Second          // how long a commit group waits for one call
-	roundTime         = 5 * time.Millisecond // how long Process collects records for one commit
-	rowTTLProperty    = "leat.row.ttl.ms"
-	sweepInterval     = time.Second // between deletions of expired rows
+	roundRunTimeout = time.Second          // how long a commit group waits for one call
+	roundTime       = 5 * time.Millisecond // how long Process collects records for one commit
+	rowTTLProperty  = "leat.row.ttl.ms"
+	sweepInterval   = time.Second // between deletions of expired rows
 )
 
 func TestMain(m *testing.M) { testenv.Main(m) }

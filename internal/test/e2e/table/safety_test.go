@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -18,6 +18,8 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
@@ -253,15 +255,15 @@ func appendRow(t *testing.T, p *store.Partition, l *leat.Log, key string) error 
 func TestTableDeletesMisplacedRows(t *testing.T) {
 	l := fixture.Open(t, leat.Config{})
 	ctx := t.Context()
-	const key = "z" // sorts after the other rows, so the scan needs several pages to reach it
+	const key = "z"
 	home := recordbatch.KeyPartition([]byte(key), 3)
 	legacy := func(name string) *leat.Table {
-		table := mustTable(t, l, name, 3)
-		others := []string{key + "=new"}
-		for n := range 6 * placementScanRows {
-			others = append(others, strconv.Itoa(n)+"=")
-		}
-		put(t, l, table, others...)
+		// Like the tables of earlier releases, one that was not created as such is not known to be free of misplaced rows.
+		fixture.CreateTopic(t, l, name, leat.TopicConfig{Partitions: 3, CleanupPolicy: leat.Compact})
+		require.NoError(t, l.AlterTopic(ctx, name, func(c *leat.TopicConfig) { c.Table = true }))
+		table, err := l.Table(ctx, name)
+		require.NoError(t, err)
+		put(t, l, table, key+"=new", "a=", "b=")
 		for _, n := range []int32{(home + 1) % 3, (home + 2) % 3} {
 			p := fixture.StoredPartition(t, l, name, n)
 			require.ErrorIs(t, appendRow(t, p, l, key), recordbatch.ErrInvalidRecord, "a batch that was in flight")
@@ -270,14 +272,9 @@ func TestTableDeletesMisplacedRows(t *testing.T) {
 		}
 		return table
 	}
-	for earlierDeletes := range 5 {
-		table := legacy(fmt.Sprint("delete", earlierDeletes))
-		for n := range earlierDeletes {
-			put(t, l, table, fmt.Sprint("absent", n))
-		}
-		put(t, l, table, key)
-		require.Empty(t, rows(t, table.Scan(ctx, leat.KeyRange{From: []byte(key)})), "after %d deletes", earlierDeletes)
-	}
+	table := legacy("delete")
+	put(t, l, table, key)
+	require.Empty(t, rows(t, table.Scan(ctx, leat.KeyRange{From: []byte(key)})))
 	for name, write := range placementWriters(t, l) {
 		table := legacy(name)
 		require.NoError(t, l.AlterTopic(ctx, name, func(c *leat.TopicConfig) { c.SegmentBytes = 1 << 20 }))
@@ -288,6 +285,29 @@ func TestTableDeletesMisplacedRows(t *testing.T) {
 			return slices.Equal([]string{key + "=new"}, rows(t, table.Scan(ctx, leat.KeyRange{From: []byte(key)})))
 		}, time.Minute, time.Millisecond, name)
 	}
+}
+
+// Open searches the tables of earlier releases for misplaced rows, and must not excuse one that has any.
+func TestDeleteFindsMisplacedRowAfterRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, disk := t.Context(), faultdisk.New(1)
+		open := func() *leat.Log { return fixture.Open(t, leat.Config{Machine: seam.Machine{FS: disk.FS()}}) }
+		l := open()
+		fixture.CreateTopic(t, l, "t", leat.TopicConfig{Partitions: 2, CleanupPolicy: leat.Compact})
+		require.NoError(t, l.AlterTopic(ctx, "t", func(c *leat.TopicConfig) { c.Table = true }))
+		p := fixture.StoredPartition(t, l, "t", 1-recordbatch.KeyPartition([]byte("z"), 2))
+		p.SetPlacement(recordbatch.Placement{})
+		require.NoError(t, appendRow(t, p, l, "z"))
+		require.NoError(t, fixture.Close(l))
+
+		l = open()
+		synctest.Wait()
+		table, err := l.Table(ctx, "t")
+		require.NoError(t, err)
+		require.Len(t, rows(t, table.Scan(ctx, leat.KeyRange{})), 1)
+		put(t, l, table, "z")
+		require.Empty(t, rows(t, table.Scan(ctx, leat.KeyRange{})))
+	})
 }
 
 func TestTopicWithMisplacedKeyCannotBecomeTable(t *testing.T) {
