@@ -9,7 +9,7 @@ each = @for d in $1; do echo "cd $$d && $2"; (cd $$d && $2) || exit 1; done
 
 .PHONY: test check gofmt tidy vet lint race race-slow adapters quickstart nocluster two-clients soak dialed examples modules fuzz \
 	test-clients test-upgrade check-dashboard check-console check-deploy torture years torture-netns \
-	torture-power torture-stopped scale stored bench results api site
+	torture-power torture-stopped scale stored bench results matrix api site
 
 # The gate: deterministic checks that every change must pass.
 
@@ -154,6 +154,10 @@ bench:
 RESULTS ?=
 results:
 	cd bench && go run ./results $(RESULTS)
+
+MATRIX ?= .
+matrix:
+	cd bench && go test ./matrix -v -count 1 -timeout 0 -matrix '$(MATRIX)'
 
 # Rewrites docs/api.txt after an intended change of the exported API.
 api:
