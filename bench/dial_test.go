@@ -53,7 +53,8 @@ func BenchmarkDial(b *testing.B) {
 	b.Run("op=work/system=jetstream-tuned", func(b *testing.B) { drainJetStream(b, remoteJetStream(b, jetStreamTuned)) })
 	b.Run("op=update/system=leat", func(b *testing.B) { benchRowUpdates(b, dialServer(b, nil)) })
 	b.Run("op=update/system=leat-embedded", func(b *testing.B) { benchRowUpdates(b, openQueue(b, dataDir(b)).log) })
-	b.Run("op=process/system=leat", benchDialProcess)
+	b.Run("op=process/system=leat", func(b *testing.B) { benchDialProcess(b, 0) })
+	b.Run("op=process-other-row/system=leat", func(b *testing.B) { benchDialProcess(b, 1) })
 	b.Run("op=idle/system=leat", benchIdleClients)
 }
 
@@ -227,22 +228,27 @@ func (c slowConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// benchDialProcess reads and writes another row for each record, over a slowConn.
-func benchDialProcess(b *testing.B) {
+// benchDialProcess reads and writes a row for each record, over a slowConn. With a shift of 0, the row has the record's key.
+func benchDialProcess(b *testing.B, shift int) {
 	l := withTopic(b, dialServer(b, func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := new(net.Dialer).DialContext(ctx, network, addr)
 		return slowConn{c}, err
 	}), 1)
 	rows := fillRows(b, l)
-	leatQueue{b, l}.produce(b.N, nil)
+	p, err := l.NewProducer()
+	must(b, err)
+	for i := range b.N {
+		p.Produce(b.Context(), leat.Record{Topic: Topic, Key: rowKey(i), Value: make([]byte, jobBytes)}, nil)
+	}
+	must(b, p.Close())
 	ctx, cancel := context.WithCancel(b.Context())
 	defer cancel()
 	b.ResetTimer()
-	err := l.Process(ctx, "billing", []string{Topic}, func(tx *leat.Tx, r leat.Record) error {
+	err = l.Process(ctx, "billing", []string{Topic}, func(tx *leat.Tx, r leat.Record) error {
 		if r.Offset == leat.Offset(b.N-1) {
 			defer cancel() // Process commits the finished records before it returns
 		}
-		return rewrite(tx, rows, rowKey(int(r.Offset)))
+		return rewrite(tx, rows, rowKey(int(r.Offset)+shift))
 	})
 	if !errors.Is(err, context.Canceled) {
 		b.Fatal(err)
