@@ -30,7 +30,7 @@ func TestMisplacedRowsOverNodes(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, c.at(1).AlterTopic(ctx, engine.TopicID(topic.ID()), func(s engine.Settings) (engine.Settings, error) {
 			s.Properties = maps.Clone(s.Properties)
-			delete(s.Properties, topicconfig.PlacedProperty) // as in a table of an earlier version
+			s.Properties[topicconfig.PlacedProperty] = "false" // as in a table of an earlier version
 			return s, nil
 		}))
 		key := []byte("a")

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 	"time"
 	"unicode"
@@ -143,6 +144,8 @@ func ParseRow(line []byte, shape keyshape.Shape) (*kgo.Record, error) {
 var parseOptions = json.JoinOptions(json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true),
 	jsonv1.MatchCaseSensitiveDelimiter(true), jsonv1.ParseBytesWithLooseRFC4648(true))
 
+var surrogate = regexp.MustCompile(`\\u[0-9A-Fa-f]{4}`)
+
 // explain returns the message for a line that package json has rejected.
 func explain(err error) error {
 	var field string
@@ -157,7 +160,8 @@ func explain(err error) error {
 	case strings.HasSuffix(err.Error(), "after top-level value"):
 		return errors.New("has more than one JSON value, or other text after its object; write one object on each line")
 	case strings.HasPrefix(err.Error(), "invalid surrogate pair"):
-		return fmt.Errorf("has an unpaired surrogate in %q; use key_base64 and value_base64 for binary data", field)
+		escape := surrogate.FindString(err.Error())
+		return fmt.Errorf("has the unpaired surrogate %s; use key_base64 and value_base64 for binary data", escape)
 	case errors.Is(err, json.ErrUnknownName):
 		err = fmt.Errorf("unknown field %q", field)
 	case errors.Is(err, jsontext.ErrDuplicateName):

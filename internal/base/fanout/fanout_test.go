@@ -2,6 +2,7 @@ package fanout
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"

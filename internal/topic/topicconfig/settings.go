@@ -26,7 +26,7 @@ func FromSettings(topic string, s engine.Settings, logger *slog.Logger) Config {
 	c := Config{Partitions: s.Partitions, ReplicationFactor: s.Factor}
 	for name, value := range s.Properties {
 		if name == PlacedProperty {
-			c.Placed = true
+			c.Placed = value == "true"
 		} else if err := c.SetKafkaProperty(name, value); err != nil {
 			logger.Warn("ignoring topic property not supported by this version", "topic", topic, "property", name, "err", err)
 		}
