@@ -3,7 +3,7 @@ package index
 import (
 	"iter"
 	"slices"
-	"sync"
+	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/tx/update"
 )
@@ -57,38 +57,53 @@ func (r Range) scanTx(tx *update.Tx, yield func(Match, error) bool) error {
 	return nil
 }
 
-// written has the entries of the rows that a transaction has written, so that its queries evaluate each row once. It also keeps
-// the entries of a row that was written again, because a query checks every proposal against its row.
+// written has the entries of the rows that a transaction has written, so that its queries evaluate each version once.
 type written struct {
-	mu      sync.Mutex // not held while the program's functions run
 	entries sortedSet
-	records int // of the transaction, whose rows entries has
+	rows    map[string]string // packed, by key
+	records int               // of the transaction, whose rows entries has
 }
 
-// proposeWritten adds the entries of the transaction's own rows to the proposals.
+// proposeWritten adds the entries of the transaction's own rows to the proposals. It takes the transaction's written for
+// itself, and returns it afterwards, because no lock may be held while the program's functions run.
 func (q *query) proposeWritten(rows *update.TableRead) error {
-	derived, err := rows.Derived(q.index, func() any { return new(written) })
+	derived, err := rows.Derived(q.index, func() any { return new(atomic.Pointer[written]) })
 	if err != nil {
 		return err
 	}
-	w := derived.(*written)
-	w.mu.Lock()
-	from := w.records
-	w.mu.Unlock()
-	var added []string
-	for own, err := range rows.Written(from) {
+	shared := derived.(*atomic.Pointer[written])
+	w := shared.Swap(nil)
+	if w == nil || w.records > rows.Records() { // the first query, or one beside another
+		w = &written{rows: make(map[string]string)}
+	}
+	keys, err := rows.WrittenKeys(w.records)
+	if err != nil {
+		return err
+	}
+	for _, key := range keys {
+		own, ok, err := rows.Row(key, nil)
 		if err != nil {
 			return err
 		}
-		_, packed, _ := q.evaluate(own) // an invalid row has an entry too
-		added = slices.AppendSeq(added, entriesOf(packed))
+		var packed string
+		if ok {
+			_, packed, _ = q.evaluate(own) // an invalid row has an entry too
+		}
+		w.replace(string(key), packed)
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, entry := range added {
+	w.records = rows.Records()
+	q.extra = slices.AppendSeq(slices.AppendSeq(q.extra, w.entries.within(q.index.invalid())), w.entries.within(q.selected))
+	shared.Store(w)
+	return nil
+}
+
+// replace replaces the entries of a key by those of a packed row, which is "" for a deleted one.
+func (w *written) replace(key, packed string) {
+	for entry := range entriesOf(w.rows[key]) {
+		w.entries.remove(entry)
+	}
+	w.rows[key] = packed
+	for entry := range entriesOf(packed) {
 		w.entries.put(entry)
 	}
-	w.records = max(w.records, rows.Records())
-	q.extra = slices.AppendSeq(slices.AppendSeq(q.extra, w.entries.within(q.index.invalid())), w.entries.within(q.selected))
-	return nil
 }

@@ -42,23 +42,14 @@ func (r *TableRead) Row(key []byte, following iter.Seq[[]byte]) (engine.Record, 
 	return r.tx.getRowBefore(r.records, r.table, key, false, following)
 }
 
-// Written yields the rows whose keys the transaction has written by now, with its records from an index on. A row may
-// occur repeatedly. An error ends the iteration.
-func (r *TableRead) Written(from int) iter.Seq2[engine.Record, error] {
-	return func(yield func(engine.Record, error) bool) {
-		if err := r.tx.enter(); err != nil {
-			yield(engine.Record{}, err)
-			return
-		}
-		keys := r.tx.buf.WrittenKeys(r.parts, from)
-		r.tx.use.Unlock()
-		for _, key := range keys {
-			row, ok, err := r.Row(key, nil)
-			if (ok || err != nil) && !yield(row, err) || err != nil {
-				return
-			}
-		}
+// WrittenKeys returns the keys that the transaction has written by now, with its records from an index on. A key may
+// occur repeatedly.
+func (r *TableRead) WrittenKeys(from int) ([][]byte, error) {
+	if err := r.tx.enter(); err != nil {
+		return nil, err
 	}
+	defer r.tx.use.Unlock()
+	return r.tx.buf.WrittenKeys(r.parts, from), nil
 }
 
 // Records returns the number of the transaction's records at the moment of the read.
@@ -76,11 +67,19 @@ func (r *TableRead) Derived(reader any, create func() any) (any, error) {
 // All yields all rows in no order, and may also yield later versions of them. An error ends the iteration.
 func (r *TableRead) All() iter.Seq2[engine.Record, error] {
 	return func(yield func(engine.Record, error) bool) {
-		for _, rows := range []iter.Seq2[engine.Record, error]{r.tx.Scan(r.table, storetype.KeyRange{}), r.Written(0)} {
-			for row, err := range rows {
-				if !yield(row, err) || err != nil {
-					return
-				}
+		for row, err := range r.tx.Scan(r.table, storetype.KeyRange{}) {
+			if !yield(row, err) || err != nil {
+				return
+			}
+		}
+		keys, err := r.WrittenKeys(0)
+		if err != nil {
+			yield(engine.Record{}, err)
+		}
+		for _, key := range keys {
+			row, ok, err := r.Row(key, nil)
+			if (ok || err != nil) && !yield(row, err) || err != nil {
+				return
 			}
 		}
 	}
