@@ -224,27 +224,51 @@ func (t *TypedTopic[K, V]) produceAll(ctx context.Context, records iter.Seq2[K, 
 	if records == nil {
 		return &ConfigError{Property: "records", Value: "nil", Rule: "must be a sequence"}
 	}
+	if err := contextError(ctx); err != nil {
+		return err
+	}
 	p, err := t.topic.log.sharedProducer(ctx)
 	if err != nil {
 		return err
 	}
+	if err := p.log.callouts.CheckWait(p.do); err != nil {
+		return err
+	}
+	if p.do.Closed() {
+		return ErrClosed
+	}
+	// Flush would also wait for the records of other calls, whose partitions may be unavailable.
 	var first atomic.Pointer[error]
-	note := produceCallback(func(_ RecordMetadata, err error) {
+	var open atomic.Int64 // records without a result, and 1 for the loop
+	done := make(chan struct{})
+	end := produceCallback(func(_ RecordMetadata, err error) {
 		if err != nil {
 			first.CompareAndSwap(nil, new(err))
 		}
+		if open.Add(-1) == 0 {
+			close(done)
+		}
 	})
+	open.Add(1)
 	for key, value := range records {
+		open.Add(1)
 		r, err := encode(key, value)
 		if err == nil {
-			err = p.add(ctx, &r, note, produce.Callback)
+			err = p.add(ctx, &r, end, produce.Callback)
 		}
-		note(RecordMetadata{}, err)
+		if err != nil {
+			end(RecordMetadata{}, err)
+		}
 		if first.Load() != nil {
 			break
 		}
 	}
-	err = p.Flush(ctx)
+	end(RecordMetadata{}, nil)
+	select {
+	case <-done:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
 	return *cmp.Or(first.Load(), &err)
 }
 

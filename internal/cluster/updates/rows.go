@@ -5,6 +5,7 @@ import (
 	"errors"
 	"iter"
 	"sync"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
@@ -143,7 +144,11 @@ func (r *rows) Prefetch(next engine.Read, following iter.Seq[engine.Read]) error
 	})
 }
 
-// fetch is the remoterows.Fetch of r.leaders. It makes one request for each partition, concurrently.
+// prefetchWait is how long the result of a needed read waits for those of other partitions.
+const prefetchWait = 500 * time.Millisecond
+
+// fetch is the remoterows.Fetch of r.leaders. It makes one request for each partition, concurrently. Only the first is
+// certain to be needed, so another partition without a leader must not hold it up.
 func (r *rows) fetch(reads []engine.Read, rowsMax int) ([]*remoterows.Page, error) {
 	var parts []engine.Partition
 	indexes := make(map[engine.Partition][]int) // in reads
@@ -154,13 +159,19 @@ func (r *rows) fetch(reads []engine.Read, rowsMax int) ([]*remoterows.Page, erro
 		indexes[read.In] = append(indexes[read.In], i)
 	}
 	pages, errs := make([]*remoterows.Page, len(reads)), make([]error, len(parts))
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	var giveUp *time.Timer
 	fanout.Each(len(parts), func(n int) {
 		own := indexes[parts[n]]
 		req := rowsRequest{pageRequest: newPageRequest(reads[own[0]], rowsMax), Decided: r.decided && reads[own[0]].Kind == engine.ReadNewest}
 		for _, i := range own[1:] {
 			req.Also = append(req.Also, newPageRequest(reads[i], rowsMax))
 		}
-		reply, err := r.tables.pageOfLeader(r.ctx, core.PartitionOf(parts[n]), req)
+		reply, err := r.tables.pageOfLeader(ctx, core.PartitionOf(parts[n]), req)
+		if n == 0 {
+			giveUp = time.AfterFunc(prefetchWait, cancel)
+		}
 		if errs[n] = err; err != nil {
 			return
 		}
@@ -168,6 +179,7 @@ func (r *rows) fetch(reads []engine.Read, rowsMax int) ([]*remoterows.Page, erro
 			pages[own[k]] = page.page(reply.Newest)
 		}
 	})
+	giveUp.Stop()
 	for _, in := range parts {
 		p, first := core.PartitionOf(in), pages[indexes[in][0]]
 		if _, known := r.newest[p]; !known && first != nil {

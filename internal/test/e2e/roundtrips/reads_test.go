@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -155,5 +156,69 @@ func TestDeleteCostsAsMuchAsPut(t *testing.T) {
 		require.Equal(t, 2.0, deletion(server, "old"))
 		require.NoError(t, server.Close())
 		require.Equal(t, 1.0, deletion(open(), "old"))
+	})
+}
+
+// A transaction rewrites one row, and queries the index after each write.
+func TestIndexEvaluatesOnlyTheLastVersionOfAWrittenRow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const steps = 300
+		l := leattest.New(t, quiet)
+		rows := openTable(t, l, "rows", 0)
+		var calls atomic.Int64
+		byValue := leat.NewIndex(rows, "value", leat.IntCodec[int](), func(_ string, v int) []int { calls.Add(1); return []int{v} })
+		require.NoError(t, byValue.Sync(t.Context()))
+		require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error {
+			for n := range steps {
+				require.NoError(t, rows.PutTx(tx, "hot", n))
+				require.Equal(t, 1, count(t, byValue.All().ScanTx(tx), -1))
+			}
+			require.NoError(t, rows.DeleteTx(tx, "hot"))
+			require.Zero(t, count(t, byValue.All().ScanTx(tx), -1))
+			return nil
+		}))
+		require.Less(t, calls.Load(), int64(5*steps))
+	})
+}
+
+// withDeadPartitions returns node 1, a table with one replica, and keys whose leaders are node 2 and the dead node 3.
+func withDeadPartitions(t *testing.T) (l *leat.Log, rows *table, live, dead string) {
+	c := newCluster(t)
+	l = c.Node(1)
+	rows = openTable(t, l, "rows", 1)
+	byLeader := make(map[int]string)
+	for key, n := range numbers(100) {
+		stored, err := rows.Topic().Produce(t.Context(), key, n)
+		require.NoError(t, err)
+		byLeader[c.Leader("rows", stored.Partition)] = key
+	}
+	require.Len(t, byLeader, 3)
+	require.NoError(t, fixture.OnlyError(fixture.JoinGroup(t, l, "first", []string{"rows"}).Poll(t.Context(), 1))) // creates the offsets topic
+	c.Kill(3)
+	time.Sleep(10 * time.Second)
+	return l, rows, byLeader[2], byLeader[3]
+}
+
+// The function reads the row of one record's key, and not that of the next.
+func TestPrefetchDoesNotWaitForADeadPartition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, rows, live, dead := withDeadPartitions(t)
+		events, err := leat.OpenTopic(t.Context(), l, "events", leat.StringCodec(), leat.IntCodec[int](), leat.TopicConfig{ReplicationFactor: 2})
+		require.NoError(t, err)
+		_, err = events.ProduceRecords(t.Context(), leat.TypedRecord[string, int]{Key: live}, leat.TypedRecord[string, int]{Key: dead})
+		require.NoError(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		var read float64
+		require.ErrorIs(t, events.Process(ctx, "g", func(tx *leat.Tx, r leat.TypedRecord[string, int]) error {
+			defer cancel()
+			read = max(read, took(func() {
+				if r.Key == live {
+					_, found, err := rows.GetTx(tx, live)
+					assert.True(t, found, err)
+				}
+			}))
+			return nil
+		}), context.Canceled)
+		require.Less(t, read, 1000.0)
 	})
 }

@@ -2,6 +2,7 @@ package roundtrips
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -115,4 +116,14 @@ func TestEraseWaitsOnlyForAChosenRateLimit(t *testing.T) {
 			require.Equal(t, rate != 0, time.Since(began) >= time.Second*size/defaultRate, time.Since(began))
 		})
 	}
+}
+
+func TestPutAllWaitsOnlyForItsOwnRows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, rows, live, dead := withDeadPartitions(t)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.Error(t, rows.Put(ctx, dead, 1)) // its record stays in the shared producer
+		require.Less(t, took(func() { require.NoError(t, rows.PutAll(t.Context(), maps.All(map[string]int{live: 1}))) }), 10.0)
+	})
 }
