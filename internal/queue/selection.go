@@ -10,7 +10,7 @@ import (
 // A step of Take ends after this many records or bytes, which fit in one transaction.
 const (
 	takeRecordsMax = 1024
-	takeBytesMax   = 1 << 20
+	takeBytesMax   = 256 << 10
 )
 
 // Selection is one step of an action on many records. Reschedule makes the records due now.

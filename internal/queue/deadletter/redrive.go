@@ -27,7 +27,7 @@ import (
 // The limits of one transaction of Redrive.
 const (
 	redriveRecordsMax = 1024
-	redriveBytesMax   = 1 << 20
+	redriveBytesMax   = 256 << 10
 )
 
 // Redrive returns the jobs of a queue's dead letters to the queue, if authorize allows it to read the dead letter topic

@@ -157,7 +157,9 @@ func TestInterruptedSelectionHasExactTotals(t *testing.T) {
 func TestRedriveOfSelectionSurvivesClose(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		const n = 4500
-		fill(x.ctx, x.T, x.l, letterOf(jobRecord("other")), letterOf(wrongJob), n)
+		job := wrongJob
+		job.Value = make([]byte, 1024) // so that one request does not change all
+		fill(x.ctx, x.T, x.l, letterOf(jobRecord("other")), letterOf(job), n)
 		s := leat.JobSelection{State: leat.JobDead, Key: wrongKey}
 		closing := s
 		closing.Progress = func(t leat.JobTotals) {
@@ -312,7 +314,7 @@ func TestSelectionRejectsBadInput(t *testing.T) {
 
 func TestSelectionNeedsACLsAndObeysQuota(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
-		fill(x.ctx, x.T, x.l, jobRecord("a"), letterOf(wrongJob), 600)
+		fill(x.ctx, x.T, x.l, jobRecord("a"), letterOf(wrongJob), 2400)
 		c := x.tenant(&access.Policy{Anonymous: true})
 		redrive := func() (queueapi.Totals, error) {
 			return adminclient.ChangeJobs(x.ctx, c, &queueapi.Request{Op: queueapi.RunJobs, Group: "q", State: queue.Dead}, context.WithCancel, func(queueapi.Totals) bool { return true })
@@ -331,7 +333,7 @@ func TestSelectionNeedsACLsAndObeysQuota(t *testing.T) {
 		began := time.Now()
 		totals, err := redrive()
 		require.NoError(x, err)
-		require.Equal(x, "600 jobs (600 dead)", totals.String())
+		require.Equal(x, "2400 jobs (2400 dead)", totals.String())
 		require.Greater(x, time.Since(began), 5*time.Second)
 	})
 }
