@@ -80,7 +80,7 @@ func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err err
 // GetMany is [Table.Get] for several keys, whose reads share a round trip: one for about each megabyte of rows, to all leaders
 // at once. rows[i] is the row for keys[i] if found[i] is true. After an error it returns no rows.
 //
-// The rows of one partition are not necessarily from the same moment as those of another. For that, use [Tx.GetMany] in [Log.View].
+// The rows are not necessarily from the same moment. For that, use [Tx.GetMany] in [Log.View].
 func (t *Table) GetMany(ctx context.Context, keys ...[]byte) (rows []Record, found []bool, err error) {
 	return withFound(t.rows.GetMany(ctx, keys, t.consistency))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/leatlog/leat"
@@ -132,4 +133,19 @@ func must[T any](v T, err error) T {
 		panic(err)
 	}
 	return v
+}
+
+func Example_pages() {
+	ctx := context.Background()
+	log := must(leat.Open(ctx, leat.Config{InMemory: true}))
+	defer log.Close()
+	prices := must(leat.OpenTable(ctx, log, "prices", leat.StringCodec(), leat.IntCodec[int](), leat.TopicConfig{}))
+
+	fmt.Println(prices.PutAll(ctx, maps.All(map[string]int{"lamp": 40, "desk": 200})))
+	fmt.Printf("next: %q\n", must(list(ctx, prices, "")))
+	// Output:
+	// <nil>
+	// desk 200
+	// lamp 40
+	// next: ""
 }

@@ -269,3 +269,15 @@ func save(tx *leat.Tx, invoices *leat.TypedTable[string, Invoice], byCustomer *l
 	}
 	return errors.Join(err, invoices.PutTx(tx, id, v), byCustomer.PutTx(tx, Entry{Customer: v.Customer, ID: id}, ""))
 }
+
+func list(ctx context.Context, prices *leat.TypedTable[string, int], cursor string) (next string, _ error) {
+	const size = 20
+	rows, err := prices.All().After(cursor).Page(ctx, size) // "" is the first page
+	for _, row := range rows {
+		fmt.Println(row.Key, row.Value)
+	}
+	if len(rows) < size {
+		return "", err // the range has ended
+	}
+	return rows[size-1].Cursor, err
+}
