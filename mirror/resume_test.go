@@ -175,10 +175,9 @@ func TestCompactionAfterCrashIsNoRestore(t *testing.T) {
 func TestBacklogOfRecreatedSourceIsLost(t *testing.T) {
 	inBothModes(t, func(t *testing.T, w *world) {
 		w.source.create("in", leat.TopicConfig{})
-		w.source.add(0, "0")
+		w.source.add(0, "0", "1", "2")
 		w.target.link.refuse(true)
 		m := w.start()
-		w.source.add(0, "1", "2")
 		time.Sleep(time.Minute)
 		require.NoError(t, w.source.DeleteTopic(t.Context(), "in"))
 		w.source.create("in", leat.TopicConfig{})

@@ -227,12 +227,15 @@ func TestUnreadableBlobFileInMergeKeepsProcess(t *testing.T) {
 
 // mergeUnreadableBlobFile damages a blob file, which Pebble may already have open, merges it, and closes the store.
 func mergeUnreadableBlobFile(t *testing.T, fault, place string, cached bool) {
+	const batches = 100 // enough for ReleaseIdleBlocks
 	fs := &blobFaultFS{FS: vfs.NewMem()}
 	s := openSharedBlobs(t, db.Options{FS: fs}, 1)
-	s.grow(16)
+	s.grow(batches)
 	require.NoError(t, s.Flush())
 	if cached {
 		s.requireIntact()
+		s.ReleaseIdleBlocks()
+		require.Positive(t, s.ReleaseIdleBlocks()) // the file stays open, but the merge must read it
 	}
 	var hits atomic.Int64
 	hook := func(size, at int64, p []byte) (int, error) {
@@ -262,7 +265,7 @@ func mergeUnreadableBlobFile(t *testing.T, fault, place string, cached bool) {
 
 	fs.hook.Store(nil)
 	s = openSharedBlobs(t, db.Options{FS: fs}, 1)
-	s.batches = 16
+	s.batches = batches
 	s.requireIntact()
 	require.NoError(t, s.Close())
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"iter"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"regexp"
@@ -333,11 +334,20 @@ func hungCalls() map[string]func(h *hungCall) error {
 		},
 		"TypedTopic.Produce": func(h H) error { return errOf(h.typed().Produce(h.hang(), "k", "v")) },
 
-		"Table.Changes":        func(h H) error { return errOfLoop(h.rows().Changes(h.hang(), leat.KeyRange{}, start)) },
-		"Table.Get":            func(h H) error { return errOf(h.rows().Get(h.hang(), key)) },
-		"Table.Scan":           func(h H) error { return errOfLoop(h.rows().Scan(h.hang(), leat.KeyRange{})) },
-		"TypedRange.Changes":   func(h H) error { return errOfLoop(h.table().All().Changes(h.hang(), start)) },
-		"TypedRange.Scan":      func(h H) error { return errOfLoop(h.table().All().Scan(h.hang())) },
+		"Table.Changes":         func(h H) error { return errOfLoop(h.rows().Changes(h.hang(), leat.KeyRange{}, start)) },
+		"Table.Get":             func(h H) error { return errOf(h.rows().Get(h.hang(), key)) },
+		"Table.Scan":            func(h H) error { return errOfLoop(h.rows().Scan(h.hang(), leat.KeyRange{})) },
+		"TypedRange.Changes":    func(h H) error { return errOfLoop(h.table().All().Changes(h.hang(), start)) },
+		"TypedRange.Scan":       func(h H) error { return errOfLoop(h.table().All().Scan(h.hang())) },
+		"IndexRange.Scan":       func(h H) error { return errOfLoop(h.index().All().Scan(h.hang())) },
+		"Table.GetMany":         func(h H) error { _, _, err := h.rows().GetMany(h.hang(), key); return err },
+		"TypedRange.Page":       func(h H) error { return errOf(h.table().All().Page(h.hang(), 1)) },
+		"TypedTable.GetMany":    func(h H) error { _, _, err := h.table().GetMany(h.hang(), "k"); return err },
+		"TypedTable.PutAll":     func(h H) error { return h.table().PutAll(h.hang(), maps.All(map[string]string{"k": "v"})) },
+		"TypedTopic.ProduceAll": func(h H) error { return h.typed().ProduceAll(h.hang(), maps.All(map[string]string{"k": "v"})) },
+		"TypedTopic.ProduceRecords": func(h H) error {
+			return errOf(h.typed().ProduceRecords(h.hang(), leat.TypedRecord[string, string]{Key: "k"}))
+		},
 		"TypedTable.Delete":    func(h H) error { return h.table().Delete(h.hang(), "k") },
 		"TypedTable.Get":       func(h H) error { return errOf(h.table().Get(h.hang(), "k")) },
 		"TypedTable.GetRecord": func(h H) error { return errOf(h.table().GetRecord(h.hang(), "k")) },

@@ -97,7 +97,7 @@ func describeNode(t *testing.T, conn *kafkatest.Conn) map[string]kmsg.DescribeCo
 
 func TestDescribeConfigsListsEverySetting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		standalone := describeNode(t, connectInMemory(t, leattest.New(t)))
+		standalone := describeNode(t, connectInMemory(t, leattest.New(t, leattest.WithConfig(func(c *leat.Config) { c.Groups.InitialRebalanceDelay = 0 }))))
 
 		c := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(configureAll))
 		conn := connectInMemory(t, c.Node(1),
