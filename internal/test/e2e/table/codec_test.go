@@ -219,11 +219,9 @@ func TestJSONCodecDecodesAsEncodingJSON(t *testing.T) {
 	requireDecodesAsEncodingJSON[struct{ N []json.Number }](t, `{"N":["abc"]}`)
 	requireDecodesAsEncodingJSON[map[keyWithBothDecoders]int](t, `{"a":1}`)
 	requireDecodesAsEncodingJSON[struct {
-		//lint:ignore SA5008 encoding/json ignores this name
 		Price int `json:"price€"`
 	}](t, `{"Price":1}`)
 	requireDecodesAsEncodingJSON[struct {
-		//lint:ignore SA5008 encoding/json ignores this option
 		Named Inner `json:",embed"`
 	}](t, `{"Named":{"A":1},"B":2}`)
 }
