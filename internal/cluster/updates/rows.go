@@ -168,6 +168,10 @@ func (r *rows) fetch(reads []engine.Read, rowsMax int) ([]*remoterows.Page, erro
 		for _, i := range own[1:] {
 			req.Also = append(req.Also, newPageRequest(reads[i], rowsMax))
 		}
+		ctx := ctx
+		if n == 0 {
+			ctx = r.ctx // which may have the default timeout
+		}
 		reply, err := r.tables.pageOfLeader(ctx, core.PartitionOf(parts[n]), req)
 		if n == 0 {
 			giveUp = time.AfterFunc(prefetchWait, cancel)
