@@ -165,6 +165,7 @@ func TestOneDeadLetterAmongOthers(t *testing.T) {
 		info, err := x.l.DescribeQueue(x.ctx, "q")
 		require.NoError(x, err)
 		require.EqualValues(x, 2, info.DeadLetters)
+		time.Sleep(2 * time.Millisecond) // jobs that become due in the same millisecond run in the order of their offsets
 		sent, err := x.l.Redrive(x.ctx, "q")
 		require.NoError(x, err)
 		require.Equal(x, 2, sent)
