@@ -58,6 +58,12 @@ func (t *Transport) Ask(ctx context.Context, addr string, kind uint8, body []byt
 	return t.call(ctx, callPeer{addr: addr, kept: true}, kind, body)
 }
 
+// AskApart is like Ask, but shares no connection with it. A call that times out closes its connection, and on a slow link
+// a new one takes longer than a node may stay silent.
+func (t *Transport) AskApart(ctx context.Context, addr string, kind uint8, body []byte) ([]byte, error) {
+	return t.call(ctx, callPeer{addr: addr, kept: true, apart: true}, kind, body)
+}
+
 func (t *Transport) call(ctx context.Context, to callPeer, kind uint8, body []byte) ([]byte, error) {
 	const head = 5
 	if len(body)+head > t.cfg.MaxFrameBytes {

@@ -24,6 +24,7 @@ type callPeer struct {
 	at      string // what addr resolves to
 	cluster string // the cluster id sent in the handshake
 	kept    bool   // the connection is reused for successive calls
+	apart   bool   // see AskApart
 }
 
 func newCallDial(to callPeer) *callDial {

@@ -161,7 +161,7 @@ func (mon *Monitor) heartbeat(ctx context.Context) error {
 			reply, err = mon.serveHeartbeat(ctx, req)
 			err = mon.core.ToRemoteError(err)
 		} else {
-			reply, err = rpc.Ask[HeartbeatReply](ctx, mon.core.Transport, addr, rpc.KindHeartbeat, req)
+			reply, err = rpc.AskApart[HeartbeatReply](ctx, mon.core.Transport, addr, rpc.KindHeartbeat, req)
 		}
 		if err == nil {
 			mon.lagging.Store(&reply.Lagging)

@@ -62,6 +62,11 @@ func Ask[A any](ctx context.Context, t *replication.Transport, addr string, kind
 	return exchangeJSON[A](ctx, t.Ask, addr, kind, req)
 }
 
+// AskApart is Ask with Transport.AskApart.
+func AskApart[A any](ctx context.Context, t *replication.Transport, addr string, kind uint8, req any) (A, error) {
+	return exchangeJSON[A](ctx, t.AskApart, addr, kind, req)
+}
+
 func exchangeJSON[A any](ctx context.Context, call func(ctx context.Context, addr string, kind uint8, body []byte) ([]byte, error), addr string, kind uint8, req any) (a A, err error) {
 	body, err := json.Marshal(req)
 	if err != nil {
