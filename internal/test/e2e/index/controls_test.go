@@ -1,14 +1,7 @@
 package index
 
 import (
-	"encoding/json"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"testing"
-
-	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -28,20 +21,6 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"TestViewSeesNoPhantom", "tx/txbuf/reads.go", "(engine.ValidatedRows); ok {", "(engine.ValidatedRows); ok && false {"},
 		{"TestPageWithoutAReplicaFindsMovingRows", "table/index/query.go", "(entry == proposal || moved)", "(entry == proposal || moved && false)"},
 	} {
-		t.Run(c.test, func(t *testing.T) {
-			path, err := filepath.Abs(filepath.Join("../../..", c.file))
-			require.NoError(t, err)
-			source, err := os.ReadFile(path)
-			require.NoError(t, err)
-			require.Equal(t, 1, strings.Count(string(source), c.rule), "the code has changed; update the control")
-
-			changed, overlay := filepath.Join(t.TempDir(), "changed.go"), filepath.Join(t.TempDir(), "overlay.json")
-			replace, err := json.Marshal(map[string]any{"Replace": map[string]string{path: changed}})
-			require.NoError(t, err)
-			require.NoError(t, os.WriteFile(changed, []byte(strings.Replace(string(source), c.rule, c.without, 1)), 0o600))
-			require.NoError(t, os.WriteFile(overlay, replace, 0o600))
-			out, _ := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-timeout", "1m", "-overlay", overlay, "-run", "^"+c.test+"$", ".").CombinedOutput()
-			require.Contains(t, string(out), "--- FAIL: "+c.test)
-		})
+		t.Run(c.test, func(t *testing.T) { testenv.RequireFailsWithout(t, c.test, "../../../"+c.file, c.rule, c.without) })
 	}
 }
