@@ -10,7 +10,6 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/topic/erasure"
 	"github.com/leatlog/leat/internal/tx/update"
@@ -87,9 +86,7 @@ func (l *Log) Erase(ctx context.Context, progress func(EraseProgress)) (res Eras
 	if err := l.checkEraseCaller(); err != nil {
 		return res, err
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(l.calls.Stopping(), func() { cancel(calls.ErrClosing) })()
+	ctx, done := l.calls.UntilStopping(ctx)
 	left, err := eraseapi.Run(ctx, l.pollErasure, func(p eraseapi.Progress) {
 		if progress != nil {
 			progress(EraseProgress(p))
@@ -101,7 +98,7 @@ func (l *Log) Erase(ctx context.Context, progress func(EraseProgress)) (res Eras
 	for _, p := range left.Postponed {
 		res.Postponed = append(res.Postponed, PostponedErasure(p))
 	}
-	errs := []error{public(calls.ClosedError(ctx, err))}
+	errs := []error{public(done(err))}
 	for _, e := range left.Failed {
 		errs = append(errs, &EraseError{e.Node, public(e.Err)})
 	}

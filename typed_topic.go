@@ -52,6 +52,9 @@ func OpenTopic[K, V any](ctx context.Context, l *Log, name string, keys Codec[K]
 
 // declare applies the config that the program declares for a topic, or reports where it differs.
 func (l *Log) declare(ctx context.Context, t *Topic, cfg TopicConfig) error {
+	if t.entry.Config().Aggregate { // a reader has no say in its config
+		return nil
+	}
 	if cfg.AlterExisting {
 		if err := policy.Apply(ctx, l.admin, t.entry, cfg.internal()); err != nil {
 			return public(err)

@@ -119,6 +119,9 @@ func (r *offsetRecord) apply(s *state) {
 func (s *state) setOffset(g *group, k base.TopicPartition, v *offsetValue) {
 	before := len(g.offsets)
 	g.offsets[k] = v
+	if !g.announced {
+		g.announced, s.gone = true, append(s.gone, memberName{g.id, OffsetsWatcher})
+	}
 	if len(g.offsets) > before {
 		s.index.add(g.id, k.Topic)
 	}

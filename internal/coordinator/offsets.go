@@ -343,6 +343,9 @@ func (t *tx) fetch(req *FetchRequest) ([]CommittedOffset, error) {
 			return nil, err
 		}
 	}
+	if g != nil && req.Member == "" && req.Partitions != nil {
+		g.announced = false
+	}
 	out := []CommittedOffset{}
 	add := func(k base.TopicPartition, id TopicID, v *offsetValue) {
 		o := CommittedOffset{Topic: k.Topic, ID: id, Partition: k.Partition, Offset: base.NoOffset, LeaderEpoch: -1}

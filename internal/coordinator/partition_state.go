@@ -25,7 +25,7 @@ type state struct {
 	// earlier commits only the log's contents are known.
 	since time.Time
 	// touched are the groups whose members may have updates since the last cycle. gone are the
-	// removed members.
+	// names to signal in any case: removed members, and OffsetsWatcher.
 	touched map[string]struct{}
 	gone    []memberName
 	timers  deadlineHeap[*member]

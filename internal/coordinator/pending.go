@@ -203,6 +203,7 @@ func (p *partition) appendHeld(ctx context.Context, held []*heldBatch) error {
 	for _, h := range held {
 		h.apply(p.state)
 	}
+	p.notifyWatchers() // such a cycle has no tx.finish
 	return nil
 }
 

@@ -19,6 +19,10 @@ type watcher struct {
 
 func (w *watcher) signal() { base.Signal(w.c) }
 
+// OffsetsWatcher is a member id for Watch. It is signaled by the first commit after each FetchOffsets that names partitions and
+// no member. Like a dialed member, it may be on any node.
+const OffsetsWatcher = dialedPrefix + "offsets"
+
 // Watch returns a channel that is signaled when the member's next heartbeat would return something
 // new: a new epoch or assignment, a released partition, the member's removal, or that the
 // coordinator was unloaded or closed. It is also signaled when a transaction ends that caused

@@ -15,6 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
 const (
@@ -292,6 +294,14 @@ func (r rowChecker) HasRow(key []byte) (bool, error) {
 // batch.
 var errOneBatch = &recordbatch.InvalidRecordError{Record: recordbatch.NoRecord, Rule: "a Produce request must have exactly one batch per partition"}
 
+var errAggregate = kafkatype.Errorf(kafkatype.PolicyViolation, "%s", aggregatestate.RuleReadOnly)
+
+// isUpdate reports whether a request is subject to admitUpdate.
+func isUpdate(req *kmsg.ProduceRequest) bool {
+	_, tagged := wire.Updates(req)
+	return tagged && req.TransactionID != nil
+}
+
 // prepare validates a partition's batch and converts it to its stored form. The error lists up to
 // errorsLeft rejected records.
 func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg.ProduceRequestTopicPartition, errorsLeft int) error {
@@ -309,6 +319,9 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 		return &recordbatch.CodecError{Codec: h.Codec()}
 	}
 	rules := t.Rules()
+	if rules.Aggregate && !isUpdate(req) {
+		return errAggregate
+	}
 	rules.Limits.RefusedMax = errorsLeft
 	rules.Limits.Placement.Partition = p.Partition
 	if rules.Limits.Placement.Partitions > 1 {

@@ -31,6 +31,8 @@ type Rules struct {
 	// Limits validates batches. For a table it includes Placement.Partitions; the server adds the
 	// per-partition fields.
 	Limits recordbatch.Limits
+	// Aggregate means that only an Update, which the writer of an aggregate has made on another node, may write to the topic.
+	Aggregate bool
 	// If Recompress is set, batches are stored with Codec.
 	Recompress bool
 	Codec      recordbatch.Codec

@@ -105,6 +105,7 @@ func (t topic) Rules() kafka.Rules {
 			KeyShape:      t.entry.RowKeyShape(),
 			LogAppendTime: c.TimestampType == topicconfig.LogAppendTime,
 		},
+		Aggregate:  c.Aggregate,
 		Recompress: c.Compression != topicconfig.ProducerCompression,
 		Codec:      c.Compression.Codec(),
 		AppendTime: now.UnixMilli(),

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
@@ -45,6 +46,9 @@ func (t *Table) snapshot(ctx context.Context, c Consistency) (*Snapshot, error) 
 		return nil, err
 	}
 	s := &Snapshot{t: t, parts: parts, expiry: t.startExpiryCheck()}
+	if c == Stored {
+		s.expiry = ExpiryCheck{now: time.UnixMilli(0)}
+	}
 	if c == Stale {
 		s.view, err = t.set.opts.StaleView(ctx)
 	} else {

@@ -157,6 +157,7 @@ type Consistency int8
 const (
 	Current Consistency = iota // as for leat.Table.Get
 	Stale                      // as for leat.Table.AllowStale
+	Stored                     // like Current, but with the expired rows that have not been deleted; only for GetMany
 )
 
 // Get returns the row for key, or false if there is none.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/tx/turn"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
 // turnsMax limits a session's places in the queue for contended rows. Beyond it, transactions back off instead.
@@ -167,9 +169,10 @@ func (c *call) commit(q *protocol.CommitRequest) (results []protocol.Stored, err
 
 func (c *call) addWrites(tx *transaction, q *protocol.CommitRequest) error {
 	fits := func() bool { return len(c.Frame.Bytes)+tx.decompressed <= commitBytesMax }
+	byAggregate := c.isByAggregate(q)
 	for i := 0; i < len(q.Batches) && fits(); i++ {
 		b := q.Batches[i]
-		a, p, err := c.prepare(b.In, bytes.Clone(b.Arg)) // the tail cache would keep the whole frame
+		a, p, err := c.prepare(b.In, bytes.Clone(b.Arg), byAggregate) // the tail cache would keep the whole frame
 		if err != nil {
 			return err
 		}
@@ -194,6 +197,16 @@ func (c *call) addWrites(tx *transaction, q *protocol.CommitRequest) error {
 		return fmt.Errorf("%w: the transaction and the keys that it has read have more than %d bytes", produce.ErrRecordTooLarge, commitBytesMax)
 	}
 	return nil
+}
+
+// isByAggregate reports whether a commit has the fence of an aggregate's writer, which reads only its position. A Log rejects
+// the program's own writes to an aggregate, unless it is of release 0.6.0 or has outdated metadata.
+func (c *call) isByAggregate(q *protocol.CommitRequest) bool {
+	if len(q.Rows) != 1 {
+		return false
+	}
+	t := c.Topics.Catalog.ByID(q.Rows[0].In.Topic)
+	return t != nil && strings.HasSuffix(t.Name, aggregatestate.PositionsSuffix)
 }
 
 // readable returns a partition that a transaction has read. Only rows may name one repeatedly.

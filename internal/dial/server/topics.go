@@ -97,7 +97,9 @@ func configOf(s engine.Settings) (topicconfig.Config, error) {
 		if name == topicconfig.PlacedProperty { // a client returns it as it has received it
 			continue
 		}
-		if err := cfg.SetKafkaProperty(name, value); err != nil {
+		if name == topicconfig.AggregateProperty {
+			cfg.Aggregate = true
+		} else if err := cfg.SetKafkaProperty(name, value); err != nil {
 			return cfg, err
 		}
 	}

@@ -144,6 +144,18 @@ func ContextError(ctx context.Context) error {
 // ErrClosing is the cause of a context that Log.Close has canceled.
 var ErrClosing = fmt.Errorf("%w", engine.ErrClosed)
 
+// UntilStopping returns a context that also ends with Stopping, for a call that could wait without a limit. Pass the call's error
+// to done, and return its result.
+func (g *Gate) UntilStopping(ctx context.Context) (_ context.Context, done func(error) error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(g.stopping, func() { cancel(ErrClosing) })
+	return ctx, func(err error) error {
+		stop()
+		defer cancel(nil)
+		return ClosedError(ctx, err)
+	}
+}
+
 // ClosedError returns ErrClosed in place of the error of a context that Log.Close has canceled.
 func ClosedError(ctx context.Context, err error) error {
 	if !errors.Is(err, context.Canceled) || context.Cause(ctx) != ErrClosing {

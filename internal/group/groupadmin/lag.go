@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
 // PartitionLag has the fields of the root package's type, which documents them.
@@ -38,7 +39,7 @@ func (a *Admin) Lag(ctx context.Context, group string) ([]PartitionLag, error) {
 		return nil, err
 	}
 	if d.Protocol == coordinator.ProtocolShare {
-		return nil, fmt.Errorf("%w: %q is a queue, which has no committed offsets", coordinator.ErrGroupNotFound, group)
+		return nil, queueHasNoOffsets(group)
 	}
 	offsets, err := c.FetchOffsets(ctx, coordinator.FetchRequest{Group: group})
 	if err != nil {
@@ -58,6 +59,9 @@ func (a *Admin) Lag(ctx context.Context, group string) ([]PartitionLag, error) {
 		topics[o.Topic] = true
 	}
 	for _, m := range d.Members {
+		if aggregatestate.IsElection(group, m.Topics...) {
+			continue
+		}
 		for _, name := range m.Topics {
 			topics[name] = true
 		}
@@ -76,6 +80,10 @@ func (a *Admin) Lag(ctx context.Context, group string) ([]PartitionLag, error) {
 		}
 	}
 	return a.measureLag(ctx, lags, offline)
+}
+
+func queueHasNoOffsets(group string) error {
+	return fmt.Errorf("%w: %q is a queue, which has no committed offsets", coordinator.ErrGroupNotFound, group)
 }
 
 // offlineWait is how long one call of Lag tries the partitions that are reported as offline.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
 // Positions calls found with the offset from which each consumer group reads each of its partitions: the committed
@@ -33,6 +34,9 @@ func (a *Admin) Positions(ctx context.Context, found func(base.TopicPartition, b
 			found(tp, c.Offset)
 		}
 		for _, m := range d.Members {
+			if aggregatestate.IsElection(g.Group, m.Topics...) {
+				continue
+			}
 			for _, tp := range append(a.partitionsOf(m.Topics), Flatten(m.Assigned)...) {
 				found(tp, committed[tp].Offset)
 			}

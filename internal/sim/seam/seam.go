@@ -30,6 +30,8 @@ type Machine struct {
 	CompactionLaneBytes [2]int64
 	// MergeWindow is passed to update.Options.
 	MergeWindow time.Duration
+	// NoElection is passed to aggregate.Env.
+	NoElection bool
 	// RaftFS is the file system for a cluster node's Raft files outside the store. It is a
 	// *replication.FS, or nil to keep them on FS.
 	RaftFS RaftFS

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
@@ -26,6 +28,9 @@ type Admin struct {
 	HasBucket  bool // tiered storage can be enabled
 	// Sync replaces Members in a dialed Log. It updates Catalog, in which the named topic, if any, is missing.
 	Sync func(ctx context.Context, missing string) error
+	// Barrier waits until this Log knows all partitions that have been created, and their high watermarks include all
+	// acknowledged records.
+	Barrier func(ctx context.Context) error
 	// ServerAutoCreates replaces AutoCreate in a dialed Log, whose server can restart with another setting.
 	ServerAutoCreates func() bool
 }
@@ -70,6 +75,15 @@ func (a *Admin) Lookup(ctx context.Context, name string) (*Topic, error) {
 		return nil, engine.WithTopic(name, fmt.Errorf("%w, so this node's list of topics may be stale: %w", engine.ErrNoQuorum, engine.ErrUnknownTopic))
 	}
 	return nil, engine.WithTopic(name, engine.ErrUnknownTopic)
+}
+
+// Ends returns, for each partition, an offset above all records that were acknowledged before the call. The caller must have
+// entered Calls.
+func (a *Admin) Ends(ctx context.Context, t *Topic) ([]base.Offset, error) {
+	if err := a.Barrier(ctx); err != nil {
+		return nil, engine.MapError(err)
+	}
+	return fanout.Map(t.Partitions(), func(p *Partition) (base.Offset, error) { return p.End(ctx, false) })
 }
 
 // LacksQuorum reports whether this is a cluster node that knows the metadata to have no quorum.
@@ -228,6 +242,12 @@ func (a *Admin) altered(topic string, cfg topicconfig.Config, alter func(*topicc
 		return cfg, err
 	}
 	cfg.Placed = cfg.Placed || old.Placed // it stays true, because a topic with a misplaced key cannot become a table
+	if old.Aggregate {
+		cfg.Aggregate = true
+		if err := checkAggregate(&old, &cfg); err != nil {
+			return cfg, err
+		}
+	}
 	if cfg.Partitions != old.Partitions {
 		return cfg, &engine.ConfigError{Property: "partitions", Value: fmt.Sprint(cfg.Partitions), Rule: "cannot be altered; use AddPartitions"}
 	}
@@ -245,6 +265,17 @@ func (a *Admin) altered(topic string, cfg topicconfig.Config, alter func(*topicc
 			Rule: "must be compact for an internal topic, or retention would delete its state"}
 	}
 	return cfg, nil
+}
+
+// checkAggregate returns a ConfigError for a change with which the table of an aggregate would lose or reject rows.
+func checkAggregate(old, cfg *topicconfig.Config) error {
+	was, is := old.Given(), cfg.Given()
+	for _, name := range []string{topicconfig.TableProperty, topicconfig.RowTTLProperty, "message.timestamp.type", "message.timestamp.before.max.ms"} {
+		if was[name] != is[name] {
+			return &engine.ConfigError{Property: name, Value: is[name], Rule: "must stay " + was[name] + " for the table of an aggregate"}
+		}
+	}
+	return nil
 }
 
 // AddPartitions increases a topic's partition count to total.

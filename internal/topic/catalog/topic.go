@@ -64,7 +64,7 @@ func (c *Catalog) set(t *Topic, r *engine.Topic) {
 	t.state.Store(s)
 	cfg := &s.config
 	t.producerView.Set(&produce.State{
-		Parts: r.Parts, MaxMessageBytes: cfg.MaxMessageBytes, NeedsKeys: cfg.CleanupPolicy.Compacts(), Table: cfg.Table, RejectExpiry: cfg.Table && cfg.RowTTL == 0,
+		Parts: r.Parts, MaxMessageBytes: cfg.MaxMessageBytes, NeedsKeys: cfg.CleanupPolicy.Compacts(), Table: cfg.Table, Aggregate: cfg.Aggregate, RejectExpiry: cfg.Table && cfg.RowTTL == 0,
 		Recompress: cfg.Compression != topicconfig.ProducerCompression, Codec: cfg.Compression.Codec(), AppendTime: cfg.TimestampType == topicconfig.LogAppendTime,
 		BeforeMax: max(0, cfg.MessageTimestampBeforeMax), AfterMax: max(0, cfg.MessageTimestampAfterMax), Ahead: cfg.TimestampAhead(), KeyShape: t.RowKeyShape(),
 	})

@@ -22,6 +22,16 @@ func NotAssigned(tp base.TopicPartition) error {
 	return fmt.Errorf("%w: %s/%d", ErrNotAssigned, tp.Topic, tp.Partition)
 }
 
+// GapError is the error of Options.RejectGaps.
+type GapError struct {
+	base.TopicPartition
+	From base.Offset
+}
+
+func (e *GapError) Error() string {
+	return fmt.Sprintf("topic %q partition %d: compaction or a salvage has removed records after offset %d", e.Topic, e.Partition, e.From)
+}
+
 // CorruptRecordsError mirrors the root package's type, which documents it.
 type CorruptRecordsError struct {
 	Topic     string

@@ -33,6 +33,15 @@ func (c *Consumer) Lag() map[base.TopicPartition]int64 {
 	return lag
 }
 
+// Positions passes each partition's number and position to found. It reports whether the consumer knows of unread offsets.
+func (c *Consumer) Positions(found func(partition int32, at base.Offset)) (behind bool) {
+	for p, r := range c.unread() {
+		found(p.tp.Partition, r.from)
+		behind = behind || r.from < r.to
+	}
+	return behind
+}
+
 // unread returns the offsets that each cursor has yet to read.
 func (c *Consumer) unread() map[*Cursor]offsetRange {
 	c.mu.Lock()

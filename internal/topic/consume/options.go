@@ -52,6 +52,7 @@ type Options struct {
 	Reset          ResetPolicy
 	Reuse          bool // each Poll overwrites the result of the previous one
 	Uncommitted    bool
+	RejectGaps     bool // a read fails with a *GapError rather than pass offsets that compaction or a salvage has removed
 	MaxPollRecords int
 	MaxPollBytes   int
 	FetchBytes     int

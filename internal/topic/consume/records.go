@@ -43,6 +43,27 @@ func (c *Consumer) RecordsToEnd(ctx context.Context) iter.Seq2[*engine.Record, e
 	}
 }
 
+// Between yields the committed records of a partition from an offset on, until it has passed to. It waits for open
+// transactions, and also ends if only their markers or aborted records arrive. An error ends the iteration.
+func Between(ctx context.Context, env Env, p *catalog.Partition, from, to base.Offset) iter.Seq2[*engine.Record, error] {
+	return func(yield func(*engine.Record, error) bool) {
+		o := DefaultOptions()
+		o.FetchBytes = 64 << 10 // most callers need only the first record
+		c := New(env, o)
+		defer c.Close()
+		cursor, err := c.Assign(p, from)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		for r, err := range c.records(ctx, func() bool { return cursor.Position() >= to }) {
+			if err == nil && r.Offset >= to || !yield(r, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
 // ends returns the current end offset of each assigned partition.
 func (c *Consumer) ends(ctx context.Context) (map[*Cursor]base.Offset, error) {
 	if err := c.env.Calls.Begin(ctx); err != nil {

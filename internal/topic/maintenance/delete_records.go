@@ -27,6 +27,9 @@ func (m *Manager) DeleteRecords(ctx context.Context, p *catalog.Partition, befor
 	if err := catalog.RejectInternal(p.Topic.Name, "does not allow deleting records"); err != nil {
 		return err
 	}
+	if p.Topic.Config().Aggregate {
+		return &engine.InvalidNameError{Kind: "topic", Name: p.Topic.Name, Rule: "belongs to an aggregate, which does not allow deleting records"}
+	}
 	return m.o.Calls.Offload.Do(ctx, p, func() error { return m.deleteRecords(ctx, p, before) })
 }
 

@@ -56,6 +56,9 @@ const RecordSizeSlack = 22
 // record's size, including a batch header.
 func (p *Producer) appendLocked(ctx context.Context, t *Target, r *engine.Record, size int64, c completion) error {
 	s := t.State
+	if err := s.CheckWritable(r.Topic); err != nil {
+		return err
+	}
 	now := p.clock.now()
 	ts, err := s.Admit(r, int(size), s.Now(p.Guard, now))
 	if err != nil {

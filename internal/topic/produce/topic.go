@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
 // Topic is the view of a topic that all producers share. The Log keeps it up to date.
@@ -30,6 +31,7 @@ type State struct {
 	MaxMessageBytes int
 	NeedsKeys       bool
 	Table           bool // the topic is a table, whose rows transactions can read
+	Aggregate       bool // the topic belongs to an aggregate; see CheckWritable
 	RejectExpiry    bool // the topic is a table without a TTL
 	// KeyShape restricts the keys of a table's rows. It is nil if any key is valid.
 	KeyShape *keyshape.Shape
@@ -226,6 +228,14 @@ func (s *State) Admit(r *engine.Record, size int, now time.Time) (ms int64, err 
 		return now.UnixMilli(), nil
 	}
 	return r.Timestamp.UnixMilli(), s.checkTimestamp(r, now)
+}
+
+// CheckWritable returns an error if the program may not write to the topic.
+func (s *State) CheckWritable(topic string) error {
+	if s.Aggregate {
+		return &InvalidRecordError{Topic: topic, Rule: aggregatestate.RuleReadOnly}
+	}
+	return nil
 }
 
 // TooLarge returns the error for a record whose batch would have the given size.

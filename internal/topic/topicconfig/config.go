@@ -59,6 +59,8 @@ type Config struct {
 
 	// Placed is set once every row of a table is known to be in the partition of its key. Users neither see nor set it.
 	Placed bool `json:"placed,omitempty"`
+	// Aggregate is set for the tables of an aggregate, which only it may write to. Users neither see nor set it.
+	Aggregate bool `json:"aggregate,omitempty"`
 
 	Spread bool  `json:"-"` // only for creating the topic
 	Texts  Texts `json:"-"`

@@ -7,8 +7,11 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// PlacedProperty stands for Config.Placed in an engine.Settings.
-const PlacedProperty = "leat.table.placed"
+// These properties stand for Config.Placed and Config.Aggregate in an engine.Settings.
+const (
+	PlacedProperty    = "leat.table.placed"
+	AggregateProperty = "leat.table.aggregate"
+)
 
 // Settings returns c in the form that an engine keeps.
 func (c Config) Settings() engine.Settings {
@@ -16,6 +19,9 @@ func (c Config) Settings() engine.Settings {
 	s := engine.Settings{Partitions: c.Partitions, Factor: c.ReplicationFactor, Properties: c.Written()}
 	if c.Placed {
 		s.Properties[PlacedProperty] = "true"
+	}
+	if c.Aggregate {
+		s.Properties[AggregateProperty] = "true"
 	}
 	return s
 }
@@ -27,6 +33,8 @@ func FromSettings(topic string, s engine.Settings, logger *slog.Logger) Config {
 	for name, value := range s.Properties {
 		if name == PlacedProperty {
 			c.Placed = value == "true"
+		} else if name == AggregateProperty {
+			c.Aggregate = value == "true"
 		} else if err := c.SetKafkaProperty(name, value); err != nil {
 			logger.Warn("ignoring topic property not supported by this version", "topic", topic, "property", name, "err", err)
 		}

@@ -121,6 +121,24 @@ func (u *Buffer) AddTo(ctx context.Context, r *engine.Record, number int32) erro
 	if err != nil {
 		return err
 	}
+	if err := t.State.CheckWritable(r.Topic); err != nil {
+		return err
+	}
+	return u.add(t, r, number)
+}
+
+// AddOwn is Add for a topic that only leat writes to. It never adds to a later topic with the same name.
+func (u *Buffer) AddOwn(topic *produce.Topic, rs []engine.Record) error {
+	t := produce.NewTarget(topic)
+	err := t.Refresh()
+	u.records = slices.Grow(u.records, len(rs))
+	for i := 0; i < len(rs) && err == nil; i++ {
+		err = u.add(t, &rs[i], -1)
+	}
+	return err
+}
+
+func (u *Buffer) add(t *produce.Target, r *engine.Record, number int32) error {
 	size := recordbatch.RecordSizeMax(r.Key, r.Value, r.Headers)
 	ms, err := t.State.Admit(r, size+recordbatch.HeaderSize, t.State.Now(u.Guard, u.Clock.Now()))
 	if err != nil {
@@ -231,7 +249,11 @@ func (u *Buffer) Reset() {
 
 // Expire adds the tombstone of an expired row, like AddTo.
 func (u *Buffer) Expire(ctx context.Context, topic string, number int32, key []byte) error {
-	if err := u.AddTo(ctx, &engine.Record{Topic: topic, Key: key}, number); err != nil {
+	t, err := u.target(ctx, topic)
+	if err != nil {
+		return err
+	}
+	if err := u.add(t, &engine.Record{Topic: topic, Key: key}, number); err != nil {
 		return err
 	}
 	u.records[len(u.records)-1].expires = true

@@ -59,9 +59,9 @@ func (tx *Tx) StartExpiryCheck() { tx.expiry.Start(tx.runner.Tables) }
 // unless the transaction is read-only.
 func (tx *Tx) hideExpired(t *table.Table, r *txbuf.Row) (expired bool, err error) {
 	x := &tx.expiry
-	// A View cannot write. A row that has expired only through an unconfirmed step of the clock returns if the clock is
-	// corrected. In both cases the row is hidden, but not deleted.
-	if expired := x.Expired(t, &r.Row); !expired || tx.readOnly || x.Unconfirmed(t, &r.Row) {
+	// A View cannot write, and no transaction can write to an aggregate. A row that has expired only through an unconfirmed
+	// step of the clock returns if the clock is corrected. In these cases the row is hidden, but not deleted.
+	if expired := x.Expired(t, &r.Row); !expired || tx.readOnly || t.Topic.Config().Aggregate || x.Unconfirmed(t, &r.Row) {
 		return expired, nil
 	}
 	p := t.Topic.Partitions()[r.Partition]

@@ -34,14 +34,19 @@ func (tx *Tx) ProduceTo(r *engine.Record, partition int32) error {
 	return tx.buf.AddTo(tx.ctx, r, partition)
 }
 
-// PutInternal writes a row of an internal table, which the other methods reject. A nil value deletes it.
+// PutInternal is ProduceOwn for one row. A nil value deletes it.
 func (tx *Tx) PutInternal(t *table.Table, key, value []byte) error {
+	return tx.ProduceOwn(t, engine.Record{Topic: t.Topic.Name, Key: key, Value: value})
+}
+
+// ProduceOwn writes to an internal table or that of an aggregate, which the other methods reject.
+func (tx *Tx) ProduceOwn(t *table.Table, rs ...engine.Record) error {
 	if err := tx.enterWrite(); err != nil {
 		return err
 	}
 	defer tx.use.Unlock()
 	tx.noteCombinable()
-	return tx.fail(tx.buf.AddInternal(tx.ctx, t.Topic.ProducerView(), &engine.Record{Topic: t.Topic.Name, Key: key, Value: value}))
+	return tx.fail(tx.buf.AddOwn(t.Topic.ProducerView(), rs))
 }
 
 // Len returns the number of records that the transaction has added.

@@ -1,0 +1,190 @@
+package leat
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/table/aggregate"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
+)
+
+// Aggregate is one version of a table that leat derives from a topic; see [OpenAggregate]. It is safe for concurrent use.
+type Aggregate[K, V any] struct {
+	*openAggregate
+	keys   Codec[K]
+	values Codec[V]
+}
+
+// openAggregate is an Aggregate as a child of its Log.
+type openAggregate struct {
+	log *Log
+	do  *aggregate.Aggregate
+}
+
+// AggregateConfig configures [OpenAggregate]. All processes should open a version with the same config.
+type AggregateConfig[K any] struct {
+	// Version selects the table. Raise it when the results change, and the new table is built from the source while
+	// programs with the old version keep serving theirs. Default 1.
+	Version int
+	// Expires returns when a row is deleted, or the zero time for never. Records that arrive later do not bring the row back.
+	// It must be pure. By default, no row expires.
+	Expires func(key K) time.Time
+	// Interval is the least time between two commits, once the aggregate has caught up. A longer one writes fewer rows, and
+	// delays Sync by as much. Default 100 ms.
+	Interval time.Duration
+	// Skip is called for a record that cannot be decoded or has no value. If it returns true, the record is left out. By default,
+	// such a record stops the aggregate.
+	Skip func(*DecodeError) bool
+	// AllowMissingHistory continues after records that were deleted before they were counted; see [ErrMissingHistory].
+	AllowMissingHistory bool
+	// AllowChangedFunctions keeps the rows of this Version although the functions or the type V have changed. The change then
+	// applies only to later records.
+	AllowChangedFunctions bool
+}
+
+// ErrMissingHistory is matched by the error of an aggregate that needs records which its source no longer has.
+var ErrMissingHistory = aggregate.ErrMissingHistory
+
+// DeleteRow returns the result with which the fold of an aggregate deletes its row. A later record starts the row from zero.
+func DeleteRow() error { return aggregate.ErrDeleteRow }
+
+// OpenAggregate opens a version of an aggregate, and helps to maintain it until it or the Log is closed. The aggregate counts
+// each committed record of source exactly once, however many processes have it open. ctx applies only to the call.
+//
+// rows returns the keys that a record changes. fold changes one row, which starts as the zero V. It gets the records of each
+// partition in order, but those of different partitions in any order. Both functions must be pure: they may be called more than
+// once for a record, and in any process. A row must decode to the value that was encoded.
+//
+// An error or a panic of the functions stops the aggregate before that record, until a corrected program opens it.
+//
+// The rows are in the table name + ".v1", for Version 1. Any client can read it, and none can write to it. If it is deleted, it is
+// built again. A version that nobody has had open for an hour is deleted by another, if the source still has all its records.
+//
+// OpenAggregate returns a [*ConfigError] if source is compacted or a table, or if other tables have the aggregate's names. It
+// returns [ErrMissingHistory] if source was deleted and created again. It also fails after a restore that has separated the rows
+// from the source, or if it finds that the functions have changed while Version has not. It looks for such a change with the
+// last record of each partition.
+func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK, SV], name string, keys Codec[K], values Codec[V],
+	rows func(TypedRecord[SK, SV]) []K, fold func(key K, row *V, r TypedRecord[SK, SV]) error, cfg AggregateConfig[K]) (*Aggregate[K, V], error) {
+	switch {
+	case source == nil || source.topic == nil:
+		return nil, &ConfigError{Property: "source", Value: "nil", Rule: "must be a topic returned by OpenTopic"}
+	case rows == nil || fold == nil:
+		return nil, &ConfigError{Property: "rows and fold", Value: "nil", Rule: "must be functions"}
+	}
+	if err := cmp.Or(keys.validate(), values.validate()); err != nil {
+		return nil, err
+	}
+	decode := func(r *engine.Record) (TypedRecord[SK, SV], bool, error) {
+		typed, err := source.Decode(Record(*r))
+		if typed.Tombstone {
+			err = newDecodeError((*Record)(r), "value", errors.New("the record has no value"))
+		}
+		if err != nil && cfg.Skip != nil && cfg.Skip(err.(*DecodeError)) {
+			return typed, false, nil
+		}
+		return typed, true, err
+	}
+	open, err := source.topic.log.openAggregate(ctx, aggregate.Options{
+		Name: name, Version: cmp.Or(cfg.Version, 1), Source: source.topic.entry, KeyShape: keys.shape,
+		Interval: cmp.Or(cfg.Interval, 100*time.Millisecond), AllowMissingHistory: cfg.AllowMissingHistory, AllowChangedFunctions: cfg.AllowChangedFunctions,
+		Folder: &aggregate.Functions[TypedRecord[SK, SV], K, V]{Decode: decode, Rows: rows, Fold: fold, Expires: cfg.Expires,
+			EncodeKey: keys.Encode, EncodeValue: values.Encode, DecodeValue: values.Decode},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &Aggregate[K, V]{open, keys, values}, nil
+}
+
+func (l *Log) openAggregate(ctx context.Context, o aggregate.Options) (*openAggregate, error) {
+	if err := l.begin(ctx); err != nil {
+		return nil, err
+	}
+	defer l.end()
+	do, err := aggregate.Open(ctx, l.aggregateEnv(), o)
+	if err != nil {
+		return nil, public(err)
+	}
+	a := &openAggregate{l, do}
+	if err := l.adopt(a); err != nil {
+		return nil, errors.Join(err, do.Close())
+	}
+	return a, nil
+}
+
+// Sync waits until the table includes every record that was acknowledged before the call, and returns the table. The first call
+// thus waits for the build. A table that you keep is read without waiting, and may lag.
+//
+// An open Kafka transaction in the source delays Sync. If the aggregate has stopped, Sync returns the cause: a [*ProcessError]
+// or a [*DecodeError] that identifies the record, [ErrMissingHistory], or an error of [OpenAggregate]. After Close, it returns
+// [ErrClosed].
+func (a *Aggregate[K, V]) Sync(ctx context.Context) (*TypedTable[K, V], error) {
+	rows, err := a.do.Sync(ctx)
+	if err != nil {
+		return nil, public(err)
+	}
+	topic := a.log.topic(rows.Topic)
+	return &TypedTable[K, V]{&Table{topic: topic, rows: rows}, &TypedTopic[K, V]{topic, a.keys, a.values}}, nil
+}
+
+// Close ends this process's part in the aggregate, and waits for a running call of its functions. Other processes continue, and
+// the table stays readable. Close may be called more than once. From one of the functions, it returns [ErrInCallback].
+func (a *Aggregate[K, V]) Close() error { return a.closeWithLog() }
+
+func (a *openAggregate) closeWithLog() error {
+	err := a.do.Close()
+	if err == nil {
+		a.log.release(a)
+	}
+	return err
+}
+
+// AggregateInfo describes one version of an aggregate. A number is -1 if it is unknown.
+type AggregateInfo struct {
+	Name    string
+	Version int
+	Source  string
+	// Processes is the number of processes that have the version open, without those that have just failed.
+	Processes int
+	// Lag is the number of offsets in the source that the table does not include yet.
+	Lag int64
+	// Progress is the share of the source that the first build has read, from 0 to 1. It then stays 1.
+	Progress float64
+	// Skipped counts the records that AggregateConfig.Skip has left out, and the offsets that retention or DeleteRecords had
+	// removed under AggregateConfig.AllowMissingHistory.
+	Skipped int64
+	// Failure is why the aggregate has stopped, with the record that is the cause. It is empty if there is none.
+	Failure string
+}
+
+// Aggregates describes all versions of the Log's aggregates, whichever processes have them open, sorted by name and version. If
+// something is unknown, it returns the rest along with an error.
+func (l *Log) Aggregates(ctx context.Context) ([]AggregateInfo, error) {
+	if err := l.begin(ctx); err != nil {
+		return nil, err
+	}
+	defer l.end()
+	all, err := aggregate.Describe(ctx, l.aggregateEnv())
+	return convertEach(all, func(s aggregatestate.Status) AggregateInfo { return AggregateInfo(s) }), public(err)
+}
+
+// aggregateAlerts returns the alerts of the aggregates that are open in this Log.
+func (l *Log) aggregateAlerts() (alerts []string) {
+	for _, c := range l.openChildren() {
+		if a, ok := c.(*openAggregate); ok {
+			alerts = append(alerts, a.do.Alerts()...)
+		}
+	}
+	slices.Sort(alerts)
+	return slices.Compact(alerts)
+}
+
+func (l *Log) aggregateEnv() aggregate.Env {
+	return aggregate.Env{Env: l.memberEnv(), Topics: l.admin, GroupAdmin: l.groupAdmin(), Tables: l.tables, Updates: l.updates, Guard: l.clock,
+		NoElection: l.cfg.Machine.NoElection}
+}

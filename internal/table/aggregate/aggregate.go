@@ -1,0 +1,255 @@
+package aggregate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/clockguard"
+	"github.com/leatlog/leat/internal/base/goroutine"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/calls"
+	"github.com/leatlog/leat/internal/engine/restart"
+	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/group/groupadmin"
+	"github.com/leatlog/leat/internal/group/member"
+	"github.com/leatlog/leat/internal/table"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/tx/update"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
+)
+
+// ErrMissingHistory is documented in the root package.
+var ErrMissingHistory = errors.New("the source lacks records that the aggregate needs")
+
+// retryDelay is how long a process that has failed leaves the aggregate to the others.
+const retryDelay = 30 * time.Second
+
+// Env is what aggregates need of their Log.
+type Env struct {
+	member.Env
+	Topics     *catalog.Admin
+	GroupAdmin *groupadmin.Admin
+	Tables     *table.Set
+	Updates    *update.Runner
+	Guard      *clockguard.Guard
+	// NoElection makes every process write, so that tests exercise the fence.
+	NoElection bool
+}
+
+// Options describes a version. The root package's AggregateConfig documents the settings.
+type Options struct {
+	Name     string
+	Version  int
+	Source   *catalog.Topic
+	KeyShape string
+	Folder   Folder
+
+	Interval                                   time.Duration
+	AllowMissingHistory, AllowChangedFunctions bool
+}
+
+// Aggregate is this process's part in one version. It is safe for concurrent use.
+type Aggregate struct {
+	env  Env
+	opts Options
+	name string // of the table and the group
+
+	open    context.Context // canceled by Close
+	cancel  context.CancelCauseFunc
+	running sync.WaitGroup
+	changed engine.Broadcast // fired by each change of state
+
+	mu    sync.Mutex
+	state state
+}
+
+// state is what a process knows about a version.
+type state struct {
+	rows, positions *table.Table // of the latest session
+	latest          stored       // as the watch has delivered it
+	// failure has ended the latest session, at the position with the offset failedAt.
+	failure  error
+	failedAt base.Offset
+	unused   []string // the writer's alerts about other versions
+}
+
+// stored is a position with the offset of its row.
+type stored struct {
+	aggregatestate.Position
+	at base.Offset
+}
+
+// failed returns this process's failure, unless another writer has got past it.
+func (s *state) failed() error {
+	if s.failure != nil && (s.latest.at <= s.failedAt || s.latest.Failure.Text == failureOf(s.failure).Text) {
+		return s.failure
+	}
+	return nil
+}
+
+// Open opens a version, and maintains it until Close. The caller must have entered Env.Calls, and must close the aggregate
+// before that waits for the calls in flight.
+func Open(ctx context.Context, env Env, o Options) (*Aggregate, error) {
+	a := &Aggregate{env: env, opts: o, name: aggregatestate.Table(o.Name, o.Version)}
+	a.env.Logger = env.Logger.With("aggregate", a.name)
+	switch {
+	case o.Name == "":
+		return nil, &engine.ConfigError{Property: "name", Rule: "must not be empty"}
+	case o.Version < 1:
+		return nil, &engine.ConfigError{Property: "Version", Value: strconv.Itoa(o.Version), Rule: "must not be negative"}
+	case o.Interval < 0:
+		return nil, &engine.ConfigError{Property: "Interval", Value: o.Interval.String(), Rule: "must not be negative"}
+	}
+	ctx, done := env.Calls.UntilStopping(ctx)
+	s, err := a.openSession(ctx)
+	if err = done(err); err != nil {
+		return nil, a.wrap(err)
+	}
+	a.open, a.cancel = context.WithCancelCause(engine.Persistent(context.Background()))
+	for _, task := range []func(){a.watch, func() { a.run(s) }} {
+		a.running.Add(1)
+		env.Calls.Continue(func() {
+			defer a.running.Done()
+			env.Labels.Set(goroutine.Call)
+			task()
+		})
+	}
+	return a, nil
+}
+
+// Sync waits until the rows include every record that was acknowledged before the call, and returns their table.
+func (a *Aggregate) Sync(ctx context.Context) (_ *table.Table, err error) {
+	if err := a.env.Callouts.CheckWait(a); err != nil {
+		return nil, err
+	}
+	if err := a.env.Calls.Begin(ctx); err != nil {
+		return nil, err
+	}
+	defer a.env.Calls.End()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(a.open, func() { cancel(calls.ErrClosing) })()
+	ends, err := a.env.Topics.Ends(ctx, a.opts.Source)
+	for err == nil {
+		changed := a.changed.Next()
+		s := a.read()
+		// A visible position belongs to a committed transaction, whose rows every later Get and Scan sees.
+		current := s.latest.TableID == aggregatestate.ID(s.rows.Topic.ID) && !s.rows.Topic.Deleted()
+		switch {
+		case a.open.Err() != nil:
+			return nil, engine.ErrClosed
+		case current && s.latest.Covers(ends):
+			return s.rows, nil
+		case s.failed() != nil:
+			return nil, a.wrap(s.failure)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			lag, _ := s.latest.Lag(ends)
+			err = fmt.Errorf("still %d offsets behind: %w", lag, ctx.Err())
+		}
+	}
+	return nil, a.wrap(calls.ClosedError(ctx, err))
+}
+
+// Alerts describes a failure of any process, and the unused versions that the writer may not delete.
+func (a *Aggregate) Alerts() []string {
+	s := a.read()
+	text := s.latest.Failure.Text
+	if err := s.failed(); err != nil {
+		text = failureOf(err).Text
+	}
+	if text == "" {
+		return s.unused
+	}
+	return append(slices.Clone(s.unused), "aggregate "+a.name+" has stopped: "+text)
+}
+
+// Close ends this process's part, and waits for its goroutines. It may be called more than once.
+func (a *Aggregate) Close() error {
+	if err := a.env.Callouts.CheckWait(a); err != nil {
+		return err
+	}
+	a.cancel(calls.ErrClosing)
+	a.running.Wait()
+	return nil
+}
+
+func (a *Aggregate) wrap(err error) error { return fmt.Errorf("aggregate %s: %w", a.name, err) }
+
+func (a *Aggregate) read() state {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.state
+}
+
+func (a *Aggregate) change(fn func(*state)) {
+	a.mu.Lock()
+	fn(&a.state)
+	a.mu.Unlock()
+	a.changed.Fire()
+}
+
+// run serves s and the sessions that follow it, until Close.
+func (a *Aggregate) run(s *session) {
+	again := restart.Options{Stopping: a.open, Clock: base.SystemClock{}, Logger: a.env.Logger, IsTemporary: a.isTemporary}
+	for {
+		var at base.Offset
+		err := restart.Run(a.open, again, func() (err error) {
+			at = a.read().latest.at
+			if s == nil {
+				s, err = a.openSession(a.open)
+			}
+			if err == nil {
+				err = s.serve(a.open)
+				at, s = max(at, s.failedAt), nil
+			}
+			return err
+		})
+		if a.open.Err() != nil {
+			return
+		}
+		a.env.Logger.Error("aggregate stopped; retrying in 30 s", "err", err)
+		a.change(func(s *state) { s.failure, s.failedAt = err, at })
+		if base.Sleep(a.open, base.SystemClock{}, retryDelay) != nil {
+			return
+		}
+	}
+}
+
+// isTemporary reports whether a new session may succeed at once. It rebuilds a table that has been deleted.
+func (a *Aggregate) isTemporary(err error) bool {
+	if _, own := errors.AsType[*recordError](err); own { // a function may return any error
+		return false
+	}
+	return a.env.Updates.IsOutage(err) || errors.Is(err, storetype.ErrRemote) || catalog.IsGone(err) && !a.opts.Source.Deleted()
+}
+
+// watch keeps state.latest current, until Close.
+func (a *Aggregate) watch() {
+	key := aggregatestate.Key(a.opts.Version)
+	keys := storetype.KeyRange{From: key, To: append(slices.Clone(key), 0)}
+	for {
+		for c, err := range a.read().positions.Changes(a.open, keys, table.Position{}) {
+			now := stored{at: c.Record.Offset}
+			if c.Kind == table.ChangePut {
+				_, now.Position, err = aggregatestate.Decode(key, c.Record.Value)
+			}
+			if err != nil {
+				a.env.Logger.Debug("watching the position failed", "err", err) // the sessions report a lasting cause
+			} else if c.Kind == table.ChangePut || c.Kind == table.ChangeDelete {
+				a.change(func(s *state) { s.latest = now })
+			}
+		}
+		if base.Sleep(a.open, base.SystemClock{}, time.Second) != nil {
+			return
+		}
+	}
+}

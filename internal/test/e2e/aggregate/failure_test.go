@@ -1,0 +1,154 @@
+package aggregate
+
+import (
+	"errors"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+)
+
+func TestFailedFoldStopsBeforeItsRecord(t *testing.T) {
+	bug := errors.New("bug")
+	for name, fail := range map[string]func() error{
+		"error":  func() error { return bug },
+		"outage": func() error { return leat.ErrUnavailable },
+		"panic":  func() error { panic("bug") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			everywhere(t, func(s *site) {
+				for i := range int64(20) {
+					s.produce(eventOf("c", event{Units: i}))
+				}
+				faulty := func(k key, t *total, r record) error {
+					if _ = foldOf(1)(k, t, r); r.Value.Units == 7 && k.Grain == "order" { // the record's last row
+						return fail()
+					}
+					return nil
+				}
+				first, second := s.openWith(faulty, config{}), s.openWith(faulty, config{})
+				var failed *leat.ProcessError
+				require.ErrorAs(s, s.syncError(second), &failed)
+				require.ErrorAs(s, s.syncError(first), &failed)
+				rows, err := leat.OpenTable(s.ctx, s.log, "totals.v1", leat.TupleCodec[key](), leat.JSONCodec[total](), leat.TopicConfig{})
+				require.NoError(s, err)
+				require.Equal(s, total{7, 21}, s.contents(rows)[all])
+
+				time.Sleep(35 * time.Second) // both try again
+				infos, err := s.log.Aggregates(s.ctx)
+				require.NoError(s, err)
+				text, _, _ := strings.Cut(failed.Error(), "\n")
+				require.Equal(s, text, infos[0].Failure)
+				require.GreaterOrEqual(s, infos[0].Lag, int64(13))
+				require.Less(s, infos[0].Progress, 0.5)
+				require.Len(s, s.log.Alerts(), 1)
+				require.Contains(s, s.log.Alerts()[0], "aggregate totals.v1 has stopped: "+text)
+
+				s.exact(s.open(config{}), 1)
+				s.exact(first, 1)
+				require.Empty(s, s.log.Alerts())
+			})
+		})
+	}
+}
+
+func TestUndecodableRecordStopsUnlessSkipped(t *testing.T) {
+	for _, value := range [][]byte{[]byte("{"), nil} {
+		standalone(t, func(s *site) {
+			s.add(5)
+			s.produce(leat.Record{Topic: "events", Value: value})
+			s.add(5)
+			a := s.open(config{Skip: func(*leat.DecodeError) bool { return false }})
+			require.ErrorAs(s, s.syncError(a), new(*leat.DecodeError))
+			require.Equal(s, int64(10), s.count(s.open(config{Skip: func(*leat.DecodeError) bool { return true }})))
+			infos, err := s.log.Aggregates(s.ctx)
+			require.NoError(s, err)
+			require.Equal(s, []leat.AggregateInfo{{Name: "totals", Version: 1, Source: "events", Processes: 1, Progress: 1, Skipped: 1}}, infos)
+		})
+	}
+}
+
+func TestFailingVersionIsNotDeleted(t *testing.T) {
+	standalone(t, func(s *site) {
+		s.add(5)
+		s.exact(s.open(config{}), 1)
+		two := s.openWith(func(key, *total, record) error { return errors.New("bug") }, config{Version: 2})
+		require.Error(s, s.syncError(two))
+		id := fixture.Topic(s, s.log, "totals.v2").ID()
+		time.Sleep(2 * time.Hour)
+		require.Equal(s, id, fixture.Topic(s, s.log, "totals.v2").ID())
+	})
+}
+
+func TestLargeRowsAreCommittedInParts(t *testing.T) {
+	everywhere(t, func(s *site) {
+		open := func(version, size int) *leat.Aggregate[string, string] {
+			a, err := leat.OpenAggregate(s.ctx, s.events, "large", leat.StringCodec(), leat.StringCodec(),
+				func(r record) []string { return []string{r.Key, r.Key} },
+				func(_ string, v *string, _ record) error { *v += strings.Repeat("x", size); return nil }, leat.AggregateConfig[string]{Version: version})
+			require.NoError(s, err)
+			return a
+		}
+		s.add(12)
+		table, err := open(1, 500_000).Sync(s.ctx)
+		require.NoError(s, err)
+		size := 0
+		for r, err := range table.All().Scan(s.ctx) {
+			require.NoError(s, err)
+			size += len(r.Value)
+		}
+		require.Equal(s, 12*500_000, size)
+
+		_, err = open(2, 5<<20).Sync(s.ctx)
+		require.ErrorAs(s, err, new(*leat.ProcessError))
+		require.ErrorIs(s, err, leat.ErrRecordTooLarge)
+	})
+}
+
+func TestMisuseIsAnError(t *testing.T) {
+	standalone(t, func(s *site) {
+		open := func(source *leat.TypedTopic[string, event], name string, fold foldFunc, cfg config) error {
+			_, err := leat.OpenAggregate(s.ctx, source, name, leat.TupleCodec[key](), leat.JSONCodec[total](), rowsOf, fold, cfg)
+			return err
+		}
+		for _, err := range []error{open(nil, "a", foldOf(1), config{}), open(s.events, "", foldOf(1), config{}), open(s.events, "a", nil, config{}),
+			open(s.events, "a", foldOf(1), config{Version: -1}), open(s.events, "a", foldOf(1), config{Interval: -1})} {
+			assert.ErrorIs(s, err, leat.ErrInvalidConfig)
+		}
+		require.ErrorAs(s, open(s.events, "a b", foldOf(1), config{}), new(*leat.InvalidNameError))
+
+		var a *aggregate
+		opened := make(chan struct{})
+		a = s.openWith(func(key, *total, record) error {
+			<-opened
+			for _, err := range []error{s.syncError(a), a.Close(), s.log.Close()} {
+				assert.ErrorIs(s, err, leat.ErrInCallback)
+			}
+			runtime.Goexit()
+			return nil
+		}, config{})
+		close(opened)
+		s.add(1)
+		require.ErrorContains(s, s.syncError(a), "Goexit")
+		require.NoError(s, a.Close())
+		require.NoError(s, a.Close())
+		require.ErrorIs(s, s.syncError(a), leat.ErrClosed)
+	})
+}
+
+func TestClosingTheLogEndsSync(t *testing.T) {
+	standalone(t, func(s *site) {
+		s.add(1)
+		a := s.open(config{Interval: time.Hour})
+		s.sync(a)
+		s.add(1)
+		time.AfterFunc(time.Second, func() { assert.NoError(s, s.log.Close()) })
+		require.ErrorIs(s, s.syncError(a), leat.ErrClosed)
+	})
+}
