@@ -86,6 +86,7 @@ func (c *Console) alerts(s *snapshot, samples []sample) (out []alert) {
 	}
 	out = append(out, nodeAlerts(s)...)
 	out = append(out, mirrorAlerts(s, samples)...)
+	out = append(out, aggregateAlerts(s)...)
 	out = append(out, groupAlerts(s, samples)...)
 	out = append(out, queueAlerts(s)...)
 	slices.SortStableFunc(out, func(a, b alert) int {

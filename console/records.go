@@ -528,7 +528,7 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 	case !isRejection(err):
 		return changeError("Producing the record", err, "")
 	default:
-		return c.explainDenied(fmt.Errorf("the record was not stored in topic %q: %w", t.Name, err), access.OnTopic(kmsg.ACLOperationWrite, t.Name))
+		return c.explainDenied(fmt.Errorf("the record was not stored in topic %q: %w", t.Name, adminclient.ExplainProduce(t.Name, err)), access.OnTopic(kmsg.ACLOperationWrite, t.Name))
 	}
 	c.invalidate()
 	return redirect(w, r, "records", "topic", t.Name, "stored", strconv.Itoa(int(stored.Partition)), "as", strconv.FormatInt(stored.Offset, 10))

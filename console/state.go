@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
 // freshness is how long a snapshot is cached and shared between requests.
@@ -56,16 +57,18 @@ type state struct {
 
 // snapshot is the state of the cluster at one time. It is immutable once built.
 type snapshot struct {
-	At         time.Time
-	Cluster    string
-	Controller int32
-	Nodes      []*node              // sorted by id
-	Topics     []*topic             // sorted by name
-	Groups     []*group             // sorted by name
-	Queues     []*adminclient.Queue // sorted by name
-	GroupsErr  error                // why Groups and Queues may be incomplete
-	NodesErr   error                // why Nodes may lack fenced nodes or drain states
-	Gaps       []string             // see gaps
+	At            time.Time
+	Cluster       string
+	Controller    int32
+	Nodes         []*node                 // sorted by id
+	Topics        []*topic                // sorted by name
+	Groups        []*group                // sorted by name
+	Queues        []*adminclient.Queue    // sorted by name
+	Aggregates    []aggregatestate.Status // sorted by name and version
+	AggregatesErr error                   // why Aggregates may be incomplete
+	GroupsErr     error                   // why Groups and Queues may be incomplete
+	NodesErr      error                   // why Nodes may lack fenced nodes or drain states
+	Gaps          []string                // see gaps
 
 	hidden *wire.HiddenPartitions // nil if the brokers do not report it
 	topics map[string]*topic

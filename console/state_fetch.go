@@ -67,7 +67,9 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 	// Afterwards, because waiting for a leader would delay the connection's other requests.
 	ctx, cancel = context.WithTimeout(whole, nodeTimeout)
 	defer cancel()
+	wg.Go(func() { s.Aggregates, s.AggregatesErr = adminclient.Aggregates(ctx, client, m.Topics, probeTimeout) })
 	s.Queues = adminclient.DescribeQueues(ctx, client, queues)
+	wg.Wait()
 	if err := whole.Err(); err != nil {
 		return nil, err
 	}

@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
 // addAssignedTopics adds the topics that the members of groups are assigned. A group that has committed
@@ -59,7 +61,9 @@ func (g *group) addConsumerMembers(d *kmsg.ConsumerGroupDescribeResponseGroup) {
 	g.membersErr = kerr.ErrorForCode(d.ErrorCode)
 	for i := range d.Members {
 		for _, t := range d.Members[i].Assignment.TopicPartitions {
-			g.Topics = append(g.Topics, t.Topic)
+			if !aggregatestate.IsElection(g.Name, t.Topic) {
+				g.Topics = append(g.Topics, t.Topic)
+			}
 		}
 	}
 }

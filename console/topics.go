@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
@@ -50,12 +51,14 @@ func paginate[T any](r *http.Request, list []T) ([]T, paging) {
 
 // topicsData is the data of the topic list page.
 type topicsData struct {
-	Search, Sort string
-	Internal     bool
-	Topics       []*topic
-	Hidden       int // number of hidden internal topics
-	Paging       paging
-	Nodes        int
+	Search, Sort  string
+	Internal      bool
+	Topics        []*topic
+	Hidden        int // number of hidden internal topics
+	Paging        paging
+	Nodes         int
+	Aggregates    []aggregatestate.Status
+	AggregatesErr error
 }
 
 func (c *Console) topics(w http.ResponseWriter, r *http.Request) error {
@@ -69,7 +72,8 @@ func (c *Console) topics(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	q := r.URL.Query()
-	d := topicsData{Search: strings.TrimSpace(q.Get("search")), Sort: q.Get("sort"), Internal: q.Get("internal") != "", Nodes: len(s.Nodes)}
+	d := topicsData{Search: strings.TrimSpace(q.Get("search")), Sort: q.Get("sort"), Internal: q.Get("internal") != "", Nodes: len(s.Nodes),
+		Aggregates: s.Aggregates, AggregatesErr: s.AggregatesErr}
 	for _, t := range s.Topics {
 		switch {
 		case !strings.Contains(strings.ToLower(t.Name), strings.ToLower(d.Search)):

@@ -116,6 +116,9 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	if c.expiry != nil {
 		out <- certificateExpiry.desc
 	}
+	for _, d := range []descriptor{aggregateLag, aggregateProgress, aggregateFailed, aggregateProcesses, aggregateSkipped} {
+		out <- d.desc
+	}
 	out <- buildInfo.desc
 	out <- alerts.desc
 	out <- diskFree.desc
@@ -127,7 +130,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 
 // Collect sends the Log's current metrics. It takes a few microseconds, plus a few for each
 // partition with per-partition metrics. In a cluster, each node exports only the partitions it
-// stores; only [WithGroupLag] contacts other nodes.
+// stores; only aggregates and [WithGroupLag] make it contact other nodes.
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	m := c.log.Metrics()
 	for i := range logMetrics {
@@ -173,6 +176,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	if c.groups {
 		c.collectGroups(out)
 	}
+	c.collectAggregates(out)
 	left := 0
 	if m.Dial.Dialed { // it stores no partitions
 		for _, d := range dialMetrics {
@@ -272,6 +276,27 @@ const (
 	// parallelGroupsMax limits the groups and queues that a scrape describes at a time.
 	parallelGroupsMax = 16
 )
+
+func (c *Collector) collectAggregates(out chan<- prometheus.Metric) {
+	ctx, cancel := context.WithTimeout(context.Background(), groupTimeout)
+	defer cancel()
+	all, err := c.log.Aggregates(ctx)
+	if err != nil && !errors.Is(err, leat.ErrClosed) {
+		c.errors.Add(1)
+	}
+	for _, a := range all {
+		known := func(d descriptor, value float64) {
+			if value >= 0 {
+				out <- prometheus.MustNewConstMetric(d.desc, d.kind, value, a.Name, strconv.Itoa(a.Version))
+			}
+		}
+		known(aggregateLag, float64(a.Lag))
+		known(aggregateProgress, a.Progress)
+		known(aggregateFailed, float64(flag(a.Failure != "")))
+		known(aggregateProcesses, float64(a.Processes))
+		known(aggregateSkipped, float64(a.Skipped))
+	}
+}
 
 // collectGroups sends the metrics of each consumer group and queue.
 func (c *Collector) collectGroups(out chan<- prometheus.Metric) {

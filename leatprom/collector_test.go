@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leatprom"
 	"github.com/leatlog/leat/leattest"
@@ -191,7 +192,7 @@ func TestCollect(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	require.NoError(t, registry.Register(c))
 	require.NoError(t, testutil.GatherAndCompare(registry, strings.NewReader(`
-# HELP leat_collect_errors_total Topics and groups that could not be described during a scrape.
+# HELP leat_collect_errors_total Topics, groups and aggregates that could not be described during a scrape.
 # TYPE leat_collect_errors_total counter
 leat_collect_errors_total 0
 # HELP leat_partition_high_watermark_offset High watermark: the offset after the last readable record.
@@ -469,4 +470,14 @@ func TestPartitionLimit(t *testing.T) {
 			require.True(t, found)
 		})
 	}
+}
+
+func TestAggregateMetrics(t *testing.T) {
+	l := openLog(t, nil)
+	fixture.OpenAggregates(t, l)
+	require.Subset(t, samples(t, leatprom.NewCollector(l), "leat_aggregate_"), []string{
+		`build_ratio{aggregate="usage",version="1"} 1`, `build_ratio{aggregate="usage",version="2"} 0.25`,
+		`failed{aggregate="usage",version="1"} 0`, `failed{aggregate="usage",version="2"} 1`,
+		`lag_offsets{aggregate="usage",version="2"} 3`, `processes{aggregate="usage",version="1"} 1`,
+	})
 }

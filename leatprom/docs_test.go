@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leatprom"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/mirror"
@@ -41,6 +42,7 @@ func TestDocs(t *testing.T) {
 	l := newClusterLog(t)
 	fillQueue(t, l, "q")
 	recordBackup(t, l)
+	fixture.OpenAggregates(t, l)
 	c := leatprom.NewCollector(l, leatprom.WithGroupLag(10, nil),
 		leatprom.WithCertificateExpiry(func() map[string]time.Time { return map[string]time.Time{"cert.pem": time.Now()} }))
 	require.NoError(t, registry.Register(c))

@@ -128,7 +128,7 @@ func (a *app) root() *cobra.Command {
 	a.client.addFlags(root.PersistentFlags(), a.Getenv)
 	a.dir.addFlags(root.PersistentFlags())
 	a.addDirKeyFlag(root.PersistentFlags(), &a.dir.keys, `a stopped --dir, and of the directory that "cluster backup" writes`)
-	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.tableCommand(), a.groupCommand(), a.queueCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.eraseCommand(), a.salvageCommand(), a.convertCommand(), a.mirrorCommand(), a.benchCommand())
+	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.tableCommand(), a.aggregateCommand(), a.groupCommand(), a.queueCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.eraseCommand(), a.salvageCommand(), a.convertCommand(), a.mirrorCommand(), a.benchCommand())
 	root.InitDefaultCompletionCmd() // cobra would add it too late for the calls below
 	settings.DecimalCommand(root)
 	noStrayArguments(root)

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
 func (a *app) groupCommand() *cobra.Command {
@@ -154,7 +155,9 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 	owners, leaders := d.Owners(), make(map[base.TopicPartition]int32)
 	commits.Each(func(o kadm.OffsetResponse) { leaders[base.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = -1 })
 	for tp := range owners {
-		leaders[tp] = -1
+		if !aggregatestate.IsElection(group, tp.Topic) {
+			leaders[tp] = -1
+		}
 	}
 	topicErrs := findLeaders(ctx, client, leaders)
 	bounds := listBounds(ctx, client, leaders)

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/cluster/recovery"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -71,6 +72,7 @@ var jsonOutputs = map[string][]jsonOutput{
 	"queue list":            {{value: []adminclient.Queue{}}},
 	"queue pause":           {{value: changes("queue", "paused")}},
 	"queue redrive":         {{value: []redrivenQueue{}}},
+	"aggregate list":        {{value: []aggregatestate.Status{}}},
 	"queue reschedule":      {{value: []changedJob{}}},
 	"queue resume":          {{value: changes("queue", "resumed")}},
 	"queue run":             jobOutputs,

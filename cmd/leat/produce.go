@@ -476,7 +476,7 @@ func (p *production) done(r *kgo.Record, n, at int64, err error) error {
 	defer p.mu.Unlock()
 	defer func() { p.pending, p.progress = p.pending-1, time.Now() }() // after report, which can block
 	if err != nil {
-		err = fmt.Errorf("%s: topic %q partition %d: %w", p.reader.position(at), p.topic, r.Partition, err)
+		err = fmt.Errorf("%s: topic %q partition %d: %w", p.reader.position(at), p.topic, r.Partition, adminclient.ExplainProduce(p.topic, err))
 		if p.failed == 0 || n < p.failed {
 			p.failed, p.err = n, err
 		}

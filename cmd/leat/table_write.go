@@ -93,7 +93,7 @@ func (a *app) tableWrite(ctx context.Context, topic, keyText string, value []byt
 		err = fmt.Errorf("the row may or may not have changed: %w", ctx.Err())
 	}
 	if err != nil {
-		return explainTableError(topic, err)
+		return explainTableError(topic, adminclient.ExplainProduce(topic, err))
 	}
 	verb := "stored"
 	if value == nil {
