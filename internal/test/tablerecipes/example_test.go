@@ -67,36 +67,6 @@ func Example_eventSourcedAggregate() {
 	// balance: 30
 }
 
-func Example_windowedCounter() {
-	ctx := context.Background()
-	log := must(leat.Open(ctx, leat.Config{InMemory: true}))
-	defer log.Close()
-	views := must(leat.OpenTopic(ctx, log, "views", leat.StringCodec(), leat.JSONCodec[time.Time](), leat.TopicConfig{}))
-	counts := must(leat.OpenTable(ctx, log, "counts", leat.TupleCodec[Window](), leat.JSONCodec[int](),
-		leat.TopicConfig{RowTTL: 24 * time.Hour}))
-	for _, second := range []int{5, 70, 20} {
-		must(views.Produce(ctx, "/docs", time.Date(2026, 1, 1, 12, 0, second, 0, time.UTC)))
-	}
-
-	running, stop := context.WithCancel(ctx)
-	defer stop()
-	fmt.Println(views.Process(running, "counter", func(tx *leat.Tx, view leat.TypedRecord[string, time.Time]) error {
-		if view.Offset == 2 {
-			defer stop() // a service would keep running
-		}
-		return count(tx, counts, view)
-	}))
-
-	for row, err := range counts.Prefix("/docs").Reverse().Scan(ctx) { // newest first
-		row = must(row, err)
-		fmt.Println(row.Key.Start.Format("15:04"), row.Value)
-	}
-	// Output:
-	// context canceled
-	// 12:01 1
-	// 12:00 2
-}
-
 func Example_materializedView() {
 	ctx := context.Background()
 	log := must(leat.Open(ctx, leat.Config{InMemory: true}))

@@ -278,3 +278,18 @@ func TestLoadSeesNoHoleInHistory(t *testing.T) {
 		}
 	})
 }
+
+// Window and count give the test a Process that reads and writes rows.
+type Window struct {
+	Page  string
+	Start time.Time
+}
+
+func count(tx *leat.Tx, counts *leat.TypedTable[Window, int], view leat.TypedRecord[string, time.Time]) error {
+	w := Window{view.Key, view.Value.Truncate(time.Minute)}
+	n, _, err := counts.GetTx(tx, w)
+	if err != nil {
+		return err
+	}
+	return counts.PutTx(tx, w, n+1)
+}

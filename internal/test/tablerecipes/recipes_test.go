@@ -115,20 +115,6 @@ func (b Bank) execute(ctx context.Context, name string, e Event) error {
 	}
 }
 
-type Window struct {
-	Page  string
-	Start time.Time
-}
-
-func count(tx *leat.Tx, counts *leat.TypedTable[Window, int], view leat.TypedRecord[string, time.Time]) error {
-	w := Window{view.Key, view.Value.Truncate(time.Minute)}
-	n, _, err := counts.GetTx(tx, w)
-	if err != nil {
-		return err
-	}
-	return counts.PutTx(tx, w, n+1)
-}
-
 type PriceList struct {
 	prices   map[string]int
 	position leat.TablePosition
