@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/placement"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/raftmeta"
@@ -25,6 +26,8 @@ type Topics interface {
 	// Infos describes a topic's partitions or, with stored, only the local ones. It opens no
 	// partition.
 	Infos(ctx context.Context, topic TopicID, stored bool) ([]Info, error)
+	// Ends returns, for each partition that was created before the call, an offset above all records that were acknowledged by then.
+	Ends(ctx context.Context, topic TopicID) ([]base.Offset, error)
 	// ReplicationFactor returns a topic's current replication factor, or the default for an
 	// unknown id.
 	ReplicationFactor(topic TopicID) int

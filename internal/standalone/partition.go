@@ -340,3 +340,20 @@ func (e *Engine) Infos(ctx context.Context, id engine.TopicID, stored bool) ([]e
 	}
 	return infos, errors.Join(bad...)
 }
+
+// Ends implements engine.Topics.
+func (e *Engine) Ends(ctx context.Context, id engine.TopicID) (ends []base.Offset, _ error) {
+	t := e.topic(id)
+	if t == nil {
+		return nil, engine.ErrTopicDeleted
+	}
+	err := e.store.AwaitApplied(ctx)
+	for _, p := range t.parts() {
+		var end base.Offset
+		if err == nil {
+			_, end, err = p.Bounds(ctx)
+		}
+		ends = append(ends, end)
+	}
+	return ends, err
+}

@@ -52,19 +52,22 @@ func (cs *Configs) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn 
 }
 
 // RefreshConfigs implements engine.Configs.
-func (cs *Configs) RefreshConfigs(ctx context.Context) error {
+func (cs *Configs) RefreshConfigs(ctx context.Context) error { return cs.core.AwaitMetadata(ctx) }
+
+// AwaitMetadata is CatchUp, which it retries for up to MetadataTimeout.
+func (c *Core) AwaitMetadata(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, MetadataTimeout)
 	defer cancel()
-	defer context.AfterFunc(cs.core.Changing, cancel)()
-	defer context.AfterFunc(cs.core.Failing, cancel)()
+	defer context.AfterFunc(c.Changing, cancel)()
+	defer context.AfterFunc(c.Failing, cancel)()
 	var err error
-	for range cs.core.Attempts(ctx) {
-		err = cs.core.CatchUp(ctx)
+	for range c.Attempts(ctx) {
+		err = c.CatchUp(ctx)
 		if err == nil {
 			return nil
 		}
 	}
-	return cs.core.OrClosed(engine.Interrupted(context.Cause(ctx), err))
+	return c.OrClosed(engine.Interrupted(context.Cause(ctx), err))
 }
 
 // ConfigsChanged implements engine.Configs.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/cluster/placement"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
@@ -152,4 +153,16 @@ func (c *Client) Compact(ctx context.Context, t *catalog.Topic) (engine.Compacte
 // PollErasure implements operations.Operator.
 func (c *Client) PollErasure(ctx context.Context, id string) ([]eraseapi.Status, error) {
 	return call(ctx, c, protocol.PollErasure, id)
+}
+
+// Ends implements engine.Topics.
+func (c *Client) Ends(ctx context.Context, id engine.TopicID) ([]base.Offset, error) {
+	if err := c.Sync(ctx, ""); err != nil {
+		return nil, err
+	}
+	t := c.o.Catalog.ByID(id)
+	if t == nil {
+		return nil, engine.ErrTopicDeleted
+	}
+	return fanout.Map(t.Partitions(), func(p *catalog.Partition) (base.Offset, error) { return p.End(ctx, false) })
 }

@@ -193,7 +193,7 @@ func (s *session) bind(ctx context.Context) error {
 		}
 		fresh := aggregatestate.Position{Source: s.opts.Source.Name, SourceID: aggregatestate.ID(s.opts.Source.ID), TableID: id}
 		// The table may itself have been replaced, and the position be that of its successor.
-		if err := cmp.Or(s.env.Topics.Barrier(ctx), s.rows.Topic.Err()); err != nil {
+		if _, err := s.env.Topics.Ends(ctx, s.rows.Topic); err != nil {
 			return err
 		}
 		if _, _, err = s.store(ctx, s.opts.Version, p.at, fresh.Encode(), nil); !errors.Is(err, update.ErrConflict) {

@@ -25,7 +25,9 @@ const (
 	commitBytes        = txbuf.BytesMax / 4 * 3
 	batchTime          = time.Second
 	// Missing rows are read once unreadMax of them are needed, or the records that wait for them have waitingBytesMax.
-	unreadMax, waitingBytesMax = 8192, 2 << 20
+	unreadMax, waitingBytesMax = 16_384, 4 << 20
+	// fetchBytesMax is read from one partition at a time, if there are few. The records of a partition tend to share rows.
+	fetchBytesMax = 16 << 20
 	// failureBytesMax limits the stored text of a failure.
 	failureBytesMax = 1000
 )
@@ -120,6 +122,7 @@ func (w *writer) follow(ctx context.Context) (err error) {
 	}
 	var c *consume.Consumer
 	o := consume.DefaultOptions()
+	o.FetchBytes = w.env.Memory.Scale(min(fetchBytesMax, max(o.FetchBytes, 4*fetchBytesMax/len(w.backlog))))
 	o.RejectGaps = !w.opts.AllowMissingHistory
 	o.BeforeWait = func(context.Context) error {
 		if next, _ := w.advanced(c); !sameProgress(&next, &w.position.Position) { // perhaps only past markers

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
@@ -28,9 +27,6 @@ type Admin struct {
 	HasBucket  bool // tiered storage can be enabled
 	// Sync replaces Members in a dialed Log. It updates Catalog, in which the named topic, if any, is missing.
 	Sync func(ctx context.Context, missing string) error
-	// Barrier waits until this Log knows all partitions that have been created, and their high watermarks include all
-	// acknowledged records.
-	Barrier func(ctx context.Context) error
 	// ServerAutoCreates replaces AutoCreate in a dialed Log, whose server can restart with another setting.
 	ServerAutoCreates func() bool
 }
@@ -77,13 +73,10 @@ func (a *Admin) Lookup(ctx context.Context, name string) (*Topic, error) {
 	return nil, engine.WithTopic(name, engine.ErrUnknownTopic)
 }
 
-// Ends returns, for each partition, an offset above all records that were acknowledged before the call. The caller must have
-// entered Calls.
+// Ends is engine.Topics.Ends. The caller must have entered Calls.
 func (a *Admin) Ends(ctx context.Context, t *Topic) ([]base.Offset, error) {
-	if err := a.Barrier(ctx); err != nil {
-		return nil, engine.MapError(err)
-	}
-	return fanout.Map(t.Partitions(), func(p *Partition) (base.Offset, error) { return p.End(ctx, false) })
+	ends, err := a.Topics.Ends(ctx, t.ID)
+	return ends, t.MapError(err)
 }
 
 // LacksQuorum reports whether this is a cluster node that knows the metadata to have no quorum.
