@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/table/aggregate"
+	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
@@ -27,7 +29,7 @@ type openAggregate struct {
 
 // AggregateConfig configures [OpenAggregate]. All processes should open a version with the same config.
 type AggregateConfig[K any] struct {
-	// Version selects the table. Raise it when the results change, and the new table is built from the source while
+	// Version selects the table. Raise it when the results or Expires change, and the new table is built from the source while
 	// programs with the old version keep serving theirs. Default 1.
 	Version int
 	// Expires returns when a row is deleted, or the zero time for never. Records that arrive later do not bring the row back.
@@ -39,10 +41,11 @@ type AggregateConfig[K any] struct {
 	// Skip is called for a record that cannot be decoded or has no value. If it returns true, the record is left out. By default,
 	// such a record stops the aggregate.
 	Skip func(*DecodeError) bool
-	// AllowMissingHistory continues after records that were deleted before they were counted; see [ErrMissingHistory].
+	// AllowMissingHistory continues after records that were deleted before they were counted, with a warning in the log; see
+	// [ErrMissingHistory]. Remove it after the build, so that a later loss stops the aggregate.
 	AllowMissingHistory bool
-	// AllowChangedFunctions keeps the rows of this Version although the functions or the type V have changed. The change then
-	// applies only to later records.
+	// AllowChangedFunctions keeps the rows of this Version although the functions, Expires or the type V have changed. The change
+	// then applies only to later records, and V must still decode the stored rows.
 	AllowChangedFunctions bool
 }
 
@@ -79,6 +82,12 @@ func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK,
 	if err := cmp.Or(keys.validate(), values.validate()); err != nil {
 		return nil, err
 	}
+	if values.shape == keyshape.JSON {
+		if lossy := hiddenFromJSON[V](true); lossy != nil {
+			return nil, &ConfigError{Property: "values", Value: lossy.String(),
+				Rule: `must have no unexported field, which JSON would reset at each commit: export it, or tag it json:"-"`}
+		}
+	}
 	decode := func(r *engine.Record) (TypedRecord[SK, SV], bool, error) {
 		typed, err := source.Decode(Record(*r))
 		if typed.Tombstone {
@@ -86,6 +95,8 @@ func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK,
 		}
 		if err != nil && cfg.Skip != nil && cfg.Skip(err.(*DecodeError)) {
 			return typed, false, nil
+		} else if err != nil {
+			err = fmt.Errorf("%w; to leave out such records, use AggregateConfig.Skip", err)
 		}
 		return typed, true, err
 	}

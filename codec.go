@@ -56,7 +56,7 @@ func JSONCodec[T any]() Codec[T] {
 			return v, err
 		})
 	c.shape = keyshape.JSON
-	if hidden := (jsonUse{Type: reflect.TypeFor[T]()}).hiddenStruct(make(map[jsonUse]bool)); hidden != nil {
+	if hidden := hiddenFromJSON[T](false); hidden != nil {
 		c.err = &ConfigError{Property: "JSONCodec", Value: reflect.TypeFor[T]().String(), Rule: fmt.Sprintf("would store %v as {}, because it has no "+
 			"exported fields: export them, implement json.Marshaler, or use a pointer if only that implements it", hidden)}
 	}
@@ -93,8 +93,13 @@ type jsonUse struct {
 	addressable bool
 }
 
-// hiddenStruct returns a struct within t whose data encoding/json would drop entirely, or nil.
-func (t jsonUse) hiddenStruct(seen map[jsonUse]bool) reflect.Type {
+// hiddenFromJSON returns a struct within T whose data encoding/json would drop entirely, or nil. With partly, one unexported
+// field is enough, unless it is tagged "-".
+func hiddenFromJSON[T any](partly bool) reflect.Type {
+	return jsonUse{Type: reflect.TypeFor[T]()}.hiddenStruct(make(map[jsonUse]bool), partly)
+}
+
+func (t jsonUse) hiddenStruct(seen map[jsonUse]bool, partly bool) reflect.Type {
 	methods := t.Type
 	if t.addressable {
 		methods = reflect.PointerTo(t.Type)
@@ -106,7 +111,7 @@ func (t jsonUse) hiddenStruct(seen map[jsonUse]bool) reflect.Type {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 		addressable := t.Kind() != reflect.Map && (t.Kind() != reflect.Array || t.addressable)
-		return jsonUse{t.Elem(), addressable}.hiddenStruct(seen)
+		return jsonUse{t.Elem(), addressable}.hiddenStruct(seen, partly)
 	case reflect.Struct:
 		stored := t.Size() == 0
 		for _, f := range reflect.VisibleFields(t.Type) {
@@ -116,6 +121,9 @@ func (t jsonUse) hiddenStruct(seen map[jsonUse]bool) reflect.Type {
 			}
 			inlined := f.Anonymous && inner.Kind() == reflect.Struct
 			tag := f.Tag.Get("json")
+			if partly && !inlined && !f.IsExported() && tag != "-" && f.Type.Size() > 0 {
+				return t.Type
+			}
 			if inlined && tag == "" || !inlined && !f.IsExported() {
 				continue
 			}
@@ -123,7 +131,7 @@ func (t jsonUse) hiddenStruct(seen map[jsonUse]bool) reflect.Type {
 			if tag == "-" || len(f.Index) > 1 { // whether a promoted field is encoded depends on the fields above it
 				continue
 			}
-			if hidden := (jsonUse{f.Type, t.addressable}).hiddenStruct(seen); hidden != nil {
+			if hidden := (jsonUse{f.Type, t.addressable}).hiddenStruct(seen, partly); hidden != nil {
 				return hidden
 			}
 		}

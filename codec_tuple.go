@@ -103,7 +103,7 @@ func (t tuple) shape() string {
 
 // encode encodes the fields of v, which is addressable.
 func (t tuple) encode(v reflect.Value) (b []byte, err error) {
-	b = make([]byte, 0, 32)
+	b = make([]byte, 0, 48)
 	for i, f := range t {
 		b, err = f.append(b, v.Field(i))
 		if err != nil {

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// Window divides time into consecutive periods, for the keys of an [Aggregate]. Its results are in UTC.
+// Window divides time into consecutive periods, for the keys of an [Aggregate]. Its results are in UTC, like the times that
+// a key decodes to. Call [time.Time.In] before you print the day or the month of another zone.
 //
 // Its methods panic for the zero Window, a length that is not positive, or a nil zone. In the functions of an aggregate, that
 // stops the aggregate with an error.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat"
+	embedded "github.com/leatlog/leat"
 	"github.com/leatlog/leat/bench"
 )
 
@@ -29,7 +29,7 @@ const (
 
 func (l aggregateLoad) run(ctx context.Context, on *cluster, topic string, r *reporter) error {
 	dir := filepath.Join(on.nodes[0].cfg.dir, topic)
-	fold := func() (time.Duration, error) { return l.embedded(ctx, dir) }
+	fold := func() (time.Duration, error) { return l.inProcess(ctx, dir) }
 	if strings.HasPrefix(on.system.name, "kafka") {
 		fold = func() (time.Duration, error) { return l.streams(ctx, on, topic, dir) }
 	}
@@ -40,8 +40,8 @@ func (l aggregateLoad) run(ctx context.Context, on *cluster, topic string, r *re
 	return errors.Join(err, os.RemoveAll(dir))
 }
 
-func (l aggregateLoad) embedded(ctx context.Context, dir string) (_ time.Duration, err error) {
-	log, err := leat.Open(ctx, leat.Config{Dir: dir})
+func (l aggregateLoad) inProcess(ctx context.Context, dir string) (_ time.Duration, err error) {
+	log, err := embedded.Open(ctx, embedded.Config{Dir: dir})
 	if err != nil {
 		return 0, err
 	}

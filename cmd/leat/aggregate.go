@@ -19,7 +19,7 @@ func (a *app) aggregateCommand() *cobra.Command {
 		Aliases: []string{"aggregates"},
 		Short:   "List aggregates, the tables that programs derive from topics",
 		Long: "The rows of version 1 of the aggregate NAME are in the table NAME.v1, which \"leat table scan\" reads.\n" +
-			"To build them again, delete that topic.",
+			"If that topic is deleted, it is built again from the records that the source still has.",
 	}
 	list := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the versions of aggregates with their state, lag and failure", Args: cobra.NoArgs}
 	list.RunE = a.withPatientClient(func(ctx context.Context, client *kgo.Client, _ []string) error {

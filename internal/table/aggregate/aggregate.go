@@ -82,7 +82,8 @@ type state struct {
 // stored is a position with the offset of its row.
 type stored struct {
 	aggregatestate.Position
-	at base.Offset
+	at       base.Offset
+	replaced bool // session.compare has changed it
 }
 
 // failed returns this process's failure, unless another writer has got past it.

@@ -2,10 +2,8 @@ package aggregate
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"runtime/debug"
 	"slices"
 	"time"
@@ -40,6 +38,8 @@ type Folder interface {
 	newBatch(*expiry) batch
 	// foldAlone returns a checksum of the rows that a record would give by itself, or 0 if the functions fail for it.
 	foldAlone(*engine.Record) uint32
+	// rowType returns a checksum of the zero row.
+	rowType() uint32
 }
 
 // batch has the rows that the next commit changes. After an error it must be discarded.
@@ -249,29 +249,3 @@ func (b *typedBatch[E, K, V]) records(topic string) (out []engine.Record, w aggr
 }
 
 func (b *typedBatch[E, K, V]) blameLast(err error) error { return b.last.fail(err) }
-
-// foldAlone encodes the values as JSON, because the program's codec need not give the same bytes each time.
-func (f *Functions[E, K, V]) foldAlone(r *engine.Record) (sum uint32) {
-	defer func() {
-		if recover() != nil { // a fold may rely on earlier records
-			sum = 0
-		}
-	}()
-	portable := *r
-	portable.Timestamp = r.Timestamp.UTC()
-	e, counted, err := f.Decode(&portable)
-	if err != nil || !counted {
-		return 0
-	}
-	for _, key := range f.Rows(e) {
-		var value V
-		foldErr := f.Fold(key, &value, e)
-		k, keyErr := f.EncodeKey(key)
-		v, valueErr := json.Marshal(value)
-		if errors.Join(foldErr, keyErr, valueErr) != nil {
-			return 0
-		}
-		sum += crc32.Update(crc32.ChecksumIEEE(k), crc32.IEEETable, v) // in any order of the keys
-	}
-	return sum | 1<<31
-}

@@ -133,7 +133,7 @@ func readPositions(ctx context.Context, positions *table.Table) (map[int]stored,
 		if err != nil {
 			return nil, nameInUse(positions.Topic.Name, "has other rows")
 		}
-		all[version] = stored{p, r.Offset}
+		all[version] = stored{Position: p, at: r.Offset}
 	}
 	return all, nil
 }
@@ -191,7 +191,7 @@ func (s *session) bind(ctx context.Context) error {
 		if end > 0 {
 			return nameInUse(s.name, "has rows but no position")
 		}
-		fresh := aggregatestate.Position{Source: s.opts.Source.Name, SourceID: aggregatestate.ID(s.opts.Source.ID), TableID: id}
+		fresh := aggregatestate.Position{Source: s.opts.Source.Name, SourceID: aggregatestate.ID(s.opts.Source.ID), TableID: id, RowType: s.opts.Folder.rowType()}
 		// The table may itself have been replaced, and the position be that of its successor.
 		if _, err := s.env.Topics.Ends(ctx, s.rows.Topic); err != nil {
 			return err

@@ -27,15 +27,8 @@ func checksum(r *engine.Record) uint32 {
 	return crc32.Update(crc32.Update(sum, crc32.IEEETable, r.Key), crc32.IEEETable, r.Value)
 }
 
-// sample returns aggregatestate.Progress.Folded for a record. Results that vary from call to call cannot be compared.
-func (s *session) sample(r *engine.Record) uint32 {
-	if sum := s.opts.Folder.foldAlone(r); sum == s.opts.Folder.foldAlone(r) {
-		return sum
-	}
-	return 0
-}
-
-// loadVerified returns the position, if it matches the topics and the program's functions.
+// loadVerified returns the position, if it matches the topics and the program's functions. If other functions are allowed, the
+// result has their checksums.
 func (s *session) loadVerified(ctx context.Context) (stored, error) {
 	p, err := s.load(ctx)
 	switch {
@@ -46,7 +39,10 @@ func (s *session) loadVerified(ctx context.Context) (stored, error) {
 	case p.SourceID != aggregatestate.ID(s.opts.Source.ID):
 		return p, fmt.Errorf("%w: the rows are from another topic, or %q was created again: raise Version, or delete the table", ErrMissingHistory, s.opts.Source.Name)
 	}
-	if err := s.verifySource(ctx, &p.Position); err != nil {
+	if err := s.compare(&p, &p.RowType, s.opts.Folder.rowType(), "the row type has changed"); err != nil {
+		return p, err
+	}
+	if err := s.verifySource(ctx, &p); err != nil {
 		return p, err
 	}
 	if err = s.verifyRows(ctx, &p.Position); err == errTorn {
@@ -56,6 +52,18 @@ func (s *session) loadVerified(ctx context.Context) (stored, error) {
 		}
 	}
 	return p, err
+}
+
+// compare returns an error if one of the position's checksums is not that of this process, unless it may be replaced.
+func (s *session) compare(p *stored, was *uint32, own uint32, change string) error {
+	switch {
+	case *was == 0 || *was == own:
+		return nil
+	case s.opts.AllowChangedFunctions:
+		*was, p.replaced = own, true
+		return nil
+	}
+	return errors.New(change + ": raise Version to rebuild the rows, or set AggregateConfig.AllowChangedFunctions to keep them")
 }
 
 // verifyRows checks that the table ends with the rows of the position's commit. Only expiry can have removed them.
@@ -85,7 +93,7 @@ func (s *session) verifyRows(ctx context.Context, p *aggregatestate.Position) er
 
 // verifySource checks that each partition still has the last record that was folded, and that the functions still give the
 // same rows for it.
-func (s *session) verifySource(ctx context.Context, p *aggregatestate.Position) error {
+func (s *session) verifySource(ctx context.Context, p *stored) error {
 	ends, err := s.env.Topics.Ends(ctx, s.opts.Source)
 	if err != nil {
 		return err
@@ -101,12 +109,12 @@ func (s *session) verifySource(ctx context.Context, p *aggregatestate.Position) 
 			return err
 		}
 		for _, r := range records {
-			if r == nil || s.opts.AllowChangedFunctions {
+			if r == nil {
 				continue
 			}
-			if was := p.Partitions[r.Partition].Folded; was != 0 && was != s.opts.Folder.foldAlone(r) {
-				return fmt.Errorf("the functions or the row type have changed, and give other rows for topic %q partition %d offset %d: "+
-					"raise Version to rebuild the rows, or set AggregateConfig.AllowChangedFunctions to keep them", r.Topic, r.Partition, r.Offset)
+			change := fmt.Sprintf("the functions have changed, and give other rows for topic %q partition %d offset %d", r.Topic, r.Partition, r.Offset)
+			if err := s.compare(p, &p.Partitions[r.Partition].Folded, s.sample(r), change); err != nil {
+				return err
 			}
 		}
 	}

@@ -109,6 +109,9 @@ func (w *writer) report(ctx context.Context, failure error) {
 // follow commits batches from the stored position on, until an error.
 func (w *writer) follow(ctx context.Context) (err error) {
 	w.position, err = w.loadVerified(ctx)
+	if err == nil && w.position.replaced { // the next release then needs no AllowChangedFunctions
+		w.position.at, _, err = w.store(ctx, w.opts.Version, w.position.at, w.position.Encode(), nil)
+	}
 	if err != nil {
 		return err
 	}
@@ -257,6 +260,7 @@ func (s *step) skipDeleted(c *consume.Consumer, err error) error {
 	case !s.opts.AllowMissingHistory:
 		return fmt.Errorf("%w: offsets %d to %d of topic %q partition %d are deleted; %s", ErrMissingHistory, gap.Offset, gap.LogStart-1, gap.Topic, gap.Partition, remedy)
 	}
+	s.env.Logger.Warn("aggregate continues without deleted records", "topic", gap.Topic, "partition", gap.Partition, "offset", gap.Offset, "to", gap.LogStart)
 	s.skipped += int64(gap.LogStart - gap.Offset)
 	return c.Seek(base.TopicPartition{Topic: gap.Topic, Partition: gap.Partition}, gap.LogStart)
 }
@@ -311,7 +315,7 @@ func (s *step) commit(ctx context.Context, next aggregatestate.Position) error {
 	if next.Built && !s.position.Built {
 		s.env.Logger.Info("aggregate has caught up with its source")
 	}
-	s.position = stored{next, at}
+	s.position = stored{Position: next, at: at}
 	if len(records) > 0 {
 		bytes := 0
 		for i := range records {

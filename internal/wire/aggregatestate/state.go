@@ -65,6 +65,8 @@ type Position struct {
 	Source   string `json:"source"`
 	SourceID string `json:"source_id"`
 	TableID  string `json:"table_id"`
+	// RowType is a checksum of the zero row, which changes with the names of its fields.
+	RowType uint32 `json:"row_type,omitempty"`
 	// Partitions is indexed by the number of a source partition. Nothing has been read from those that it lacks.
 	Partitions []Progress `json:"partitions,omitempty"`
 	Wrote      Written    `json:"wrote"`

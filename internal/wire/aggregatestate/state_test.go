@@ -10,11 +10,11 @@ import (
 
 // Every later release must read this row.
 const storedPosition = `{"source":"events","source_id":"AQAAAAAAAAAAAAAAAAAAAA","table_id":"AgAAAAAAAAAAAAAAAAAAAA",` +
-	`"partitions":[{"next":0},{"next":8,"read":7,"sum":11,"folded":12}],"wrote":{"from":3,"rows":2,"until":99},` +
+	`"row_type":5,"partitions":[{"next":0},{"next":8,"read":7,"sum":11,"folded":12}],"wrote":{"from":3,"rows":2,"until":99},` +
 	`"expired":50,"built":true,"skipped":1,"failure":{"text":"bug","partition":1,"offset":8}}`
 
 func TestStoredPosition(t *testing.T) {
-	want := Position{Source: "events", SourceID: ID([16]byte{1}), TableID: ID([16]byte{2}), Partitions: []Progress{{}, {8, 7, 11, 12}},
+	want := Position{Source: "events", SourceID: ID([16]byte{1}), TableID: ID([16]byte{2}), RowType: 5, Partitions: []Progress{{}, {8, 7, 11, 12}},
 		Wrote: Written{3, 2, 99}, Expired: 50, Built: true, Skipped: 1, Failure: Failure{"bug", 1, 8}}
 	version, got, err := Decode([]byte("12"), []byte(storedPosition))
 	require.NoError(t, err)

@@ -20,7 +20,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"last rows", "TestPartialRestoreIsRefused", "verify.go", "if rows > p.Wrote.Rows {", "if false {"},
 		{"last record", "TestPartialRestoreIsRefused", "verify.go", "case checksum(r) == at.Sum:", "default:"},
 		{"gaps", "TestCompactedSourceIsRefused", "writer.go", "!w.opts.AllowMissingHistory\n", "false\n"},
-		{"changed functions", "TestChangedFunctionsNeedANewVersion", "verify.go", "was != 0 && was !=", "false && was !="},
+		{"changed functions", "TestChangedFunctionsNeedANewVersion", "verify.go", "case *was == 0 || *was == own:", "case true:"},
 		{"stops before the record", "TestFailedFoldStopsBeforeItsRecord", "writer.go", "case isOfRecord && w.bad", "case false && w.bad"},
 		{"guarded clock", "TestClockThatIsAheadDropsNoRecords", "expiry.go", " && !x.clock.Skipped(deadline)", ""},
 		{"timestamp before the jump", "TestClockThatIsAheadDropsNoRecords", "expiry.go", "if x.clock.Skipped(deadline) {", "if false {"},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -129,10 +130,49 @@ func TestChangedFunctionsNeedANewVersion(t *testing.T) {
 			}, config{})
 		require.ErrorContains(s, err, "raise Version")
 
-		before := s.contents(s.sync(s.openWith(foldOf(2), config{AllowChangedFunctions: true})))[all]
+		require.ErrorContains(s, s.failure(foldOf(1), expiring(100*time.Hour)), "raise Version")
+		assign := func(k key, t *total, r record) error {
+			*t = total{}
+			return foldOf(1)(k, t, r)
+		}
+		require.ErrorContains(s, s.failure(assign, config{}), "raise Version")
+
+		allowed := s.openWith(foldOf(2), config{AllowChangedFunctions: true})
+		before := s.contents(s.sync(allowed))[all]
+		synctest.Wait()
+		require.NoError(s, allowed.Close())
 		s.produce(eventOf("c", event{Units: 5}))
-		require.Equal(s, before.Units+10, s.contents(s.sync(s.openWith(foldOf(2), config{AllowChangedFunctions: true})))[all].Units)
-		require.NoError(s, s.failure(foldOf(1), config{AllowChangedFunctions: true}))
+		a := s.openWith(foldOf(2), config{})
+		require.Equal(s, before.Units+10, s.contents(s.sync(a))[all].Units)
+		require.NoError(s, a.Close())
+
+		s.trim() // no record is left to compare
+		type renamed struct{ Count, Total int64 }
+		_, err = leat.OpenAggregate(s.ctx, s.events, "totals", leat.TupleCodec[key](), leat.JSONCodec[renamed](), rowsOf,
+			func(key, *renamed, record) error { return nil }, config{})
+		require.ErrorContains(s, err, "the row type has changed")
+	})
+}
+
+func TestRowMustSurviveJSON(t *testing.T) {
+	standalone(t, func(s *site) {
+		type users struct {
+			Count int
+			seen  map[string]bool
+		}
+		_, err := leat.OpenAggregate(s.ctx, s.events, "users", leat.TupleCodec[key](), leat.JSONCodec[users](), rowsOf,
+			func(_ key, u *users, r record) error {
+				u.Count = len(u.seen)
+				return nil
+			}, config{})
+		require.ErrorContains(s, err, "unexported field")
+		type times struct {
+			event
+			Last *time.Time
+		}
+		_, err = leat.OpenAggregate(s.ctx, s.events, "times", leat.TupleCodec[key](), leat.JSONCodec[times](), rowsOf,
+			func(key, *times, record) error { return nil }, config{})
+		require.NoError(s, err)
 	})
 }
 
