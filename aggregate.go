@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -88,22 +87,18 @@ func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK,
 				Rule: `must have no unexported field, which JSON would reset at each commit: export it, or tag it json:"-"`}
 		}
 	}
-	decode := func(r *engine.Record) (TypedRecord[SK, SV], bool, error) {
+	decode := func(r *engine.Record) (TypedRecord[SK, SV], error) {
 		typed, err := source.Decode(Record(*r))
 		if typed.Tombstone {
 			err = newDecodeError((*Record)(r), "value", errors.New("the record has no value"))
 		}
-		if err != nil && cfg.Skip != nil && cfg.Skip(err.(*DecodeError)) {
-			return typed, false, nil
-		} else if err != nil {
-			err = fmt.Errorf("%w; to leave out such records, use AggregateConfig.Skip", err)
-		}
-		return typed, true, err
+		return typed, err
 	}
+	skip := func(err error) bool { return cfg.Skip != nil && cfg.Skip(err.(*DecodeError)) }
 	open, err := source.topic.log.openAggregate(ctx, aggregate.Options{
 		Name: name, Version: cmp.Or(cfg.Version, 1), Source: source.topic.entry, KeyShape: keys.shape,
 		Interval: cmp.Or(cfg.Interval, 100*time.Millisecond), AllowMissingHistory: cfg.AllowMissingHistory, AllowChangedFunctions: cfg.AllowChangedFunctions,
-		Folder: &aggregate.Functions[TypedRecord[SK, SV], K, V]{Decode: decode, Rows: rows, Fold: fold, Expires: cfg.Expires,
+		Folder: &aggregate.Functions[TypedRecord[SK, SV], K, V]{Decode: decode, Skip: skip, Rows: rows, Fold: fold, Expires: cfg.Expires,
 			EncodeKey: keys.Encode, EncodeValue: values.Encode, DecodeValue: values.Decode},
 	})
 	if err != nil {

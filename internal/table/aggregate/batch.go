@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -23,8 +24,9 @@ var ErrDeleteRow = errors.New("leat: delete the row")
 
 // Functions are the program's functions and codecs. E is a decoded record. All of them may panic.
 type Functions[E, K, V any] struct {
-	// Decode returns false for a record that is left out. Its error names the record.
-	Decode      func(*engine.Record) (E, bool, error)
+	// Decode may be called concurrently. Its error names the record, which is left out if Skip accepts that error.
+	Decode      func(*engine.Record) (E, error)
+	Skip        func(error) bool
 	Rows        func(E) []K
 	Fold        func(K, *V, E) error
 	Expires     func(K) time.Time // may be nil
@@ -44,6 +46,8 @@ type Folder interface {
 
 // batch has the rows that the next commit changes. After an error it must be discarded.
 type batch interface {
+	// decodeAhead decodes the records that add is about to get, on two cores.
+	decodeAhead([]engine.Record)
 	// add folds a record into the rows that have been read, and keeps it for the others. It returns false if it is left out.
 	add(*engine.Record) (counted bool, _ error)
 	size() (rows, unread, waitingBytes int)
@@ -65,6 +69,14 @@ type typedBatch[E, K, V any] struct {
 	waiting      []waitingFold[E, K, V]
 	waitingBytes int
 	last         origin
+	decoded      []decoded[E] // by decodeAhead; add takes them from next on
+	next         int
+}
+
+// decoded is a record in its decoded form. It is zero if decoding has failed.
+type decoded[E any] struct {
+	from  origin
+	value E
 }
 
 // origin identifies a record.
@@ -103,6 +115,8 @@ func (f *Functions[E, K, V]) newBatch(x *expiry) batch {
 	return &typedBatch[E, K, V]{Functions: f, expiry: x, rows: make(map[string]*row[K, V])}
 }
 
+func originOf(r *engine.Record) origin { return origin{r.Topic, r.Partition, r.Offset} }
+
 func (o origin) fail(err error) error {
 	return &recordError{o.partition, o.offset, &process.ProcessError{Topic: o.topic, Partition: o.partition, Offset: o.offset, Err: err}}
 }
@@ -114,14 +128,33 @@ func blamePanic(o *origin, err *error) {
 	}
 }
 
+func (b *typedBatch[E, K, V]) decodeAhead(run []engine.Record) {
+	b.decoded, b.next = append(b.decoded[:0], make([]decoded[E], len(run))...), 0
+	fanout.Each(2, func(half int) {
+		defer func() { _ = recover() }() // add meets any failure again, and reports it
+		for i := half * len(run) / 2; i < (half+1)*len(run)/2; i++ {
+			if e, err := b.Decode(&run[i]); err == nil {
+				b.decoded[i] = decoded[E]{originOf(&run[i]), e}
+			}
+		}
+	})
+}
+
+func (b *typedBatch[E, K, V]) decode(r *engine.Record) (E, error) {
+	if b.next++; b.next <= len(b.decoded) && b.decoded[b.next-1].from == originOf(r) {
+		return b.decoded[b.next-1].value, nil
+	}
+	return b.Decode(r)
+}
+
 func (b *typedBatch[E, K, V]) add(r *engine.Record) (counted bool, err error) {
-	b.last = origin{r.Topic, r.Partition, r.Offset}
+	b.last = originOf(r)
 	defer blamePanic(&b.last, &err)
-	e, counted, err := b.Decode(r)
-	if err != nil {
-		return false, &recordError{r.Partition, r.Offset, err}
-	} else if !counted {
+	e, err := b.decode(r)
+	if err != nil && b.Skip(err) {
 		return false, nil
+	} else if err != nil {
+		return false, &recordError{r.Partition, r.Offset, fmt.Errorf("%w; to leave out such records, use AggregateConfig.Skip", err)}
 	}
 	var kept *E
 	for _, key := range b.Rows(e) {

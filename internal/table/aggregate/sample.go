@@ -20,8 +20,8 @@ func (f *Functions[E, K, V]) foldAlone(r *engine.Record) (sum uint32) {
 	}()
 	portable := *r
 	portable.Timestamp = r.Timestamp.UTC()
-	e, counted, err := f.Decode(&portable)
-	if err != nil || !counted {
+	e, err := f.Decode(&portable)
+	if err != nil {
 		return 0
 	}
 	for _, key := range f.Rows(e) {

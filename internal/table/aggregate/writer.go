@@ -28,6 +28,8 @@ const (
 	unreadMax, waitingBytesMax = 16_384, 4 << 20
 	// fetchBytesMax is read from one partition at a time, if there are few. The records of a partition tend to share rows.
 	fetchBytesMax = 16 << 20
+	// decodeAheadMin is the least number of records for which a second core pays.
+	decodeAheadMin = 64
 	// failureBytesMax limits the stored text of a failure.
 	failureBytesMax = 1000
 )
@@ -65,6 +67,7 @@ type writer struct {
 	position stored
 	tableEnd base.Offset   // above the rows of all earlier commits
 	backlog  []base.Offset // the ends of the source at the start
+	batch    batch         // of the current step
 	limit    int           // of the rows in a batch
 	// bad has the first record of each partition that is known to fail.
 	bad map[int32]*recordError
@@ -133,6 +136,11 @@ func (w *writer) follow(ctx context.Context) (err error) {
 		}
 		return nil
 	}
+	o.BeforeRun = func(run []engine.Record) {
+		if len(run) >= decodeAheadMin && w.limit >= len(run) { // a small batch would discard most of them
+			w.batch.decodeAhead(run)
+		}
+	}
 	c = consume.New(w.env.Env.Env, o)
 	defer c.Close()
 	err = c.AssignTopic(w.opts.Source.Name, nil, consume.Start{Offset: func(_ context.Context, p *catalog.Partition, _ bool) (base.Offset, error) {
@@ -190,7 +198,6 @@ func (w *writer) step(ctx context.Context, c *consume.Consumer) error {
 // step is the state of one batch.
 type step struct {
 	*writer
-	batch     batch
 	expiry    expiry
 	last      map[int32]*engine.Record // by partition
 	skipped   int64

@@ -61,12 +61,12 @@ func TestFailedFoldStopsBeforeItsRecord(t *testing.T) {
 func TestUndecodableRecordStopsUnlessSkipped(t *testing.T) {
 	for _, value := range [][]byte{[]byte("{"), nil} {
 		standalone(t, func(s *site) {
-			s.add(5)
+			s.add(2000) // enough to be decoded ahead
 			s.produce(leat.Record{Topic: "events", Value: value})
-			s.add(5)
+			s.add(2000)
 			a := s.open(config{Skip: func(*leat.DecodeError) bool { return false }})
 			require.ErrorAs(s, s.syncError(a), new(*leat.DecodeError))
-			require.Equal(s, int64(10), s.count(s.open(config{Skip: func(*leat.DecodeError) bool { return true }})))
+			require.Equal(s, int64(4000), s.count(s.open(config{Skip: func(*leat.DecodeError) bool { return true }})))
 			infos, err := s.log.Aggregates(s.ctx)
 			require.NoError(s, err)
 			require.Equal(s, []leat.AggregateInfo{{Name: "totals", Version: 1, Source: "events", Processes: 1, Progress: 1, Skipped: 1}}, infos)

@@ -188,3 +188,12 @@ func (m *model) abort() {
 	time.Sleep(time.Second)
 	_ = client.EndTransaction(ctx, kgo.TryAbort)
 }
+
+func TestLargeBacklogMatchesAPlainFold(t *testing.T) {
+	everywhere(t, func(s *site) {
+		for range 3 {
+			s.add(3000)
+		}
+		s.exact(s.open(config{}), 1)
+	})
+}
