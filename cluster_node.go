@@ -105,7 +105,7 @@ func (l *Log) initListener(ctx context.Context, n *cluster.Node, name string) er
 }
 
 func (l *Log) listenerAuthentication(n *cluster.Node, name string, o kafka.Options) (*clientauth.Listener, error) {
-	return clientauth.NewListener(clientauth.Options{Name: name, Kafka: o, Declarations: n.Parts.Declarations, Changed: n.ConfigsChanged, Logger: l.cfg.Logger})
+	return clientauth.NewListener(clientauth.Options{Name: name, Kafka: o.Security(), Declarations: n.Parts.Declarations, Changed: n.ConfigsChanged, Logger: l.cfg.Logger})
 }
 
 // serveNodeListener serves one of a node's client listeners.

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/access/clientauth"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/bufpool"
 	"github.com/leatlog/leat/internal/base/openfiles"
@@ -51,6 +52,11 @@ type Options struct {
 	Meter *Meter
 	// Dial serves the connections of leat.Dial. If nil, they are rejected.
 	Dial kafkatype.DialServer
+}
+
+// Security returns the options that decide who may connect.
+func (o *Options) Security() clientauth.Security {
+	return clientauth.Security{TLS: o.TLS, Access: o.Access, NoAuthentication: o.NoAuthentication, Insecure: o.Insecure}
 }
 
 // Validate returns a *[LimitError] for invalid limits, and another error for an invalid advertised

@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/kafka"
 )
 
 // Declarations are the authentication requirements that a Log stores.
@@ -22,7 +21,7 @@ type Options struct {
 	// Name is the listener's name; "" is the main listener, at the node's ClientAddr.
 	Name string
 	// Kafka holds the listener's own options.
-	Kafka        kafka.Options
+	Kafka        Security
 	Declarations Declarations
 	// Changed returns a channel that is closed when the declarations may have changed.
 	Changed func() <-chan struct{}
@@ -44,7 +43,7 @@ type Listener struct {
 
 // NewListener returns the Listener that o describes.
 func NewListener(o Options) (*Listener, error) {
-	own, err := declaredAuthentication(&o.Kafka)
+	own, err := declaredAuthentication(o.Kafka)
 	if err != nil {
 		return nil, err
 	}

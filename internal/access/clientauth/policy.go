@@ -9,7 +9,6 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/kafka"
 )
 
 // sharedPolicy is the stored form of a policy that a node without one of its own can enforce.
@@ -23,8 +22,15 @@ type sharedPolicy struct {
 	RequireSASL      bool          `json:"require_sasl,omitempty"`
 }
 
+// Security has those fields of kafka.Options that decide who may connect.
+type Security struct {
+	TLS                        *tls.Config
+	Access                     *access.Policy
+	NoAuthentication, Insecure bool
+}
+
 // declaredAuthentication returns the authentication that a listener's options require.
-func declaredAuthentication(o *kafka.Options) (access.Authentication, error) {
+func declaredAuthentication(o Security) (access.Authentication, error) {
 	p := o.Access
 	certificates := o.TLS != nil && o.TLS.ClientAuth == tls.RequireAndVerifyClientCert
 	switch {
@@ -81,7 +87,7 @@ func source(required access.Authentication) string {
 const TLSAloneRule = "with TLS alone, anyone who can connect has full access; set WithKafkaAccess, require client certificates, or set WithKafkaNoAuthentication"
 
 // HasTLSAlone reports whether a listener has TLS, but neither authenticates clients nor waives that.
-func HasTLSAlone(o *kafka.Options) bool {
+func HasTLSAlone(o Security) bool {
 	if o.TLS == nil || o.Access != nil || o.NoAuthentication || o.Insecure {
 		return false
 	}

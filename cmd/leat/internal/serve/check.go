@@ -111,7 +111,7 @@ func (c *Config) checkListener(flag string, t *tls.Config) error {
 // invalid address to later checks.
 func (c *Config) checkAuthentication(t *tls.Config) error {
 	check := func(flag string, l *Config, t *tls.Config) error {
-		if !clientauth.HasTLSAlone(l.appliedOptions(t)) {
+		if !clientauth.HasTLSAlone(l.appliedOptions(t).Security()) {
 			return nil
 		}
 		if at, err := net.ResolveTCPAddr("tcp", l.listen); err != nil || at.IP.IsLoopback() {
