@@ -15,8 +15,10 @@ import (
 	"github.com/leatlog/leat/mirror"
 )
 
-// clone returns a site with a copy of the disk.
+// clone returns a site with a copy of the disk. That takes time: records whose timestamps differ in the same few bits as their
+// values would have the same checksum.
 func (s *site) clone() *site {
+	time.Sleep(time.Second)
 	c := newSite(s.t)
 	s.close()
 	c.close()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -179,6 +180,7 @@ func TestBacklogOfRecreatedSourceIsLost(t *testing.T) {
 		w.target.link.refuse(true)
 		m := w.start()
 		time.Sleep(time.Minute)
+		synctest.Wait() // a listing at this instant could pair the old topic's id with the new topic's end
 		require.NoError(t, w.source.DeleteTopic(t.Context(), "in"))
 		w.source.create("in", leat.TopicConfig{})
 		w.source.add(0, "3")
