@@ -51,6 +51,7 @@ var scenarios = []scenario{
 	{on: withRows, line: "table scan accounts"},
 	{on: withRows, line: "table put accounts ada 4"},
 	{on: withRows, line: "table delete accounts ada"},
+	{on: withAggregate, line: "aggregate list"},
 	{on: withData, line: "group list"},
 	{on: threeBrokers, line: "group list"},
 	{on: withData, line: "group describe idle", marksUnknown: "unknown for"},
@@ -165,6 +166,23 @@ func withData(t *testing.T) target {
 func withMirrorTarget(t *testing.T) target {
 	g := withData(t)
 	g.flags = []string{"--target-brokers", leattest.ServeKafka(t, newLog(t))}
+	return g
+}
+
+// withAggregate has an aggregate that has caught up with two partitions.
+func withAggregate(t *testing.T) target {
+	type call = leat.TypedRecord[string, string]
+	log := newLog(t)
+	g := target{addr: leattest.ServeKafka(t, log)}
+	calls, err := leat.OpenTopic(t.Context(), log, "calls", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{Partitions: 2})
+	require.NoError(t, err)
+	g.must(t, "a\nb\n", "produce calls -p 0")
+	g.must(t, "c\n", "produce calls -p 1")
+	usage, err := leat.OpenAggregate(t.Context(), calls, "usage", leat.StringCodec(), leat.IntCodec[int](),
+		func(r call) []string { return []string{r.Value} }, func(_ string, n *int, _ call) error { *n++; return nil }, leat.AggregateConfig[string]{})
+	require.NoError(t, err)
+	_, err = usage.Sync(testContext(t))
+	require.NoError(t, err)
 	return g
 }
 

@@ -81,6 +81,13 @@ func (h *hungCall) typed() *leat.TypedTopic[string, string] {
 	return prepared(leat.OpenTopic(h.ctx, h.Log, "t", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{}))
 }
 
+// aggregate opens an aggregate that counts the records of source.
+func aggregate(ctx context.Context, source *leat.TypedTopic[string, string]) (*leat.Aggregate[string, int], error) {
+	type record = leat.TypedRecord[string, string]
+	return leat.OpenAggregate(ctx, source, "count", leat.StringCodec(), leat.IntCodec[int](), func(record) []string { return []string{"all"} },
+		func(_ string, n *int, _ record) error { *n++; return nil }, leat.AggregateConfig[string]{})
+}
+
 func (h *hungCall) rows() *leat.Table          { return prepared(h.Table(h.ctx, "rows")) }
 func (h *hungCall) topic(s string) *leat.Topic { return prepared(h.Topic(h.ctx, s)) }
 func (h *hungCall) unused() *leat.Partition    { return prepared(h.topic("unused").Partition(0)) }
@@ -196,6 +203,16 @@ func hungCalls() map[string]func(h *hungCall) error {
 		"OpenTable":    func(h H) error { return errOf(leat.OpenTable(h.hang(), h.Log, "new", text, text, defaults)) },
 		"OpenTopic":    func(h H) error { return errOf(leat.OpenTopic(h.hang(), h.Log, "new", text, text, defaults)) },
 		"Health.Ready": func(h H) error { return h.health.Ready(h.hang()) },
+
+		"OpenAggregate": func(h H) error { source := h.typed(); return errOf(aggregate(h.hang(), source)) },
+		"Aggregate.Sync": func(h H) error {
+			a := prepared(aggregate(h.ctx, h.typed()))
+			prepared(a.Sync(h.ctx))
+			prepared(h.typed().Produce(h.ctx, "d", "v")) // its commit is due after the disk has begun to hang
+			return errOf(a.Sync(h.hang()))
+		},
+		"Log.Aggregates":    func(h H) error { prepared(aggregate(h.ctx, h.typed())); return errOf(h.Aggregates(h.hang())) },
+		"Log.WaitProcessed": func(h H) error { return h.withGroup().WaitProcessed(h.hang(), "g", "t") },
 
 		"Consumer.Poll":               func(h H) error { return errOf(h.consumer().Poll(h.hang(), 1)) },
 		"Consumer.Records":            func(h H) error { return errOfLoop(h.consumer().Records(h.hang())) },
