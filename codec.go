@@ -5,10 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
-	"regexp"
 	"time"
-
-	fastjson "github.com/go-json-experiment/json/v1"
 
 	"github.com/leatlog/leat/internal/table/keyshape"
 )
@@ -44,15 +41,10 @@ func NewCodec[T any](encode func(T) ([]byte, error), decode func([]byte) (T, err
 // The codec is invalid if T is or contains a struct that has no exported fields and does not encode itself,
 // because its value would be stored as {}.
 func JSONCodec[T any]() Codec[T] {
-	fast := isPlainJSON(reflect.TypeFor[T](), make(map[reflect.Type]bool))
 	c := NewCodec(
 		func(v T) ([]byte, error) { return json.Marshal(v) },
 		func(b []byte) (v T, err error) {
-			if fast && fastjson.Unmarshal(b, &v) == nil {
-				return v, nil
-			}
-			v = *new(T)
-			err = json.Unmarshal(b, &v) // programs rely on its error types
+			err = json.Unmarshal(b, &v)
 			return v, err
 		})
 	c.shape = keyshape.JSON
@@ -61,30 +53,6 @@ func JSONCodec[T any]() Codec[T] {
 			"exported fields: export them, implement json.Marshaler, or use a pointer if only that implements it", hidden)}
 	}
 	return c
-}
-
-var plainJSONTag = regexp.MustCompile(`^[\w.$@:-]*(,(omitempty|omitzero|string))*$`)
-
-// isPlainJSON reports whether fastjson decodes a type as encoding/json does. The two differ for unusual names and options in tags,
-// for json.Number, and for map keys with an UnmarshalJSON method.
-func isPlainJSON(t reflect.Type, seen map[reflect.Type]bool) bool {
-	if seen[t] {
-		return true
-	}
-	seen[t] = true
-	switch t.Kind() {
-	case reflect.Pointer, reflect.Slice, reflect.Array:
-		return isPlainJSON(t.Elem(), seen)
-	case reflect.Map:
-		return !reflect.PointerTo(t.Key()).Implements(reflect.TypeFor[json.Unmarshaler]()) && isPlainJSON(t.Elem(), seen)
-	case reflect.Struct:
-		for f := range t.Fields() {
-			if (f.IsExported() || f.Anonymous) && !(plainJSONTag.MatchString(f.Tag.Get("json")) && isPlainJSON(f.Type, seen)) {
-				return false
-			}
-		}
-	}
-	return t != reflect.TypeFor[json.Number]()
 }
 
 // jsonUse is a type at one place in a value. encoding/json calls the methods of its pointer only if it is addressable.

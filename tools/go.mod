@@ -2,7 +2,7 @@
 // dependencies shows up in the library's go.mod.
 module github.com/leatlog/leat/tools
 
-go 1.26.0
+go 1.27.0
 
 tool honnef.co/go/tools/cmd/staticcheck
 

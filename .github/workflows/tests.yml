@@ -25,6 +25,10 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - run: .ci/run
 
   platforms:
@@ -51,7 +55,7 @@ jobs:
     timeout-minutes: 300
     # Debian has the packages that the soak expects. Network namespaces and FUSE need the privileges.
     container:
-      image: golang:1.26-trixie
+      image: golang:1.27-trixie
       options: --privileged
     steps:
       - uses: actions/checkout@v5
@@ -62,6 +66,16 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update -qq
           apt-get install -y -qq --no-install-recommends chromium fonts-dejavu-core iproute2 prometheus qemu-user systemd wine wine64
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: tools/soak.sh
         env:
           SEED: ${{ inputs.seed }}

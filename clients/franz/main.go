@@ -130,7 +130,6 @@ func (c *client) Produce(ctx context.Context, topic string, pc scenario.ProduceC
 type producer struct{ cl *kgo.Client }
 
 func (c *client) NewProducer(context.Context) (scenario.Producer, error) {
-	// No RecordDeliveryTimeout: it counts from the record's timestamp.
 	cl, err := c.open(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
 	return producer{cl}, err
 }

@@ -25,9 +25,9 @@ func TestHelpGroupsServeFlags(t *testing.T) {
 	for _, command := range []string{"serve", "cluster join"} {
 		help := mustLeat(t, "", strings.Fields(command+" --help")...)
 		for _, g := range serve.FlagGroups {
-			require.Contains(t, help, "\n\n"+g.Title+":\n      --"+g.Names[0]+" ", command)
+			require.Regexp(t, "\n\n"+g.Title+":\n      --"+g.Names[0]+"[ []", help, command)
 		}
-		require.Regexp(t, `\nOther flags:\n  -h, --help .*\n\nGlobal Flags:\n`, help, command)
+		require.Regexp(t, `\nOther flags:\n  -h, --help\b.*\n\nGlobal Flags:\n`, help, command)
 	}
 }
 

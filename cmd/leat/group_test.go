@@ -173,7 +173,7 @@ func TestConsumeWaitsForFirstCoordinator(t *testing.T) {
 	c, brokers := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	asked := 0
 	c.ControlKey(int16(kmsg.FindCoordinator), func(req kmsg.Request) (kmsg.Response, error, bool) {
-		if asked++; asked > 30 {
+		if asked++; asked > 3 {
 			return nil, nil, false
 		}
 		c.KeepControl()

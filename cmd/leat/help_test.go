@@ -29,7 +29,7 @@ func TestHelpListsEveryFlag(t *testing.T) {
 	eachCommand(newApp(nil, io.Discard, io.Discard, env{}.get).root(), func(cmd *cobra.Command, path []string) {
 		help := mustLeat(t, "", append(path, "--help")...)
 		check := func(f *pflag.Flag) {
-			if regexp.MustCompile(`(?m)^ +(-\w, )?--` + f.Name + ` `).MatchString(help) {
+			if regexp.MustCompile(`(?m)^ +(-\w, )?--` + f.Name + `[ []`).MatchString(help) {
 				return
 			}
 			// Without its other flags the command cannot start.

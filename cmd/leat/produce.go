@@ -29,7 +29,6 @@ const (
 	batchBytesMin         = 512       // kgo's minimum
 	producerBufferBytes   = 64 << 20
 	deliveryTimeoutMin    = 2 * time.Minute // Kafka's delivery.timeout.ms
-	deliveryRetries       = 50
 	signalDelay           = 100 * time.Millisecond
 )
 
@@ -144,16 +143,6 @@ func (c *produceConfig) reader(r io.Reader) (*recordReader, error) {
 	return rr, nil
 }
 
-// retryOption bounds how long a record is retried. kgo measures the delivery timeout from the
-// record's timestamp, which JSON input supplies. JSON records therefore get a retry count instead,
-// large enough for a broker to restart.
-func (c *produceConfig) retryOption(timeout time.Duration) kgo.Opt {
-	if c.input == "json" {
-		return kgo.RecordRetries(deliveryRetries)
-	}
-	return kgo.RecordDeliveryTimeout(max(timeout, deliveryTimeoutMin))
-}
-
 func (c *produceConfig) recordHeaders() ([]kgo.RecordHeader, error) {
 	var out []kgo.RecordHeader
 	for _, h := range c.headers {
@@ -187,7 +176,7 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 		kgo.ProducerBatchMaxBytesFn(func(string) int32 { return batchBytes.Load() }),
 		kgo.BrokerMaxWriteBytes(max(100<<20, int32(c.maxRecordBytes)+1<<20)),
 		kgo.MaxBufferedBytes(producerBufferBytes+int(c.maxRecordBytes)),
-		c.retryOption(a.client.timeout),
+		kgo.RecordDeliveryTimeout(max(a.client.timeout, deliveryTimeoutMin)),
 	)...)
 	if err != nil {
 		return err

@@ -1,7 +1,10 @@
 package kafka
 
 import (
+	"bytes"
+	"encoding/binary"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -9,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 func TestReassignments(t *testing.T) {
@@ -114,6 +118,21 @@ func TestPartitionShards(t *testing.T) {
 	}
 	require.Len(t, ask(4, long, partitionShardsProperty), 1)
 	require.Empty(t, ask(3, long, partitionShardsProperty), "too long for a string of this version")
+}
+
+// A response cannot repeat a name that is longer than the protocol allows.
+func TestTooLongANameClosesTheConnection(t *testing.T) {
+	fc := newFakeCluster(t, Limits{})
+	req := kmsg.NewPtrMetadataRequest()
+	req.Version, req.Topics = 12, []kmsg.MetadataRequestTopic{{Topic: new("NAME")}}
+	long := append(binary.AppendUvarint(nil, 1<<15+1), strings.Repeat("x", 1<<15)...)
+	frame := bytes.Replace(kafkatest.Frame(req), []byte("\x05NAME"), long, 1)
+	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
+	c := fc.nodes[0].dial(t)
+	_, err := c.Write(frame)
+	require.NoError(t, err)
+	c.AwaitClosed()
+	require.Len(t, ask[*kmsg.MetadataResponse](fc.nodes[0].dial(t), req).Topics, 1)
 }
 
 func TestElectLeaders(t *testing.T) {

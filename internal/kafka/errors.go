@@ -2,6 +2,8 @@ package kafka
 
 import (
 	"errors"
+	"math"
+	"strings"
 
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
@@ -59,5 +61,8 @@ func (c *conn) describe(err error) (code int16, text *string) {
 		return 0, nil
 	}
 	s := c.server.backend.Text(err)
+	if len(s) > math.MaxInt16 { // it quotes a long name or value
+		s = strings.ToValidUTF8(s[:math.MaxInt16], "")
+	}
 	return int16(c.code(err)), &s
 }

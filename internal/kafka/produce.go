@@ -78,7 +78,7 @@ func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 			}
 			return net.Buffers{}
 		}
-		return net.Buffers{r.encode(resp)}
+		return r.encode(resp)
 	}
 	if len(appends) == 0 {
 		if err := c.send(r, a); err != nil {

@@ -100,17 +100,21 @@ func (r *request) appendHeader(dst []byte) []byte {
 	return dst
 }
 
-// encode encodes a response as a frame.
-func (r *request) encode(resp kmsg.Response) []byte {
+// encode encodes a response as a frame. It returns nil if the response repeats a string of the request that is longer than the
+// protocol allows. The connection is then closed, as Kafka does.
+func (r *request) encode(resp kmsg.Response) net.Buffers {
 	resp.SetVersion(r.version)
 	if r.throttle > 0 {
 		if t, ok := resp.(kmsg.SetThrottleResponse); ok {
 			t.SetThrottle(r.throttle)
 		}
 	}
-	frame := resp.AppendTo(r.appendHeader(nil))
+	frame, err := wire.Append(r.appendHeader(nil), resp)
+	if err != nil {
+		return nil
+	}
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
-	return frame
+	return net.Buffers{frame}
 }
 
 // requestTimeout converts a client's timeout to a duration of at most 30 minutes.
@@ -266,14 +270,14 @@ func (c *conn) handle(f frame) (err error) {
 	if !r.supported {
 		if r.api.Key == kmsg.ApiVersions {
 			r.version = 0 // every client can parse version 0
-			return c.send(&r, &response{failed: true, build: func() net.Buffers { return net.Buffers{r.encode(unsupportedVersions())} }})
+			return c.send(&r, &response{failed: true, build: func() net.Buffers { return r.encode(unsupportedVersions()) }})
 		}
 		c.logUnsupported(&r)
 		return fmt.Errorf("%w: %s supports versions %d to %d, got %d", errMalformed, r.api.Key.Name(), r.api.Min, r.api.Max, r.version)
 	}
 	if rejection, err := c.admit(&r); err != nil {
 		if rejection != nil {
-			err = errors.Join(err, c.send(&r, &response{failed: true, build: func() net.Buffers { return net.Buffers{r.encode(rejection)} }}))
+			err = errors.Join(err, c.send(&r, &response{failed: true, build: func() net.Buffers { return r.encode(rejection) }}))
 		}
 		return err
 	}
@@ -331,8 +335,12 @@ func (c *conn) respond(r *request, req kmsg.Request) (*response, error) {
 		c.endUse(r)
 		a := &response{failed: failed(r.api.Key, resp)}
 		encoded := r.encode(resp)
-		a.build = func() net.Buffers { return net.Buffers{encoded} }
-		a.held = min(int64(len(encoded)), c.responses.addr.total)
+		if encoded == nil {
+			c.responses.release(held)
+			return nil, fmt.Errorf("%w: %w", errMalformed, wire.ErrTooLong)
+		}
+		a.build = func() net.Buffers { return encoded }
+		a.held = min(int64(len(encoded[0])), c.responses.addr.total)
 		if held >= a.held {
 			c.responses.release(held - a.held)
 			return a, nil

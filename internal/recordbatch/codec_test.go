@@ -200,7 +200,7 @@ func TestLevels(t *testing.T) {
 	for _, tc := range []struct {
 		codec Codec
 		level int
-	}{{Gzip, 10}, {Gzip, -5}, {LZ4, 10}, {LZ4, -1}} {
+	}{{Gzip, 20}, {Gzip, -5}, {LZ4, 10}, {LZ4, -1}} {
 		var b Builder
 		if err := b.Append(0, nil, data, nil); err != nil {
 			t.Fatal(err)

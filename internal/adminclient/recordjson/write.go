@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,7 +13,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/go-json-experiment/json/jsontext"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -149,11 +149,8 @@ func (w lineWriter) text(b []byte) {
 		if w.out.Available() < 6*n+len(`""`) {
 			_ = w.out.Flush()
 		}
-		quoted, invalid := jsontext.AppendQuote(w.out.AvailableBuffer(), b[:n])
+		quoted, _ := jsontext.AppendQuote(w.out.AvailableBuffer(), b[:n]) // invalid UTF-8 in a header's key becomes U+FFFD
 		encoded := quoted[1 : len(quoted)-1]
-		if invalid != nil { // only a header's key can be invalid UTF-8
-			encoded = bytes.ReplaceAll(encoded, []byte("\uFFFD"), []byte(`\ufffd`))
-		}
 		if slices.Max(encoded) > '~' { // the controls below that are escaped already
 			encoded = []byte(Escape(string(encoded), ""))
 		}

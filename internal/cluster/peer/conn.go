@@ -131,7 +131,7 @@ func (c *conn) idle(now time.Time, limit time.Duration) time.Duration {
 func (c *conn) collect() bool {
 	l := c.link
 	c.chunk = c.chunk[:0]
-	var unsupported []*Call
+	var refused []*Call
 	var why []error
 	l.mu.Lock()
 	taken := 0
@@ -145,13 +145,15 @@ func (c *conn) collect() bool {
 			served = notServed
 		}
 		version, err := call.choose(served)
+		if err == nil {
+			call.version = version
+			call.req.SetVersion(version)
+			c.chunk, err = appendRequest(c.chunk, call.req, c.correlation+int32(len(c.sent)), l.node.pool.cfg.ClientID)
+		}
 		if err != nil {
-			unsupported, why = append(unsupported, call), append(why, err)
+			refused, why = append(refused, call), append(why, err)
 			continue
 		}
-		call.version = version
-		call.req.SetVersion(version)
-		c.chunk = appendRequest(c.chunk, call.req, c.correlation+int32(len(c.sent)), l.node.pool.cfg.ClientID)
 		call.deadline = now.Add(responseTimeout(call.api, call.req, l.node.pool.cfg.Timeout))
 		call.req = nil // the caller owns the request again
 		if len(c.sent) == 0 {
@@ -161,7 +163,7 @@ func (c *conn) collect() bool {
 	}
 	l.queue = append(l.queue[:0], l.queue[taken:]...)
 	l.mu.Unlock()
-	for i, call := range unsupported {
+	for i, call := range refused {
 		call.finish(nil, why[i])
 	}
 	if len(c.chunk) > 0 {

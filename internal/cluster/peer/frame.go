@@ -73,8 +73,8 @@ func (p *Pool) decodedMax() int64 { return max(decodedBytesMin, 4*int64(p.cfg.Ma
 // is small.
 const decodedBytesMin = 16 << 20
 
-// appendRequest appends a frame that contains req, in the version set on req.
-func appendRequest(dst []byte, req kmsg.Request, correlation int32, clientID string) []byte {
+// appendRequest appends a frame that contains req, in the version set on req. After an error it returns dst.
+func appendRequest(dst []byte, req kmsg.Request, correlation int32, clientID string) ([]byte, error) {
 	start := len(dst)
 	dst = append(dst, 0, 0, 0, 0)
 	dst = binary.BigEndian.AppendUint16(dst, uint16(req.Key()))
@@ -85,9 +85,12 @@ func appendRequest(dst []byte, req kmsg.Request, correlation int32, clientID str
 	if req.IsFlexible() {
 		dst = append(dst, 0) // no tagged fields
 	}
-	dst = req.AppendTo(dst)
+	dst, err := wire.Append(dst, req)
+	if err != nil {
+		return dst[:start], fmt.Errorf("%w: %w", ErrInvalidRequest, err)
+	}
 	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-4))
-	return dst
+	return dst, nil
 }
 
 // decode decodes the bytes after the correlation ID. The response's byte slices alias b.

@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -81,6 +82,23 @@ func TestMisuse(t *testing.T) {
 	var i *peer.InterruptedError
 	require.ErrorAs(t, err, &i)
 	require.False(t, i.Sent)
+}
+
+func TestRequestWithTooLongAStringFailsAlone(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	f := newFake(t, func(c *fakeConn) {
+		for r, ok := c.next(); ok; r, ok = c.next() {
+			c.send(c.okFrame(r))
+		}
+	})
+	p := newPool(t, f.addr(), peer.Config{})
+	req := kmsg.NewPtrFindCoordinatorRequest()
+	req.CoordinatorKey = strings.Repeat("x", 1<<15)
+	req.CoordinatorKeys = []string{req.CoordinatorKey}
+	_, err := p.Do(ctx, node, req)
+	require.ErrorIs(t, err, peer.ErrInvalidRequest)
+	require.NoError(t, produce(t, ctx, p))
 }
 
 // A request that is canceled before it is sent is never sent, and its batch may be reused.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"math"
 	"math/rand/v2"
@@ -189,54 +188,4 @@ func FuzzKeyCodecs(f *testing.F) {
 		checkCanonical(t, leat.IntCodec[int16](), b)
 		checkCanonical(t, leat.IntCodec[uint32](), b)
 	})
-}
-
-func TestJSONCodecDecodesAsEncodingJSON(t *testing.T) {
-	type Inner struct{ A, B int }
-	type row struct {
-		*Inner
-		Named   Inner `json:"named"`
-		Quoted  int64 `json:",string"`
-		Raw     json.RawMessage
-		Bytes   []byte
-		Array   [2]byte
-		Time    time.Time
-		Elapsed time.Duration
-		ByInt   map[int]string
-		Any     any
-		Text    string `json:"the_text,omitempty"`
-		Skipped int    `json:"-"`
-	}
-	for _, text := range []string{
-		`{"a":1,"named":{"B":2},"Quoted":"3","Raw":{"x": [1]},"Bytes":"YQ==","Array":[1],"Time":"2026-01-31T12:00:00+01:00","Elapsed":5}`,
-		`{"ByInt":{"-1":"a"},"Any":{"x":[1.5,null,"\ud83d"]},"THE_TEXT":"a","thetext":"b","Skipped":1,"unknown":1}`,
-		`{"A":1,"A":2,"named":null}`, "{\"the_text\":\"\xff\"}", `null`,
-		`{"A":"1"}`, `{"A":1.5}`, `{"Quoted":3}`, `{"Time":"now"}`, `{"A":1} x`, `{`, ``,
-	} {
-		requireDecodesAsEncodingJSON[row](t, text)
-	}
-	requireDecodesAsEncodingJSON[struct{ N []json.Number }](t, `{"N":[1e400]}`)
-	requireDecodesAsEncodingJSON[struct{ N []json.Number }](t, `{"N":["abc"]}`)
-	requireDecodesAsEncodingJSON[map[keyWithBothDecoders]int](t, `{"a":1}`)
-	requireDecodesAsEncodingJSON[struct {
-		Price int `json:"price€"`
-	}](t, `{"Price":1}`)
-	requireDecodesAsEncodingJSON[struct {
-		Named Inner `json:",embed"`
-	}](t, `{"Named":{"A":1},"B":2}`)
-}
-
-type keyWithBothDecoders string
-
-func (k *keyWithBothDecoders) UnmarshalJSON([]byte) error { *k = "json"; return nil }
-func (k *keyWithBothDecoders) UnmarshalText([]byte) error { *k = "text"; return nil }
-
-func requireDecodesAsEncodingJSON[T any](t *testing.T, text string) {
-	var want T
-	wantErr := json.Unmarshal([]byte(text), &want)
-	got, err := leat.JSONCodec[T]().Decode([]byte(text))
-	require.Equal(t, wantErr, err, text)
-	if err == nil {
-		require.Equal(t, want, got, text)
-	}
 }
