@@ -8,7 +8,7 @@ var jvm = []string{"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLeve
 // maven runs Maven goals in a project directory and caches the downloaded jars, so that a source
 // change needs no network.
 func (w *workspace) maven(dir string, goals ...string) error {
-	if err := w.apt("mvn", "maven", "default-jdk-headless"); err != nil {
+	if err := w.apt("mvn", "maven"); err != nil {
 		return err
 	}
 	args := []string{"mvn", "-B", "-ntp", "-q", "-Dmaven.repo.local=" + w.cached("m2"), "-DincludeScope=runtime", "-DoutputDirectory=" + w.cached(dir, "lib")}

@@ -6,9 +6,6 @@ import "path/filepath"
 func pythonPackages(w *workspace) error {
 	requirements := w.path("python", "requirements.txt")
 	return w.once("python", []string{requirements}, func() error {
-		if err := w.apt("python3", "python3", "python3-venv"); err != nil {
-			return err
-		}
 		venv := w.cached("python")
 		if err := w.execute(w.dir, "python3", "-m", "venv", "--clear", venv); err != nil {
 			return err

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds docs/ as a site with search, in dist/site. A broken link fails the build. Needs Python 3.10 or later, and PyPI.
+# Builds docs/ as a site with search, in dist/site. A broken link fails the build. Needs Python 3.15, and PyPI.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
