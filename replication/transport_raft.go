@@ -266,6 +266,7 @@ func (m *messageConn) write(messages []pb.Message) error {
 	}
 	return m.frames.each(messages, func(parts [][]byte) error {
 		if f := &m.frames; m.packs && f.size < min(f.items*packEntryBytes, maxPackedBytes) {
+			//lint:ignore SA1019 S2 is part of the wire protocol
 			if packed := s2.Encode(nil, slices.Concat(parts...)); len(packed) < f.size {
 				return m.send(framePacked, packed)
 			}

@@ -242,8 +242,8 @@ func FuzzChunk(f *testing.F) {
 }
 
 func FuzzUnpack(f *testing.F) {
-	f.Add(s2.Encode(nil, []byte("messages")))
-	f.Add(s2.Encode(nil, make([]byte, maxPackedBytes+1)))
+	f.Add(s2.EncodeSnappy(nil, []byte("messages")))
+	f.Add(s2.EncodeSnappy(nil, make([]byte, maxPackedBytes+1)))
 	f.Add([]byte{0xff})
 	f.Fuzz(func(t *testing.T, packed []byte) {
 		if body, err := unpack(packed); len(body) > maxPackedBytes || err != nil && !errors.Is(err, ErrBadFrame) {

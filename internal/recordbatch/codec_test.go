@@ -307,6 +307,7 @@ func TestValidateRejectsS2(t *testing.T) {
 		return fitted(b)
 	}
 	// The best level uses S2 repeats where it can.
+	//lint:ignore SA1019 the test needs S2
 	s2Batch := repack(s2.EncodeBest(nil, records[HeaderSize:]))
 	if got := collect(t, s2Batch, nil); len(got) != 2000 {
 		t.Fatal("the decoder takes no S2: this test is pointless")
