@@ -3,7 +3,7 @@ package main
 import "path/filepath"
 
 // jvm is the java command, tuned for low memory use and fast startup.
-var jvm = []string{"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:CICompilerCount=1"}
+var jvm = []string{"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:CICompilerCount=1", "--enable-native-access=ALL-UNNAMED"}
 
 // maven runs Maven goals in a project directory and caches the downloaded jars, so that a source
 // change needs no network.
