@@ -85,7 +85,7 @@ func testReads(t *testing.T, l *leat.Log, replicas int) {
 		}},
 	} {
 		trips := min(took(c.call), took(c.call), took(c.call)) // a call may also have to connect to a node, or find a new leader
-		assert.LessOrEqual(t, trips, (c.gets+1)*get, c.name) // one more allows for the order of events
+		assert.LessOrEqual(t, trips, (c.gets+1)*get, c.name)   // one more allows for the order of events
 	}
 }
 
