@@ -3,7 +3,9 @@ package kafka
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 
@@ -133,6 +135,12 @@ func TestTooLongANameClosesTheConnection(t *testing.T) {
 	require.NoError(t, err)
 	c.AwaitClosed()
 	require.Len(t, ask[*kmsg.MetadataResponse](fc.nodes[0].dial(t), req).Topics, 1)
+}
+
+func TestErrorMessageIsCutToFitAString(t *testing.T) {
+	c := newConn(newFakeCluster(t, Limits{}).nodes[0].server, sink{}, "client")
+	_, text := c.describe(errors.New(strings.Repeat("é", 20_000)))
+	require.Equal(t, strings.Repeat("é", math.MaxInt16/2), *text)
 }
 
 func TestElectLeaders(t *testing.T) {

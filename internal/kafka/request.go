@@ -337,7 +337,7 @@ func (c *conn) respond(r *request, req kmsg.Request) (*response, error) {
 		encoded := r.encode(resp)
 		if encoded == nil {
 			c.responses.release(held)
-			return nil, fmt.Errorf("%w: %w", errMalformed, wire.ErrTooLong)
+			return nil, fmt.Errorf("%w: response to %s: %w", errMalformed, r.api.Key.Name(), wire.ErrTooLong)
 		}
 		a.build = func() net.Buffers { return encoded }
 		a.held = min(int64(len(encoded[0])), c.responses.addr.total)

@@ -87,7 +87,7 @@ func appendRequest(dst []byte, req kmsg.Request, correlation int32, clientID str
 	}
 	dst, err := wire.Append(dst, req)
 	if err != nil {
-		return dst[:start], fmt.Errorf("%w: %w", ErrInvalidRequest, err)
+		return dst[:start], fmt.Errorf("%w: %s: %w", ErrInvalidRequest, kmsg.NameForKey(req.Key()), err)
 	}
 	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-4))
 	return dst, nil

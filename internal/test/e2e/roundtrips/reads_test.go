@@ -58,8 +58,10 @@ func testReads(t *testing.T, l *leat.Log, replicas int) {
 	getManyTx := func(tx *leat.Tx) error { return check(rows.GetManyTx(tx, keys...)) }
 	if replicas != 0 {
 		get *= 3 // the node confirms its own replicas first, and the leaders' read barriers take turns
-	} else if get > 1 {
-		get *= 1.4 // three nodes: the count depends on which of them leads what, such as the group's coordinator
+	}
+	many := 5.0
+	if threeNodes := replicas == 0 && get > 1; threeNodes {
+		many = 7 // it depends on which node leads what, such as the group's coordinator
 	}
 	for _, c := range []struct {
 		name string
@@ -71,14 +73,14 @@ func testReads(t *testing.T, l *leat.Log, replicas int) {
 		{"View", 2, func() { require.NoError(t, l.View(ctx, getManyTx)) }},
 		{"Update that only reads", 2, func() { require.NoError(t, l.Update(ctx, getManyTx)) }},
 		{"Scan", 1, func() { require.Equal(t, 10, count(t, rows.All().Scan(ctx), 10)) }},
-		{"Changes", 5, func() {
+		{"Changes", many, func() {
 			require.Equal(t, 11, count(t, rows.All().To(keyOf(10)).Changes(ctx, leat.TablePosition{}), 11))
 		}},
 		{"Index.Page", 2, func() { require.NoError(t, fixture.OnlyError(x.All().Page(ctx, 50))) }},
 		{"Index.Scan", 5, func() { require.Equal(t, 1000, count(t, x.All().Scan(ctx), -1)) }},
 		{"NewConsumer", 1, func() { fixture.NewConsumer(t, l, leat.Assign("rows"), leat.StartAt(leat.AtTime(time.Unix(1, 0)))) }},
 		{"SeekToTime", 1, func() { require.NoError(t, consumer.SeekToTime(ctx, time.Unix(1, 0))) }},
-		{"GroupLag", 5, func() { require.NoError(t, fixture.OnlyError(l.GroupLag(ctx, "g"))) }},
+		{"GroupLag", many, func() { require.NoError(t, fixture.OnlyError(l.GroupLag(ctx, "g"))) }},
 		{"ResetGroupOffsets", 5, reset},
 		{"new group", 6, func() {
 			require.NoError(t, fixture.OnlyError(fixture.JoinGroup(t, l, rand.Text(), []string{"rows"}).Poll(ctx, 1)))
