@@ -29,7 +29,8 @@ const (
 var (
 	errConnectionClosed = cli.Hintf(errors.New("the broker closes the connection without a response"),
 		"the broker may be at its limit of connections or memory, or be restarting; its log has the cause")
-	errSilence = cli.Hintf(errors.New("no response yet"), "the broker may be overloaded, suspended or cut off, or wait for other brokers or members")
+	errSilence      = cli.Hintf(errors.New("no response yet"), "the broker may be overloaded, suspended or cut off, or wait for other brokers or members")
+	errNoController = cli.Hintf(errors.New("the cluster has no controller"), "it may have lost its quorum; \"leat cluster status\" shows which nodes are down")
 )
 
 // waitReporter says on stderr why a command waits. kgo retries most faults without a word, so it watches the connections
@@ -124,10 +125,24 @@ func (w *waitReporter) responded(addr string, resp kmsg.Response, delay time.Dur
 	} else {
 		delete(w.faults, request)
 	}
+	if metadata, ok := resp.(*kmsg.MetadataResponse); ok {
+		w.noteControllerLocked(metadata, delay)
+	}
 	if produced, ok := resp.(*kmsg.ProduceResponse); ok && len(w.faults) == 0 && !slices.ContainsFunc(produced.Topics, hasFailed) {
 		return // reflection would slow down a producer to many partitions
 	}
 	w.inspectLocked(reflect.ValueOf(resp).Elem(), "the "+kmsg.NameForKey(resp.Key())+" request", delay)
+}
+
+// noteControllerLocked records a failed lookup of the controller, which has no error code. kgo repeats the lookup instead of
+// sending an admin request. A lookup asks for no topics, so a command that goes on to use topics needs no controller.
+func (w *waitReporter) noteControllerLocked(resp *kmsg.MetadataResponse, delay time.Duration) {
+	lookup := waitSubject{name: "the Metadata request"}
+	if isLookup := len(resp.Brokers) > 0 && len(resp.Topics) == 0; isLookup && resp.ControllerID < 0 {
+		w.noteLocked(lookup, errNoController, "", delay)
+	} else {
+		delete(w.faults, lookup)
+	}
 }
 
 func hasFailed(t kmsg.ProduceResponseTopic) bool {

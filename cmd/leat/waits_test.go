@@ -131,6 +131,8 @@ func refusingBroker(key kmsg.Key, code *kerr.Error) startBroker {
 				topic := r.(*kmsg.ProduceRequest).Topics[0]
 				resp.Topics = []kmsg.ProduceResponseTopic{{Topic: topic.Topic, TopicID: topic.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{kmsg.NewProduceResponseTopicPartition()}}}
 				resp.Topics[0].Partitions[0].ErrorCode = code.Code
+			case *kmsg.MetadataResponse:
+				resp.Brokers = []kmsg.MetadataResponseBroker{{Host: "127.0.0.1", Port: 9092}} // and no controller
 			case *kmsg.FindCoordinatorResponse:
 				for _, key := range r.(*kmsg.FindCoordinatorRequest).CoordinatorKeys {
 					resp.Coordinators = append(resp.Coordinators, kmsg.FindCoordinatorResponseCoordinator{Key: key, ErrorCode: code.Code})
@@ -169,11 +171,12 @@ func TestCommandsSayWhyTheyWait(t *testing.T) {
 		"connection limit": {crowdedBroker, "produce t|consume t|table put rows k v|group list|topic create x", `limit of connections`},
 		"too few replicas": {refusingBroker(kmsg.Produce, kerr.NotEnoughReplicas), produce, `too few replicas are in sync`},
 		"no coordinator":   {refusingBroker(kmsg.FindCoordinator, kerr.CoordinatorNotAvailable), "consume t -g g|group describe g", `no coordinator is available`},
+		"no controller":    {refusingBroker(kmsg.Metadata, kerr.NotController), "topic create x", `the cluster has no controller`},
 		"hung produce":     {refusingBroker(kmsg.Produce, nil), produce, `the Produce request to \S+: no response`},
 		"hung fetch":       {refusingBroker(kmsg.Fetch, nil), consume, `the Fetch request to \S+: no response`},
 		"hung admin":       {refusingBroker(kmsg.CreateTopics, nil), "topic create x|mirror run m --topic t=x --target-brokers 127.0.0.1:9092", `the CreateTopics request to \S+: no response`},
 		"firewall":         {firewalledBroker, "produce t|consume t", `connect to \S+: no response`},
-		"lost quorum":      {leaderlessBroker, "produce t|consume t|table get rows k|table scan rows|topic create x|erase", `leader|no response|cannot connect|in time|node 2: waiting`},
+		"lost quorum":      {leaderlessBroker, "produce t|consume t|table get rows k|table scan rows|topic create x|erase", `leader|no controller|no response|cannot connect|in time|node 2: waiting`},
 		"quota":            {throttlingBroker, "bench produce --topic t --in-flight 10", `exceeded its quota`},
 	} {
 		for command := range strings.SplitSeq(tc.commands, "|") {
