@@ -5,6 +5,7 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -12,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/db"
 )
 
@@ -151,4 +153,32 @@ func TestSmallCommitKeepsItsPlaceInAPartition(t *testing.T) {
 		require.Equal(t, make([]error, 5), o.errs)
 		require.Equal(t, want, values(t, other, 0))
 	})
+}
+
+// A bulk commit hangs while it writes the value log. The next one must stay queued, so that later tasks can still join it.
+func TestSmallCommitPassesWriteOfValues(t *testing.T) {
+	for _, result := range []error{nil, syscall.EIO} {
+		synctest.Test(t, func(t *testing.T) {
+			var f faults
+			o := &overlap{t: t}
+			o.s, o.p = openPartition(t, db.Options{FS: f.wrap(faultdisk.NewMem()), ApartBytes: 1 << 10, TailCacheBytes: 1})
+			defer func() { require.ErrorIs(t, o.s.Close(), result) }()
+			release := hangOnce(&f, isValues)
+			o.append(0, true)
+			o.append(1, true)
+			other := o.appendOther(0, "small")
+			require.Equal(t, []error{nil}, o.errs)
+			require.Equal(t, []string{"small"}, values(t, other, 0))
+			require.Len(t, o.s.committer.queue.tasks, 1)
+
+			release <- result
+			o.calls.Wait()
+			for _, err := range o.errs[1:] {
+				require.ErrorIs(t, err, result)
+			}
+			if result == nil {
+				require.Equal(t, []string{overlapValue(0, true), overlapValue(1, true)}, values(t, o.p, 0))
+			}
+		})
+	}
 }

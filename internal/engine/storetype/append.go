@@ -1,6 +1,8 @@
 package storetype
 
 import (
+	"context"
+
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
@@ -63,6 +65,8 @@ type Append struct {
 	// fields. Other batches in the call are unaffected, except those in the same atomic group,
 	// which get ErrRefusedWith.
 	Err error
+	// Unsynced is set if the call has returned before the fsync; see AppendHooks.Early.
+	Unsynced Syncer
 
 	// The store owns the remaining fields during a call.
 	Unstable base.Offset // first offset of the oldest open transaction after this batch, or -1
@@ -83,17 +87,27 @@ func (a *Append) KeepTime(before int64) int64 {
 // Handle is a *store.Partition, for the packages that do not import the store. store.PartitionOf converts it back.
 type Handle interface{ ID() base.PartitionID }
 
+// Syncer waits for the fsyncs that appends have not waited for.
+type Syncer interface {
+	// AwaitDurable blocks until the batches of all calls that have returned are durable and readable. It returns the error
+	// of ctx, or ErrFailed if the store has failed.
+	AwaitDurable(ctx context.Context) error
+}
+
 // AppendHooks are called as an Append progresses. Each may be nil, and none may block.
 type AppendHooks struct {
 	// Enqueued is called exactly once, when the batches' order relative to later calls is fixed. It
 	// is also called if the call is rejected.
 	Enqueued func()
 	// Applied is called when the batches have offsets and have been handed to the write-ahead log,
-	// before they are durable or readable (acks=1). It is not called if the write failed.
+	// before they are durable or readable. It is not called if the write failed.
 	Applied func()
 	// Published is called when the batches are durable and readable, in commit order. It is not
 	// called if the write failed.
 	Published func()
+	// Early allows the call to return after Applied (acks=1). A standalone store does so while at most 1 MiB of such
+	// batches is waiting for an fsync, and then sets Append.Unsynced.
+	Early bool
 }
 
 func (h *AppendHooks) CallEnqueued() {

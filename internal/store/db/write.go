@@ -60,6 +60,8 @@ func (p *BatchPool) Put(b *kv.Batch) {
 	defer p.mu.Unlock()
 	if len(p.spare) < p.spareMax {
 		p.spare = append(p.spare, b)
+	} else {
+		_ = b.Close() // Pebble has a pool too. Only a batch that is already closed gives an error
 	}
 }
 

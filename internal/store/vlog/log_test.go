@@ -114,7 +114,7 @@ func TestWrittenBytesDuringWrite(t *testing.T) {
 	require.Equal(t, []uint64{0, maxBufferedBytes}, during)
 }
 
-// descriptorCounter counts the calls of Fd, which only diskfs.StartWriteBack makes.
+// descriptorCounter counts the calls of Fd, which only the write-back makes.
 type descriptorCounter struct {
 	vfs.File
 	calls int
@@ -147,4 +147,50 @@ func TestWriteBackStartsBeforeSync(t *testing.T) {
 	require.NoError(t, l.Sync())
 	write(1)
 	require.Equal(t, 2, file.calls, "the fsync has written the fifth batch")
+}
+
+func TestYieldWritesBackInPieces(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has sync_file_range")
+	}
+	l, err := Open(vfs.Default, t.TempDir(), 64<<20, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, l.Close()) }()
+	file := new(descriptorCounter)
+	pieces := func(bytes int) int {
+		file.calls = 0
+		_, err := l.Write(make([]byte, bytes))
+		require.NoError(t, err)
+		return file.calls
+	}
+	pieces(writeBackBytes)
+	file.File, l.file = l.file, file
+	require.Equal(t, 1, pieces(4*writeBackBytes))
+	l.Yield()
+	require.Equal(t, yieldBytes/writeBackBytes, pieces(yieldBytes))
+	require.Equal(t, 1, pieces(4*writeBackBytes))
+}
+
+// A writer that waits for the write-back can get the disk's error in place of a concurrent fsync, which then succeeds.
+func TestSyncFailsAfterConcurrentWriteError(t *testing.T) {
+	var l *Log
+	lost := errors.New("write-back failed")
+	syncing := false
+	fsys := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		switch {
+		case op.Kind == errorfs.OpFileSyncData && !syncing:
+			syncing = true
+			_, err := l.Write(make([]byte, maxBufferedBytes))
+			require.ErrorIs(t, err, lost)
+		case op.Kind == errorfs.OpFileWrite && syncing:
+			return lost
+		}
+		return nil
+	}))
+	l, err := Open(fsys, "d", 1<<20, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	_, err = l.Write(make([]byte, maxBufferedBytes))
+	require.NoError(t, err)
+	require.ErrorIs(t, l.Sync(), lost)
+	require.ErrorIs(t, l.Close(), lost)
 }

@@ -29,8 +29,6 @@ type batch struct {
 	records      int          // set when the batch is taken
 	bytes        int          // size after sealing
 	hasCallbacks bool
-	acknowledged bool  // the completions have been delivered or queued
-	reportedErr  error // error reported to the completions; set once, before they run
 
 	append      engine.Append
 	maybeStored bool // an earlier attempt may have stored the batch, or may still do so
@@ -67,8 +65,8 @@ func (b *batch) seal(c *recordbatch.Compressor) error {
 // metadata returns the result for one record of the batch.
 func (b *batch) metadata(c *completion) (Metadata, error) {
 	m := Metadata{Topic: b.acc.topic.Name, Partition: b.acc.number, Offset: -1, Timestamp: time.UnixMilli(c.timestamp)}
-	if b.reportedErr != nil {
-		return m, b.producer.publicError(b.acc, b.reportedErr)
+	if b.err != nil {
+		return m, b.producer.publicError(b.acc, b.err)
 	}
 	if b.producer.Acks != AcksNone {
 		m.Offset = b.append.BaseOffset + base.Offset(c.record)

@@ -1,6 +1,6 @@
 package produce
 
-import "time"
+import "cmp"
 
 // Waiter receives the results of its records.
 type Waiter interface {
@@ -19,76 +19,34 @@ type completion struct {
 	waiter    Waiter
 }
 
-// applied acknowledges the batches that have been assigned offsets (acks=1). A later failure is
-// reported by Flush and Close. A rejected batch may be retried, and is acknowledged when
-// it completes.
-func (p *Producer) applied(batches []*batch) {
-	done := make([]*batch, 0, len(batches))
+// complete finishes batches that were stored or failed permanently. It notifies their synchronous waiters, queues their
+// callbacks, and does not block.
+func (p *Producer) complete(batches []*batch) {
+	now := p.Clock.Now()
 	for _, b := range batches {
-		if b.err == nil && b.append.Err == nil {
-			done = append(done, b)
-		}
-	}
-	p.acknowledge(done)
-}
-
-// acknowledge notifies the synchronous waiters of batches and queues their callbacks. It skips
-// batches that are already acknowledged, and does not block. A dispatch calls it only for its own
-// batches, and not concurrently.
-func (p *Producer) acknowledge(batches []*batch) {
-	callbacks := false
-	var now time.Time
-	for _, b := range batches {
-		if b.acknowledged {
-			continue
-		}
+		b.release()
 		if b.err == nil { // update metrics first, so that a notified waiter sees them
-			if now.IsZero() {
-				now = p.Clock.Now()
-			}
 			p.Metrics.Acknowledged(b.bytes, now.Sub(b.since))
+		} else {
+			p.Metrics.FailedRecords.Add(int64(b.records))
 		}
-		b.reportedErr = b.err
 		for i := range b.completions {
 			if c := &b.completions[i]; c.index != Callback {
 				m, err := b.metadata(c)
 				c.waiter.Done(c.index, m, err)
 			}
 		}
-		callbacks = callbacks || b.hasCallbacks
 	}
-	if callbacks {
-		p.mu.Lock()
-		for _, b := range batches {
-			if b.hasCallbacks && !b.acknowledged {
-				p.queueCallbacksLocked(callbackJob{batch: b, group: b.group, bytes: b.reserved})
-			}
-		}
-		p.mu.Unlock()
-	}
-	for _, b := range batches {
-		b.acknowledged = true
-	}
-}
-
-// complete finishes batches that were stored or failed permanently.
-func (p *Producer) complete(batches []*batch) {
-	for _, b := range batches {
-		if b.err != nil {
-			p.Metrics.FailedRecords.Add(int64(b.records))
-		}
-		b.release()
-	}
-	p.acknowledge(batches)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, b := range batches {
+		if b.hasCallbacks {
+			p.queueCallbacksLocked(callbackJob{batch: b, group: b.group, bytes: b.reserved})
+		}
 		if b.err != nil && b.awaited < b.records && p.silentErr == nil {
 			p.silentErr = p.publicError(b.acc, b.err)
 		}
-		if b.err != nil && b.reportedErr == nil && p.lostErr == nil {
-			p.lostErr = p.publicError(b.acc, b.err)
-		}
+		p.unsynced = cmp.Or(p.unsynced, b.append.Unsynced)
 		p.woken += b.calls
 		p.releaseLocked(b.reserved)
 		p.batchDoneLocked(b.group)

@@ -1,6 +1,7 @@
 package produce
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime"
@@ -43,16 +44,20 @@ func (p *Producer) startLocked() bool {
 func (p *Producer) run() {
 	p.Labels.Set(goroutine.Append)
 	for again := true; again; {
-		p.runDispatch()
+		p.order.Lock()
+		// Nobody waits for these records. Those that follow gather until the fsync ends, as with AcksAll. Otherwise a steady
+		// stream would get one batch and one commit for each record.
+		if calls, unsynced := p.runDispatchOrdered(); calls == 0 && unsynced != nil {
+			_ = unsynced.AwaitDurable(context.Background()) // Flush and the next dispatch report a failure
+		}
 		again = p.endDispatch(false)
 	}
 }
 
 // runInline runs a dispatch on a synchronous caller's goroutine. It uses a new goroutine instead if
-// the caller would otherwise wait for an fsync that its acks do not require, or could outlast its
-// context.
+// the caller waits for no acknowledgement, or could outlast its context.
 func (p *Producer) runInline(ctx context.Context) {
-	if p.Acks == AcksAll && ctx.Done() == nil && p.order.TryLock() {
+	if p.Acks != AcksNone && ctx.Done() == nil && p.order.TryLock() {
 		p.runDispatchOrdered()
 		p.endDispatch(true) // records added in the meantime are stored on another goroutine
 		return
@@ -103,21 +108,16 @@ func (p *Producer) gather() {
 	}
 }
 
-// runDispatch takes the batches that are due, stores them and completes them.
-func (p *Producer) runDispatch() {
-	p.order.Lock()
-	p.runDispatchOrdered()
-}
-
-// runDispatchOrdered is runDispatch for a caller that holds p.order. It releases p.order.
-func (p *Producer) runDispatchOrdered() {
+// runDispatchOrdered takes the batches that are due, stores them and completes them. The caller must hold p.order, which
+// the call releases. It returns the number of synchronous records, and a Syncer if it has not waited for the fsync.
+func (p *Producer) runDispatchOrdered() (calls int, unsynced storetype.Syncer) {
 	p.mu.Lock()
 	p.forgetDeletedLocked()
 	batches := p.drainLocked()
 	if len(batches) == 0 {
 		p.mu.Unlock()
 		p.order.Unlock()
-		return
+		return 0, nil
 	}
 	number := p.nextDispatch
 	p.nextDispatch++
@@ -131,11 +131,11 @@ func (p *Producer) runDispatchOrdered() {
 			appends = append(appends, &b.append)
 		}
 	}
-	hooks := storetype.AppendHooks{Enqueued: p.order.Unlock}
-	if p.Acks == AcksLeader {
-		hooks.Applied = func() { p.applied(batches) }
+	err := p.Appender.Append(appends, storetype.AppendHooks{Enqueued: p.order.Unlock, Early: p.Acks == AcksLeader})
+	for _, b := range batches {
+		calls += b.calls
+		unsynced = cmp.Or(unsynced, b.append.Unsynced)
 	}
-	err := p.Appender.Append(appends, hooks)
 
 	p.waitUntilOldest(number)
 	done, failing := p.deferRetries(batches, outcome(batches, err))
@@ -149,6 +149,7 @@ func (p *Producer) runDispatchOrdered() {
 	p.active = p.active[1:]
 	p.progressed.Broadcast()
 	p.mu.Unlock()
+	return calls, unsynced
 }
 
 // waitUntilOldest blocks until the dispatch is the oldest incomplete dispatch. Otherwise a later dispatch could

@@ -1,7 +1,6 @@
 package produce
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/leatlog/leat/internal/engine"
@@ -16,8 +15,8 @@ type flushGroup struct {
 }
 
 // Flush stores all previously added records without lingering. It blocks until they are durable,
-// regardless of acks, and their callbacks have returned. It returns the context's error, or else
-// the first failure of a record that had no Waiter or was already acknowledged.
+// regardless of acks, and their callbacks have returned. It returns the context's error, a failure of the
+// storage after an acknowledgement without an fsync, or else the first failure of a record that had no Waiter.
 func (p *Producer) Flush(ctx context.Context) error {
 	if p.Closed() {
 		return engine.ErrClosed
@@ -49,10 +48,17 @@ func (p *Producer) flush(ctx context.Context) error {
 	}()
 	p.mu.Lock()
 	p.flushing--
-	if err == nil {
-		err, p.silentErr = cmp.Or(p.lostErr, p.silentErr), nil
-	}
+	unsynced := p.unsynced
 	p.mu.Unlock()
+	if err == nil && unsynced != nil {
+		err = unsynced.AwaitDurable(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	err, p.silentErr = p.silentErr, nil
 	return err
 }
 

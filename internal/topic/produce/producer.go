@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -104,8 +105,8 @@ type Producer struct {
 	closed    bool
 	closeOnce base.WaitOnce
 	closeErr  error
-	silentErr error // first failure since the last Flush of a record without a Waiter
-	lostErr   error // first failure of an acknowledged batch (acks=1); storage has failed, so every later Flush returns it
+	silentErr error            // first failure since the last Flush of a record without a Waiter
+	unsynced  storetype.Syncer // not nil once a record was acknowledged before its fsync
 
 	spareCompletions [][]completion
 	scratch          engine.Record // the record passed to the partitioner
@@ -217,7 +218,7 @@ func (p *Producer) Load() Load {
 
 // Close stops accepting records, stores the buffered records, and waits for all callbacks,
 // including those of records that were rejected because of Close. Every call returns the first
-// failure of a record that had no Waiter or was already acknowledged.
+// failure that Flush would return.
 func (p *Producer) Close() error {
 	p.closeOnce.Do(func() {
 		p.mu.Lock()

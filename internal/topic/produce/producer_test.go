@@ -53,9 +53,16 @@ func (l *fakeLog) Append(appends []*engine.Append, hooks storetype.AppendHooks) 
 		l.sequences = append(l.sequences, a.Header.BaseSequence)
 	}
 	hooks.Enqueued()
-	if hooks.Applied != nil {
-		hooks.Applied()
+	if !hooks.Early {
+		return l.AwaitDurable(context.Background())
 	}
+	for _, a := range appends {
+		a.Unsynced = l
+	}
+	return nil
+}
+
+func (l *fakeLog) AwaitDurable(context.Context) error {
 	time.Sleep(syncTime)
 	return l.syncErr
 }
@@ -123,5 +130,17 @@ func TestFlushReportsFailureAfterAcknowledgement(t *testing.T) {
 		require.NoError(t, produceSync(t, p, "t"))
 		require.ErrorIs(t, p.Flush(t.Context()), l.syncErr)
 		require.ErrorIs(t, p.Flush(t.Context()), l.syncErr, "the record may be another goroutine's")
+	})
+}
+
+func TestAsynchronousRecordsGatherDuringFsync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, l := newFakeProducer(AcksLeader)
+		for range 100 {
+			require.NoError(t, p.Add(t.Context(), &engine.Record{Topic: "t"}, nil, Callback))
+			time.Sleep(syncTime / 10)
+		}
+		require.NoError(t, p.Close())
+		require.InDelta(t, 10, len(l.sequences), 1, "batches")
 	})
 }

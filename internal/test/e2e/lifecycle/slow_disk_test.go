@@ -73,6 +73,53 @@ func TestNothingIsReadableBeforeItIsDurable(t *testing.T) {
 	require.Len(t, rs, 1)
 }
 
+// With AcksLeader, no write waits for the fsync of an earlier one. Flush and reads do.
+func TestAcksLeaderDuringHungFsync(t *testing.T) {
+	for name, config := range map[string]leat.TopicConfig{"topic": {}, "table": {Table: true, CleanupPolicy: leat.Compact}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
+				l, err := leat.Open(t.Context(), leat.Config{Dir: "d", Machine: seam.Machine{FS: disk}})
+				require.NoError(t, err)
+				defer func() { require.NoError(t, l.Close()) }()
+				topic := fixture.CreateTopic(t, l, "t", config)
+				part, err := topic.Partition(0)
+				require.NoError(t, err)
+				p, err := l.NewProducer(leat.WithAcks(leat.AcksLeader))
+				require.NoError(t, err)
+				p.Produce(t.Context(), leat.Record{Topic: "t", Key: []byte("first")}, nil) // sets up the partition
+				require.NoError(t, p.Flush(t.Context()))
+				free := sync.OnceFunc(func() { close(disk.hold) })
+				defer free()
+				disk.holding.Store(true)
+
+				const records = 50
+				limited, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				for i := range records {
+					ctx := limited
+					if i >= records/2 {
+						ctx = context.Background() // the caller then leads the commit itself
+					}
+					m, err := p.ProduceSync(ctx, leat.Record{Topic: "t", Key: []byte{byte(i)}, Value: make([]byte, 10*i)})
+					require.NoError(t, err)
+					require.Equal(t, leat.Offset(1+i), m[0].Offset)
+				}
+				require.ErrorIs(t, p.Flush(limited), context.DeadlineExceeded)
+				info, err := part.Info(t.Context())
+				require.NoError(t, err)
+				require.EqualValues(t, 1, info.HighWatermark)
+
+				free()
+				require.NoError(t, p.Flush(t.Context()))
+				info, err = part.Info(t.Context())
+				require.NoError(t, err)
+				require.EqualValues(t, 1+records, info.HighWatermark)
+			})
+		})
+	}
+}
+
 // slowFS blocks fsyncs of the write-ahead log.
 type slowFS struct {
 	vfs.FS
