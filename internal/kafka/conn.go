@@ -40,6 +40,7 @@ type conn struct {
 
 	requests, responses budgetShare // shares of the server's memory budgets
 	reserved            int64       // bytes of responses that the handler passes to respond
+	records             lease       // has the records in the response that the handler returns to respond
 	frameBytesMax       int64       // size of the largest complete frame so far, capped; see frameBytesFirst
 
 	ctx    context.Context
@@ -61,6 +62,7 @@ func newConn(s *Server, nc net.Conn, host string) *conn {
 	c := &conn{server: s, raw: nc, net: nc, client: Client{Host: host, Connected: time.Now()},
 		pipeline: newPipeline(s.limits.InFlight), login: authState{due: time.Now().Add(s.limits.RequestTimeout)}}
 	c.client.conn, c.confirmed, c.drain = c, c.client.Connected, drain{current: c.client.Connected, next: c.client.Connected}
+	c.records.from = &s.memory
 	c.firsts.seed = maphash.MakeSeed()
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	return c

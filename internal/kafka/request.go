@@ -102,14 +102,17 @@ func (r *request) appendHeader(dst []byte) []byte {
 
 // encode encodes a response as a frame. It returns nil if the response repeats a string of the request that is longer than the
 // protocol allows. The connection is then closed, as Kafka does.
-func (r *request) encode(resp kmsg.Response) net.Buffers {
+func (r *request) encode(resp kmsg.Response) net.Buffers { return r.encodeTo(nil, resp) }
+
+// encodeTo is encode with a buffer, which it uses if the frame fits.
+func (r *request) encodeTo(buf []byte, resp kmsg.Response) net.Buffers {
 	resp.SetVersion(r.version)
 	if r.throttle > 0 {
 		if t, ok := resp.(kmsg.SetThrottleResponse); ok {
 			t.SetThrottle(r.throttle)
 		}
 	}
-	frame, err := wire.Append(r.appendHeader(nil), resp)
+	frame, err := wire.Append(r.appendHeader(buf[:0]), resp)
 	if err != nil {
 		return nil
 	}
@@ -334,7 +337,13 @@ func (c *conn) respond(r *request, req kmsg.Request) (*response, error) {
 		}
 		c.endUse(r)
 		a := &response{failed: failed(r.api.Key, resp)}
-		encoded := r.encode(resp)
+		var buf []byte
+		if c.records.bytes > 0 { // the frame is about as large, so it is pooled too
+			pooled := c.server.memory.Get(c.records.bytes)
+			buf, a.done = pooled.Bytes, pooled.Free
+		}
+		encoded := r.encodeTo(buf, resp)
+		c.records.release()
 		if encoded == nil {
 			c.responses.release(held)
 			return nil, fmt.Errorf("%w: response to %s: %w", errMalformed, r.api.Key.Name(), wire.ErrTooLong)

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/base/bufpool"
 	"github.com/leatlog/leat/internal/base/openfiles"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -109,12 +110,13 @@ type Server struct {
 	// stored.
 	recompressed *budget
 
-	buffers *sync.Pool      // read buffers of connections; see bufpool.Objects for why it is a pointer
-	memory  bufpool.Pool    // buffers for frames and for batches read from disk
-	labels  context.Context // pprof labels
-	ctx     context.Context // parent of all connection contexts
-	cancel  context.CancelCauseFunc
-	wg      sync.WaitGroup // connections
+	buffers    *sync.Pool                        // read buffers of connections; see bufpool.Objects for why it is a pointer
+	memory     bufpool.Pool                      // buffers for frames and for batches read from disk
+	deliveries bufpool.Objects[[]queue.Delivery] // for share fetches
+	labels     context.Context                   // pprof labels
+	ctx        context.Context                   // parent of all connection contexts
+	cancel     context.CancelCauseFunc
+	wg         sync.WaitGroup // connections
 
 	// reservedFiles is the number of file descriptors that connections leave to the rest of the
 	// process.

@@ -188,7 +188,7 @@ func (s *shareCall) exchange(ctx context.Context) {
 		req := sharetype.Request{Request: p.quota, Acks: p.acks}
 		req.Member, p.quota = s.session.member, queue.Request{}
 		if ready, wake := &p.ready, s.session.wake; req.MaxRecords > 0 {
-			p.used = true
+			p.used, req.Buffer = true, *s.conn.server.deliveries.Get()
 			ready.Store(false)
 			req.Notify = func() {
 				ready.Store(true)

@@ -86,7 +86,7 @@ func TestEncodeDeliveries(t *testing.T) {
 		one.Offset, one.Timestamp, one.LeaderEpoch = base.Offset(d[0]), d[0], base.LeaderEpoch(d[1])
 		deliveries = append(deliveries, one)
 	}
-	batches, ranges, err := encodeDeliveries(deliveries, false)
+	batches, ranges, err := encodeDeliveries(deliveries, false, nil)
 	require.NoError(t, err)
 	var got [][3]int64
 	for _, r := range ranges {

@@ -235,7 +235,10 @@ func (f *shareFetcher) response() *kmsg.ShareFetchResponse {
 		for _, p := range parts {
 			o := kmsg.ShareFetchResponseTopicPartition{Partition: p.number, Records: []byte{}}
 			if len(p.deliveries) > 0 {
-				o.Records, o.AcquiredRecords, p.err = encodeDeliveries(p.deliveries, p.topic.Rules().Limits.LogAppendTime)
+				o.Records, o.AcquiredRecords, p.err = encodeDeliveries(p.deliveries, p.topic.Rules().Limits.LogAppendTime, &f.conn.records)
+				clear(p.deliveries) // they would keep their records in memory
+				f.conn.server.deliveries.Put(new(p.deliveries))
+				p.deliveries = nil
 			}
 			o.ErrorCode, o.ErrorMessage = f.describe(p.err)
 			o.AcknowledgeErrorCode, o.AcknowledgeErrorMessage = f.describe(p.ackErr)
@@ -325,7 +328,7 @@ type acquiredRange = kmsg.ShareFetchResponseTopicPartitionAcquiredRecord
 // encodeDeliveries sorts deliveries by offset, and returns them as uncompressed batches with the ranges
 // of their offsets. Stored batches would not do: a client may get a small part of one, and a record that
 // is delivered again may have left the log.
-func encodeDeliveries(deliveries []queue.Delivery, logAppendTime bool) (batches []byte, ranges []acquiredRange, err error) {
+func encodeDeliveries(deliveries []queue.Delivery, logAppendTime bool, buffers *lease) (batches []byte, ranges []acquiredRange, err error) {
 	size, sorted := recordbatch.HeaderSize, true
 	for i := range deliveries {
 		d := &deliveries[i]
@@ -335,7 +338,11 @@ func encodeDeliveries(deliveries []queue.Delivery, logAppendTime bool) (batches 
 	if !sorted {
 		slices.SortFunc(deliveries, func(a, b queue.Delivery) int { return cmp.Compare(a.Offset, b.Offset) })
 	}
-	batches = make([]byte, 0, size)
+	if size < pooledBytesMin {
+		batches = make([]byte, 0, size)
+	} else {
+		batches = buffers.alloc(size)[:0]
+	}
 	var b recordbatch.Builder
 	for len(deliveries) > 0 {
 		first := &deliveries[0]

@@ -151,6 +151,9 @@ func (q *Queue) orderedEnd(end base.Offset) base.Offset {
 	return min(q.seenEnd, end)
 }
 
+// Cursor returns the offset of the first record that has not been read from the log.
+func (q *Queue) Cursor() base.Offset { return q.cursor }
+
 // CanAcquire reports whether a request may find a record. Call it between steps.
 func (q *Queue) CanAcquire() bool {
 	_, end := q.log.Bounds()

@@ -53,6 +53,8 @@ type Request struct {
 	Notify func()
 	// Leave, unless 0, ends the member's remaining locks with that type, and removes its Notify.
 	Leave queue.AckType
+	// Buffer is memory that Result.Deliveries may use. After an error, the caller must leave it alone.
+	Buffer []queue.Delivery
 	// Direct is set for a Kafka client, which finds the leader itself. A cluster does not forward the request.
 	Direct bool
 	// Dead acquires the records that are to become dead letters. Only the share partition itself sets it.

@@ -3,6 +3,7 @@ package share
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -113,7 +114,7 @@ func (p *partition) acquire(r *sharetype.Request, res *sharetype.Result) {
 	default:
 		// An unreadable batch must not void the acknowledgements, or the records before it.
 		err := p.log.deferring(func() {
-			res.Deliveries = p.q.Acquire(make([]queue.Delivery, 0, min(p.acquired, r.MaxRecords)), r.Request)
+			res.Deliveries = p.q.Acquire(slices.Grow(r.Buffer[:0], min(p.acquired, r.MaxRecords)), r.Request)
 		})
 		res.Refused = p.q.Refused()
 		p.acquired = len(res.Deliveries)

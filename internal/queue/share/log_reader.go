@@ -3,7 +3,6 @@ package share
 import (
 	"context"
 	"errors"
-	"slices"
 	"sort"
 	"unsafe"
 
@@ -45,7 +44,7 @@ type logReader struct {
 
 var _ queue.Log = (*logReader)(nil)
 
-// window holds the deliverable records with offsets in [from, to). It owns their bytes, and is immutable.
+// window holds the deliverable records with offsets in [from, to). It owns their bytes, and is immutable until it is replaced.
 type window struct {
 	from, to base.Offset
 	records  []queue.Record
@@ -113,7 +112,7 @@ func (l *logReader) Read(from base.Offset, fn func(r *queue.Record) bool) (next 
 		return next, err
 	}
 	if w == nil {
-		w, err = l.fill(from)
+		w, err = l.fill(from, nil)
 		if err != nil && l.deferErrors {
 			l.deferred = err
 			return from, nil
@@ -130,6 +129,25 @@ func (l *logReader) Read(from base.Offset, fn func(r *queue.Record) bool) (next 
 	return w.to, nil
 }
 
+// prefetch decodes the next window, unless n records from an offset are already decoded. It does not wait for a download.
+func (l *logReader) prefetch(from base.Offset, n int) {
+	next := from
+	if w := l.find(from); w != nil {
+		next = w.to
+	}
+	_, end := l.Bounds()
+	needed := next < end && next-from < base.Offset(n) && l.find(next) == nil
+	if !needed || l.budget.isScarce() { // it could then evict a window whose records are needed sooner
+		return
+	}
+	// Read cannot reuse the records of the window that it replaces, because it may be called from the loop over them.
+	var spare []queue.Record
+	if replaced := l.slots[1-l.recent].window.Load(); replaced != nil {
+		spare = replaced.records[:0]
+	}
+	_ = l.deferring(func() { _, _ = l.fill(next, spare) }) // the Read that needs these records reports the error
+}
+
 // find returns the window that contains an offset, or nil.
 func (l *logReader) find(offset base.Offset) *window {
 	for _, i := range [...]int{l.recent, 1 - l.recent} {
@@ -142,12 +160,12 @@ func (l *logReader) find(offset base.Offset) *window {
 }
 
 // fill replaces the less recently used window with the one that contains from, which is empty at the end of the
-// log. It exceeds its share of the budget by at most a record.
-func (l *logReader) fill(from base.Offset) (w *window, err error) {
+// log. It exceeds its share of the budget by at most a record. It appends the records to spare, unless that is nil.
+func (l *logReader) fill(from base.Offset, spare []queue.Record) (w *window, err error) {
 	l.recent = 1 - l.recent
 	s := &l.slots[l.recent]
 	limit := l.budget.reserve(s)
-	w = new(window)
+	w = &window{records: spare}
 	var chunk []byte
 	w.from, w.to, err = l.scan(from, min(readBytes, limit), limit, func(r *queue.Record) bool {
 		if w.records == nil { // only now, so that readers that wait for the disk have none
@@ -170,10 +188,11 @@ func (l *logReader) fill(from base.Offset) (w *window, err error) {
 	}
 	if n := len(w.records); n > 0 {
 		l.expected = n + n/32
-		if cap(w.records) > n+n/8 {
-			w.records = slices.Clone(w.records)
-		}
 	}
+	if n := len(w.records); cap(w.records) > n+n/8 {
+		w.records = append([]queue.Record(nil), w.records...)
+	}
+	clear(w.records[len(w.records):cap(w.records)]) // they would keep the bytes of an earlier window
 	w.bytes += cap(w.records) * recordBytes
 	l.budget.store(s, w)
 	return w, nil

@@ -59,18 +59,23 @@ func valueAt(offset base.Offset) string { return fmt.Sprintf("job %40d", offset)
 func (x *managerTest) queueOf(id base.PartitionID, records int) *Local {
 	p, err := x.store.Partition(id)
 	require.NoError(x, err)
+	x.appendBatch(p, records)
+	l := x.m.Local(Replica{Group: "g", Records: p, Backend: testBackend{p.Share("g")}})
+	require.NoError(x, l.Alter(x.Context(), sharetype.Change{Kind: sharetype.Create}))
+	return l
+}
+
+func (x *managerTest) appendBatch(p *store.Partition, records int) {
 	values := make([]string, records)
 	for i := range values {
-		values[i] = valueAt(base.Offset(i))
+		values[i] = valueAt(p.HighWatermark() + base.Offset(i))
 	}
 	a := &storetype.Append{Partition: p, Batch: batchtest.OfValues(x, recordbatch.FinishOptions{Codec: recordbatch.Snappy, ProducerID: -1}, 1, values...)}
+	var err error
 	a.Header, err = recordbatch.ParseHeader(a.Batch)
 	require.NoError(x, err)
 	require.NoError(x, x.store.Append([]*storetype.Append{a}, storetype.AppendHooks{}))
 	require.NoError(x, a.Err)
-	l := x.m.Local(Replica{Group: "g", Records: p, Backend: testBackend{p.Share("g")}})
-	require.NoError(x, l.Alter(x.Context(), sharetype.Change{Kind: sharetype.Create}))
-	return l
 }
 
 func (x *managerTest) exchange(l *Local, records int, acks ...queue.Ack) []queue.Delivery {
@@ -108,6 +113,27 @@ func TestPartitionsShareReadAhead(t *testing.T) {
 			}
 		}
 		require.Less(x, x.store.Metrics().TailHits, int64(partitions*records/step/3), "most requests find their records decoded")
+	})
+}
+
+func TestNextRecordsAreDecodedBetweenRequests(t *testing.T) {
+	const batches, records, step = 4, 6000, 1500 // each batch fills a window
+	inManagerTest(t, readAheadBytes, func(x *managerTest) {
+		l := x.queueOf(1, records)
+		for range batches - 1 {
+			x.appendBatch(l.Records, records)
+		}
+		var acks []queue.Ack
+		for next := base.Offset(step); next < batches*records; next += step {
+			require.Len(x, x.exchange(l, step, acks...), step)
+			acks = []queue.Ack{{First: next - step, Last: next - 1, Type: queue.Accept}}
+			synctest.Wait()
+			log := x.m.partitions[1]["g"].log.slots[:]
+			for _, offset := range []base.Offset{next, next + step - 1} {
+				has := func(w *window) bool { return w != nil && w.from <= offset && offset < w.to }
+				require.True(x, has(log[0].window.Load()) || has(log[1].window.Load()), "offset %d", offset)
+			}
+		}
 	})
 }
 

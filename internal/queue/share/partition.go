@@ -275,6 +275,7 @@ func (p *partition) step(calls []*call, now queue.Time) {
 		p.fail(calls, err)
 		return
 	}
+	cursor := p.q.Cursor()
 	for _, c := range calls {
 		if c.apply != nil {
 			c.err = c.apply(p)
@@ -310,6 +311,10 @@ func (p *partition) step(calls []*call, now queue.Time) {
 	}
 	if p.q.Indexing() {
 		p.expiry = now.Steady
+	}
+	// The member is busy with its records now, and will probably ask for as many again.
+	if p.acquired > 0 && p.q.Cursor() > cursor {
+		p.log.prefetch(p.q.Cursor(), p.acquired)
 	}
 }
 

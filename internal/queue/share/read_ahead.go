@@ -57,6 +57,13 @@ func (a *readAhead) reserve(s *slot) int {
 	return max(1, a.limit/max(a.slots, 2)) // a reader has two slots
 }
 
+// isScarce reports whether half of the budget is in use.
+func (a *readAhead) isScarce() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.bytes >= a.limit/2
+}
+
 // store puts a window in a reserved slot. One that exceeds the limit by itself lasts until the next call.
 func (a *readAhead) store(s *slot, w *window) {
 	a.mu.Lock()
