@@ -87,7 +87,9 @@ func benchClusterProduce(b *testing.B, s System, sz size, partitions, keys int) 
 func BenchmarkClusterProduceSync(b *testing.B) {
 	for _, writers := range []int{1, 128} {
 		b.Run(fmt.Sprintf("size=%s/partitions=%d/producers=%d", size1KiB.name, writers, writers), func(b *testing.B) {
-			eachCluster(b, nil, func(b *testing.B, s System) { benchProduceSyncTo(b, s, size1KiB, writers, writers) })
+			eachCluster(b, nil, func(b *testing.B, s System) {
+				benchProduceSyncTo(context.Background(), b, s, size1KiB, writers, writers)
+			})
 		})
 	}
 }

@@ -16,14 +16,16 @@ func BenchmarkProduceSync(b *testing.B) {
 			})
 		})
 	}
+	b.Run("writers=1/size="+size1KiB.name+"/context=cancelable", func(b *testing.B) {
+		eachSystem(b, nil, func(b *testing.B, s System) { benchProduceSyncTo(b.Context(), b, s, size1KiB, 1, partitions(b)) })
+	})
 }
 
 func benchProduceSync(b *testing.B, s System, sz size, writers int) {
-	benchProduceSyncTo(b, s, sz, writers, partitions(b))
+	benchProduceSyncTo(context.Background(), b, s, sz, writers, partitions(b))
 }
 
-func benchProduceSyncTo(b *testing.B, s System, sz size, writers, partitions int) {
-	ctx := context.Background()
+func benchProduceSyncTo(ctx context.Context, b *testing.B, s System, sz size, writers, partitions int) {
 	in := open(b, s, Config{Dir: dataDir(b), Partitions: partitions, RecordBytes: int(sz.bytes), RecycledBytes: int64(b.N+writers) * diskBlockBytes})
 	p, err := in.NewSyncProducer(ctx, writers)
 	must(b, err)

@@ -88,6 +88,13 @@ func latencyHeadline(label, benchmark, system string) row {
 	return r
 }
 
+// aggregateRow returns a row that compares an aggregate with Kafka Streams.
+func aggregateRow(label, peer, suffix string) row {
+	r := newRow(label, "Aggregate/rows=6k", rate, "kafka")
+	r.peers[0].label, r.suffix = peer, suffix
+	return r
+}
+
 // aclRow returns a row that compares leat with and without authentication and ACLs.
 func aclRow(label, benchmark, unit string) row {
 	return newRow(label, benchmark, unit).against("no authentication", benchmark, unit).on("leat-rights")
@@ -166,14 +173,14 @@ func tables() []table {
 		{name: "headline", headline: true, rows: []row{
 			throughputHeadline("Embedded: throughput", produce1KiB, "disk"),
 			throughputHeadline("Embedded: throughput", produce1KiB, "jetstream-tuned"),
-			latencyHeadline("Embedded: latency with acks=1", sync1, "jetstream-tuned").on("leat-acks1"),
+			latencyHeadline("Embedded: latency", sync1, "jetstream-tuned"),
+			latencyHeadline("Embedded: latency with `AcksLeader`", sync1, "jetstream-tuned").on("leat-acks1"),
+			aggregateRow("Embedded: aggregates", "Kafka Streams, exactly once", "/s"),
 			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "disk"),
 			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "kafka-flush"),
 			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "kafka"),
-			throughputHeadline("Kafka protocol: throughput with acks=1", wireProduce1KiB+acks1, "kafka"),
 			latencyHeadline("Kafka protocol: latency", wireSync1, "kafka-flush"),
 			latencyHeadline("Kafka protocol: latency", wireSync1, "kafka"),
-			latencyHeadline("Kafka protocol: latency with acks=1", wireSync1+acks1, "kafka"),
 			latencyHeadline("Three embedded nodes: latency", clusterSync1, "jetstream-fsync"),
 			latencyHeadline("Three embedded nodes: latency", clusterSync1, "jetstream"),
 		}},
@@ -184,6 +191,7 @@ func tables() []table {
 			newRow("64 sync producers, 1 KiB, records/s", sync64, rate, "jetstream", "jetstream-tuned", "kfake-fsync"),
 			newRow("one sync producer, p50, us", sync1, "p50-us", "disk"),
 			newRow("… with `AcksLeader`", sync1, "p50-us", "jetstream-tuned").on("leat-acks1"),
+			newRow("… with `AcksLeader` and a cancelable context", sync1+cancelable, "p50-us", "jetstream-tuned").on("leat-acks1"),
 			newRow("one sync producer, p99, us", sync1, "p99-us", "disk"),
 			newRow("consume 100 B from disk, records/s", consumeDisk, rate, "jetstream"),
 			newRow("consume 100 B from the tail, records/s", consumeTail, rate, "jetstream"),
@@ -196,7 +204,8 @@ func tables() []table {
 			newRow("resident memory added by an idle, empty Log, MiB", openEmpty, "added-RSS-MiB"),
 		}},
 		{name: "latency", rows: latencyRows()},
-		{name: "beside-bulk", rows: append(besideBulkRows("embedded", besideBulk), besideBulkRows("Kafka protocol", "Kafka"+besideBulk, "kafka-flush")...)},
+		{name: "beside-bulk", rows: slices.Concat(besideBulkRows("embedded", besideBulk), besideBulkRows("Kafka protocol", "Kafka"+besideBulk, "kafka-flush"),
+			[]row{newRow("Kafka protocol, both at the slower bulk rate: p99 of the sync producer, ms", "Kafka"+besideBulk+otherTopic+"/rate=equal", "p99-us", "kafka-flush").dividedBy(1e3)})},
 		{name: "tables", rows: []row{
 			newRow("`Update` of four batches and a row, one caller, p50, us", update1, "p50-us").against("`ProduceSync`", sync1, "p50-us"),
 			newRow("`Update`, 64 callers, updates/s", update64, "updates/s"),
@@ -228,6 +237,7 @@ func tables() []table {
 			newRow("increment one row, 64 callers, updates/s", kvIncrement64, operations, "jetstream", "jetstream-fsync", "bbolt", "bbolt-batch"),
 			newRow("increment one row, 64 callers, p99, ms", kvIncrement64, "p99-us", "jetstream", "jetstream-fsync", "bbolt", "bbolt-batch").dividedBy(1e3),
 		}},
+		{name: "aggregates", rows: []row{aggregateRow("6,000 rows, events/s", "Kafka Streams with `exactly_once_v2` and its record cache", "")}},
 		{name: "queues", rows: []row{
 			newRow("`Work`, jobs/s", queuePlain, rate, "jetstream", "jetstream-tuned", "jetstream-fsync", "goqite"),
 			newRow("`Work`: CPU, us per job", queuePlain, "cpu-ns/op", "jetstream-tuned").dividedBy(1e3),
@@ -244,7 +254,7 @@ func tables() []table {
 			newRow("consume 100 B, records/s", wireConsume100B, rate, "kafka", "kfake"),
 			newRow("broker CPU to produce and consume 1 KiB, us per record", "KafkaProduceConsume/size=1KiB/partitions=6", serverCPU, "kafka").dividedBy(1e3),
 			newRow("broker CPU with 100 B, us per record", "KafkaProduceConsume/size=100B/partitions=6", serverCPU, "kafka").dividedBy(1e3),
-			newRow("one sync client, 1 KiB, p50, us", wireSync1, "p50-us", "kafka", "kafka-flush", "kfake"),
+			newRow("one sync client, 1 KiB, p50, us", wireSync1, "p50-us", "kafka", "kafka-flush", "kfake", "disk"),
 			newRow("… with acks=1", wireSync1+acks1, "p50-us", "kafka"),
 			newRow("64 sync clients, 1 KiB, acks/s", "KafkaProduceSync/clients=64/size=1KiB/partitions=6", rate, "kafka", "kafka-flush"),
 			newRow("transactions of 100 records of 1 KiB, records/s", "KafkaTransactions/records=100/size=1KiB/partitions=6", rate, "kafka", "kafka-tuned"),

@@ -41,6 +41,7 @@ const (
 	produce100B = "Produce/size=100B/acks=all"
 	sync64      = "ProduceSync/writers=64/size=1KiB"
 	sync1       = "ProduceSync/writers=1/size=1KiB"
+	cancelable  = "/context=cancelable"
 	besideBulk  = "ProduceBesideBulk"
 	otherTopic  = "/topic=other"
 	sameTopic   = "/topic=same"
@@ -91,7 +92,8 @@ func workloads() []workload {
 		{name: "embedded/produce-1KiB", rounds: 3, warmUp: true, benchtime: "300000x", benchmarks: on(produce1KiB, "leat", "leat-acks1", "jetstream", "jetstream-tuned", "kfake-fsync", "disk")},
 		{name: "embedded/produce-100B", rounds: 3, benchtime: "1s", benchmarks: on(produce100B, "leat", "jetstream", "jetstream-tuned", "kfake", "disk")},
 		{name: "embedded/sync-64", rounds: 3, benchtime: "25000x", benchmarks: on(sync64, "leat", "jetstream", "jetstream-tuned", "kfake-fsync")},
-		{name: "embedded/sync-1", rounds: 3, benchtime: "2000x", benchmarks: append(on(sync1, "leat", "disk", "leat-acks1", "jetstream-tuned"), onLeat(update1)...)},
+		{name: "embedded/sync-1", rounds: 3, benchtime: "2000x", benchmarks: slices.Concat(
+			on(sync1, "leat", "disk", "leat-acks1", "jetstream-tuned"), on(sync1+cancelable, "leat-acks1", "jetstream-tuned"), onLeat(update1))},
 		{name: "embedded/beside-bulk", rounds: 3, benchtime: "5000000x", benchmarks: onLeat(besideBulk+otherTopic, besideBulk+sameTopic)},
 		{name: "embedded/consume-disk", rounds: 1, benchtime: "1s", benchmarks: on(consumeDisk, "leat", "jetstream")},
 		{name: "embedded/consume-tail", rounds: 3, benchtime: "250ms", benchmarks: on(consumeTail, "leat", "jetstream")},
@@ -119,6 +121,7 @@ func workloads() []workload {
 		{name: "kafka/produce-consume", rounds: 3, wire: "-only stream,sync,acks1 -systems leat,leat-rights,kfake,kafka,kafka-flush"},
 		{name: "kafka/beside-bulk", rounds: 3, wire: "-only beside-bulk -systems leat,kafka-flush"},
 		{name: "kafka/transactions", rounds: 2, wire: "-only transactions,streams -systems leat,kafka,kafka-tuned"},
+		{name: "kafka/aggregate", rounds: 2, wire: "-only aggregate -systems leat,kafka"},
 		{name: "kafka/share", rounds: 2, wire: "-only share -systems leat,leat-tuned,kafka-tuned"},
 		{name: "kafka/share-defaults", rounds: 1, wire: "-only share -systems kafka -scale 0.2"},
 		{name: "kafka/start", rounds: 1, wire: "-only start -systems leat,kafka"},

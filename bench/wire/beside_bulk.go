@@ -3,21 +3,43 @@ package main
 import (
 	"context"
 	"errors"
+	"math"
+	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/bench"
 )
 
-// besideBulkLoad measures a synchronous client while another client produces at full speed.
+// besideBulkLoad measures a synchronous client while another client produces in bulk.
 type besideBulkLoad struct {
 	records   int // of the bulk producer
 	sameTopic bool
+	// The loads at full speed fill rates. A load with equalRates follows them, and keeps to the rate of the slowest system.
+	rates      bulkRates
+	equalRates bool
+}
+
+// bulkRates has the records per second of each system's rounds.
+type bulkRates map[string][]float64
+
+// slowest returns the lowest median.
+func (r bulkRates) slowest() float64 {
+	lowest := math.Inf(1)
+	for _, rounds := range r {
+		slices.Sort(rounds)
+		lowest = min(lowest, rounds[len(rounds)/2])
+	}
+	return lowest
 }
 
 func (l besideBulkLoad) name() string {
-	if l.sameTopic {
+	switch {
+	case l.sameTopic:
 		return "KafkaProduceBesideBulk/topic=same"
+	case l.equalRates:
+		return "KafkaProduceBesideBulk/topic=other/rate=equal"
 	}
 	return "KafkaProduceBesideBulk/topic=other"
 }
@@ -56,7 +78,15 @@ func (l besideBulkLoad) run(ctx context.Context, on *cluster, topic string, r *r
 		if err != nil {
 			return err
 		}
-		return errors.Join(produceValues(ctx, bulk, values, l.records), m.end(l.name(), l.records, r))
+		limit := math.Inf(1)
+		if l.equalRates {
+			limit = l.rates.slowest()
+		}
+		err = errors.Join(produceValuesAt(ctx, bulk, values, l.records, limit), m.end(l.name(), l.records, r))
+		if !l.equalRates && !l.sameTopic && !r.warmUp {
+			l.rates[on.system.name] = append(l.rates[on.system.name], float64(l.records)/time.Since(m.start).Seconds())
+		}
+		return err
 	})
 	if err == nil {
 		r.addLatencies(l.name(), on.system.name, latencies)

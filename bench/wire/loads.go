@@ -39,8 +39,9 @@ func (s *settings) singleLoads() (loads []load) {
 	loads = append(loads, load{part: "acks1", name: "acks1-stream", nodes: 1, run: early.run, skip: variants},
 		load{part: "acks1", name: "acks1-sync", nodes: 1, run: earlySync.run, skip: variants})
 	// The synchronous client measures only while the bulk load lasts, and a p99 needs hundreds of calls.
-	bulk := s.scaled(3_000_000)
-	for i, of := range []besideBulkLoad{{records: bulk}, {records: bulk, sameTopic: true}} {
+	rates := make(bulkRates)
+	for i, of := range []besideBulkLoad{{}, {equalRates: true}, {sameTopic: true}} {
+		of.records, of.rates = s.scaled(2_000_000), rates
 		loads = append(loads, load{part: "beside-bulk", name: fmt.Sprint("beside-bulk-", i), nodes: 1, run: of.run, skip: []string{"kfake", "kfake-fsync", aclSystem}})
 	}
 	for _, of := range []syncLoad{
@@ -53,7 +54,11 @@ func (s *settings) singleLoads() (loads []load) {
 		if of.logins > 0 {
 			skip = append(skip, "kfake", "kafka", "kafka-flush", "kafka-tuned") // only leat has a variant that authenticates
 		}
-		loads = append(loads, load{part: "sync", name: fmt.Sprintf("sync-%d-%d", of.clients, of.logins), nodes: of.nodes, run: of.run, skip: skip})
+		l := load{part: "sync", name: fmt.Sprintf("sync-%d-%d", of.clients, of.logins), nodes: of.nodes, run: of.run, skip: skip}
+		if of.clients == 1 && of.logins == 0 {
+			l.baseline = of.onDisk
+		}
+		loads = append(loads, l)
 	}
 	of := transactionLoad{records: s.scaled(20_000), perTransaction: 100}
 	loads = append(loads, load{part: "transactions", name: "transactions", nodes: 1, run: of.run})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -137,6 +138,12 @@ func warmUpProducer(ctx context.Context, c *kgo.Client, values *bench.Values) er
 
 // produceValues produces n records at full speed, and waits for their acknowledgements.
 func produceValues(ctx context.Context, c *kgo.Client, values *bench.Values, n int) error {
+	return produceValuesAt(ctx, c, values, n, math.Inf(1))
+}
+
+// produceValuesAt is produceValues with a limit on the records per second.
+func produceValuesAt(ctx context.Context, c *kgo.Client, values *bench.Values, n int, perSecond float64) error {
+	began := time.Now()
 	var failed atomic.Pointer[error]
 	done := func(_ *kgo.Record, err error) {
 		if err != nil {
@@ -144,8 +151,9 @@ func produceValues(ctx context.Context, c *kgo.Client, values *bench.Values, n i
 		}
 	}
 	var records []kgo.Record
-	for range n {
+	for i := range n {
 		if len(records) == 0 {
+			time.Sleep(time.Duration(float64(i)/perSecond*float64(time.Second)) - time.Since(began))
 			records = make([]kgo.Record, slabRecords)
 		}
 		rec := &records[0]
