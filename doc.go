@@ -59,8 +59,8 @@
 //
 // With [AcksAll], the default, a record is acknowledged after it is written and fsynced, so it
 // survives a process crash or a power loss. With [AcksLeader], it is acknowledged once it has an
-// offset and has been handed to storage, before the fsync, so a crash may lose the newest 1 MiB
-// of records. With [AcksNone], the producer does not wait. In every mode, consumers
+// offset and has been handed to storage, before the fsync, so a crash may lose the newest records,
+// up to 1 MiB after compression. With [AcksNone], the producer does not wait. In every mode, consumers
 // see only durable records, and a crash never leaves a gap in a partition. An offset is never reused
 // once it was acknowledged as durable or seen by a consumer.
 //

@@ -216,12 +216,24 @@ func (p *partition) Bounds(ctx context.Context) (low, end base.Offset, err error
 	return r.LogStart(), r.HighWatermark(), nil
 }
 
+// caughtUp is local, once the records that were acknowledged before their fsync are readable, or the store has failed.
+func (p *partition) caughtUp(ctx context.Context) (*store.Partition, error) {
+	r, err := p.local(ctx)
+	if err == nil && r.Acknowledged() > r.HighWatermark() {
+		err = p.topic.e.Store.AwaitApplied(ctx)
+	}
+	return r, err
+}
+
 func (p *partition) LeaderBounds(ctx context.Context) (low, end base.Offset, err error) {
+	if _, err := p.caughtUp(ctx); err != nil {
+		return 0, 0, err
+	}
 	return p.Bounds(ctx)
 }
 
 func (p *partition) StableEnd(ctx context.Context) (base.Offset, error) {
-	r, err := p.local(ctx)
+	r, err := p.caughtUp(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -245,8 +257,8 @@ func (p *partition) OffsetForTime(ctx context.Context, ms int64) (base.Offset, t
 	return local.AwaitOffsetForTime(ctx, r, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
 }
 
-func (p *partition) Trim(_ context.Context, to base.Offset) (storetype.TrimStats, error) {
-	r, err := p.open()
+func (p *partition) Trim(ctx context.Context, to base.Offset) (storetype.TrimStats, error) {
+	r, err := p.caughtUp(ctx)
 	if err != nil {
 		return storetype.TrimStats{}, err
 	}
@@ -293,6 +305,12 @@ func (r reader) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error {
 		f.HighWatermark = from // the topic is being deleted; the reader is notified shortly
 	}
 	return err
+}
+
+// AtEnd is also true for an offset that a producer has been given before the fsync. A consumer that seeks there must wait,
+// not reset its position.
+func (r reader) AtEnd(at base.Offset) bool {
+	return r.HighWatermark() < at && at <= r.Acknowledged() || r.Partition.AtEnd(at)
 }
 
 func (r reader) Close() { r.Unwatch(r.wake) }

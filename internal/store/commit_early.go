@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
@@ -31,6 +32,9 @@ func (s *Store) returnEarly(tasks []*task) {
 			tasks[i] = t.detach(bytes)
 			for _, a := range t.appends {
 				a.Unsynced = s
+				if isStored(a) {
+					PartitionOf(a.Partition).acknowledged.Store(int64(a.BaseOffset) + int64(a.Header.LastOffsetDelta) + 1)
+				}
 			}
 			if i > 0 { // the first task is the leader's
 				t.wake <- signalDone
@@ -67,3 +71,7 @@ func (s *Store) AwaitDurable(ctx context.Context) error {
 		return ctx.Err()
 	}
 }
+
+// Acknowledged returns the offset after the last batch whose caller has returned early, or 0. Until the fsync, it is above
+// the high watermark.
+func (p *Partition) Acknowledged() base.Offset { return base.Offset(p.acknowledged.Load()) }

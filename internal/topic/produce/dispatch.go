@@ -33,7 +33,11 @@ func (p *Producer) startLocked() bool {
 	if p.dueCount == 0 && !(p.flushing > 0 && len(p.ready) > 0) {
 		return false
 	}
-	if p.dispatches > 0 && (p.dispatches >= maxDispatches || p.pending < pipelineBytes) {
+	busy := p.dispatches
+	if p.syncWaiting > 0 {
+		busy -= p.awaitingFsync
+	}
+	if busy > 0 && (busy >= maxDispatches || p.pending < pipelineBytes) {
 		return false
 	}
 	p.dispatches++
@@ -45,13 +49,26 @@ func (p *Producer) run() {
 	p.Labels.Set(goroutine.Append)
 	for again := true; again; {
 		p.order.Lock()
-		// Nobody waits for these records. Those that follow gather until the fsync ends, as with AcksAll. Otherwise a steady
-		// stream would get one batch and one commit for each record.
 		if calls, unsynced := p.runDispatchOrdered(); calls == 0 && unsynced != nil {
-			_ = unsynced.AwaitDurable(context.Background()) // Flush and the next dispatch report a failure
+			p.awaitFsync(unsynced)
 		}
 		again = p.endDispatch(false)
 	}
+}
+
+// awaitFsync keeps the slot of a dispatch that has returned early until its fsync, so that asynchronous records collect as
+// with AcksAll. Otherwise a steady stream would get one batch and one commit for each record. Synchronous records pass it.
+func (p *Producer) awaitFsync(unsynced storetype.Syncer) {
+	p.mu.Lock()
+	p.awaitingFsync++
+	if p.startLocked() {
+		p.wg.Go(p.run)
+	}
+	p.mu.Unlock()
+	_ = unsynced.AwaitDurable(context.Background()) // Flush and the next dispatch report a failure
+	p.mu.Lock()
+	p.awaitingFsync--
+	p.mu.Unlock()
 }
 
 // runInline runs a dispatch on a synchronous caller's goroutine. It uses a new goroutine instead if

@@ -78,26 +78,27 @@ type Producer struct {
 	order      base.WaitMutex
 	compressor recordbatch.Compressor // guarded by order
 
-	mu           sync.Mutex
-	topics       map[string]*Target
-	recent       *Target // the most recently used of topics, or nil
-	swept        uint64  // CatalogVersion when deleted topics were last removed from topics
-	firstEpoch   int16   // of new accumulators
-	lastEpoch    int16   // the highest of any accumulator
-	clock        millisClock
-	ready        []*accumulator // partitions with batches, in the order in which they are dispatched
-	dueCount     int            // batches that no longer linger
-	buffered     int64          // bytes accepted and not yet stored
-	pending      int64          // the part of buffered that no dispatch has taken
-	guessed      int64          // bytes of buffers that were sized in advance, for batches that no dispatch has taken
-	space        []*spaceWaiter // waiting for buffer space, in FIFO order
-	dispatches   int            // running or about to start
-	active       []uint64       // numbers of the dispatches that have taken batches, oldest first
-	nextDispatch uint64
-	retrying     int       // number of partitions for which retry is running
-	progressed   sync.Cond // on mu; signaled when active or the callback backlog shrinks, or the callback goroutine exits
-	woken        int       // synchronous records that the last dispatch completed
-	syncWaiting  int       // synchronous records that no dispatch has taken
+	mu            sync.Mutex
+	topics        map[string]*Target
+	recent        *Target // the most recently used of topics, or nil
+	swept         uint64  // CatalogVersion when deleted topics were last removed from topics
+	firstEpoch    int16   // of new accumulators
+	lastEpoch     int16   // the highest of any accumulator
+	clock         millisClock
+	ready         []*accumulator // partitions with batches, in the order in which they are dispatched
+	dueCount      int            // batches that no longer linger
+	buffered      int64          // bytes accepted and not yet stored
+	pending       int64          // the part of buffered that no dispatch has taken
+	guessed       int64          // bytes of buffers that were sized in advance, for batches that no dispatch has taken
+	space         []*spaceWaiter // waiting for buffer space, in FIFO order
+	dispatches    int            // running or about to start
+	awaitingFsync int            // the part of dispatches that is in awaitFsync
+	active        []uint64       // numbers of the dispatches that have taken batches, oldest first
+	nextDispatch  uint64
+	retrying      int       // number of partitions for which retry is running
+	progressed    sync.Cond // on mu; signaled when active or the callback backlog shrinks, or the callback goroutine exits
+	woken         int       // synchronous records that the last dispatch completed
+	syncWaiting   int       // synchronous records that no dispatch has taken
 
 	lingering bool // lingerLoop is running
 	flushing  int  // calls in progress that disable lingering, such as Flush and Close

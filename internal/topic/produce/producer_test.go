@@ -144,3 +144,19 @@ func TestAsynchronousRecordsGatherDuringFsync(t *testing.T) {
 		require.InDelta(t, 10, len(l.sequences), 1, "batches")
 	})
 }
+
+func TestSynchronousRecordPassesFsyncOfAsynchronousOne(t *testing.T) {
+	for _, settle := range []func(){func() {}, synctest.Wait} {
+		synctest.Test(t, func(t *testing.T) {
+			p, _ := newFakeProducer(AcksLeader)
+			defer p.Close()
+			began := time.Now()
+			for range 10 {
+				require.NoError(t, p.Add(t.Context(), &engine.Record{Topic: "t"}, nil, Callback))
+				settle()
+				require.NoError(t, produceSync(t, p, "t"))
+			}
+			require.Zero(t, time.Since(began))
+		})
+	}
+}

@@ -120,6 +120,64 @@ func TestAcksLeaderDuringHungFsync(t *testing.T) {
 	}
 }
 
+// A call that follows an acknowledgement must not act as if the record did not exist.
+func TestCallsAfterAcksLeaderWaitForFsync(t *testing.T) {
+	const last = 4
+	seek := func(opts ...leat.ConsumerOption) func(*testing.T, *leat.Log) {
+		return func(t *testing.T, l *leat.Log) {
+			c, err := l.NewConsumer(append(opts, leat.Assign("t"), leat.WithResetPolicy(leat.ResetEarliest))...)
+			require.NoError(t, err)
+			require.NoError(t, c.Seek(leat.TopicPartition{Topic: "t"}, last))
+			records, err := c.Poll(t.Context(), 0)
+			require.NoError(t, err)
+			require.EqualValues(t, last, records[0].Offset)
+		}
+	}
+	for name, call := range map[string]func(*testing.T, *leat.Log){
+		"Seek":             seek(),
+		"Seek uncommitted": seek(leat.WithUncommitted()),
+		"RecordsToEnd": func(t *testing.T, l *leat.Log) {
+			c, err := l.NewConsumer(leat.Assign("t"))
+			require.NoError(t, err)
+			n := 0
+			for _, err := range c.RecordsToEnd(t.Context()) {
+				require.NoError(t, err)
+				n++
+			}
+			require.Equal(t, last+1, n)
+		},
+		"DeleteRecords": func(t *testing.T, l *leat.Log) {
+			topic, err := l.Topic(t.Context(), "t")
+			require.NoError(t, err)
+			part, err := topic.Partition(0)
+			require.NoError(t, err)
+			require.NoError(t, part.DeleteRecords(t.Context(), last))
+		},
+		"AddPartitions": func(t *testing.T, l *leat.Log) {
+			require.ErrorContains(t, l.AddPartitions(t.Context(), "t", 2), "is compacted and has records")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
+				l, err := leat.Open(t.Context(), leat.Config{Dir: "d", Machine: seam.Machine{FS: disk}})
+				require.NoError(t, err)
+				defer func() { require.NoError(t, l.Close()) }()
+				fixture.CreateTopic(t, l, "t", leat.TopicConfig{CleanupPolicy: leat.CompactDelete})
+				p, err := l.NewProducer(leat.WithAcks(leat.AcksLeader))
+				require.NoError(t, err)
+				disk.holding.Store(true)
+				time.AfterFunc(50*time.Millisecond, func() { close(disk.hold) })
+				for i := range byte(last + 1) {
+					_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Key: []byte{i}, Value: []byte("v")})
+					require.NoError(t, err)
+				}
+				call(t, l)
+			})
+		})
+	}
+}
+
 // slowFS blocks fsyncs of the write-ahead log.
 type slowFS struct {
 	vfs.FS
