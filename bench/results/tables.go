@@ -175,7 +175,7 @@ func tables() []table {
 			throughputHeadline("Embedded: throughput", produce1KiB, "jetstream-tuned"),
 			latencyHeadline("Embedded: latency", sync1, "jetstream-tuned"),
 			latencyHeadline("Embedded: latency with `AcksLeader`", sync1, "jetstream-tuned").on("leat-acks1"),
-			aggregateRow("Embedded: aggregates", "Kafka Streams, exactly once", "/s"),
+			aggregateRow("Embedded: aggregates", "Kafka Streams, exactly once, no fsync", "/s"),
 			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "disk"),
 			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "kafka-flush"),
 			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "kafka"),
