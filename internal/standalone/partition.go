@@ -216,7 +216,8 @@ func (p *partition) Bounds(ctx context.Context) (low, end base.Offset, err error
 	return r.LogStart(), r.HighWatermark(), nil
 }
 
-// caughtUp is local, once the records that were acknowledged before their fsync are readable, or the store has failed.
+// caughtUp is like local, but waits until the records that were acknowledged before their fsync are readable, or the
+// store has failed.
 func (p *partition) caughtUp(ctx context.Context) (*store.Partition, error) {
 	r, err := p.local(ctx)
 	if err == nil && r.Acknowledged() > r.HighWatermark() {
