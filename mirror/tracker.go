@@ -315,7 +315,7 @@ func (t *tracker) check(f *flush) (changed <-chan struct{}, err error) {
 			if p.state.Held && held == nil {
 				held = heldError(t.name, v.target)
 			}
-			fits := p.resumed && v.isCurrent(p) && (t.role != Active || p.verified > t.redialed)
+			fits := p.resumed && v.isCurrent(p) && !p.listedAt.IsZero() && (t.role != Active || p.verified > t.redialed)
 			if end, ok := f.ends[tp]; !ok || !fits || p.saved.Epoch != p.state.Epoch || p.saved.Next < end {
 				done, err, faults = false, cmp.Or(err, t.errorLocked(v, p)), append(faults, v.fault, p.fault)
 			}
