@@ -32,7 +32,7 @@ type probe struct {
 type proof struct {
 	topic string
 	place
-	content int64 // its checksum, or its origin
+	content int64 // its checksum and timestamp, or its origin
 	leader  int32
 	dials   int64
 }
@@ -50,9 +50,9 @@ const (
 	present
 )
 
-// find looks for a record at offset for which identify returns content, in a partition that has reached the offset end.
-// If offset is negative, only the end counts. known caches the result.
-func (p probe) find(ctx context.Context, known *proof, end, offset, content int64, identify func(*recordbatch.Record) int64) (finding, error) {
+// find looks for a record at offset that matches, in a partition that has reached the offset end.
+// If offset is negative, only the end counts. known caches the result, and content stands for the record in that cache.
+func (p probe) find(ctx context.Context, known *proof, end, offset, content int64, matches func(*recordbatch.Record) bool) (finding, error) {
 	if p.partition < 0 || p.partition >= p.topic.partitions() {
 		return absent, nil
 	}
@@ -68,7 +68,7 @@ func (p probe) find(ctx context.Context, known *proof, end, offset, content int6
 	if found != present {
 		return found, err
 	}
-	if identify(rec) != content {
+	if !matches(rec) {
 		return absent, nil
 	}
 	if stable {

@@ -92,7 +92,7 @@ func (p *progress) add(r *round, wall wallClock) {
 		at := &cur.ahead
 		at.Next = e.next
 		if e.read {
-			at.Read, at.Sum = e.next, e.sum
+			at.Read, at.Sum, at.Millis = e.next, e.sum, e.millis
 		}
 		if e.send {
 			if was := &cur.state; e.record.Partition == was.To && e.record.Offset >= 0 && e.record.Offset < was.End && was.Target == cur.route.target.id {

@@ -81,6 +81,26 @@ func TestSourceRestored(t *testing.T) {
 	}
 }
 
+// The values differ in the same bits as the timestamps, which gives both records the same checksum.
+func TestSourceRestoredWithAnEqualChecksum(t *testing.T) {
+	whetherRunning(t, func(t *testing.T, w *world, during func(*running, func()) *running) {
+		began := time.Now().Truncate(time.Second)
+		add := func(n int) {
+			w.source.write(leat.Record{Topic: "in", Timestamp: began.Add(time.Duration(n) * time.Millisecond), Value: fmt.Append(nil, n)})
+		}
+		w.source.create("in", leat.TopicConfig{})
+		add(0)
+		m := w.start()
+		m.flush()
+		restore := w.source.backUp()
+		add(1)
+		m.flush()
+		m = during(m, func() { restore(func() { add(2) }) })
+		m.flush()
+		assert.Equal(t, numbers(0, 3), w.target.copies(0))
+	})
+}
+
 func TestSourceRestoredWhileTheTargetIsUnreachable(t *testing.T) {
 	inBothModes(t, func(t *testing.T, w *world) {
 		w.source.create("in", leat.TopicConfig{})

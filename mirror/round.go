@@ -53,6 +53,7 @@ type entry struct {
 	next   int64  // the source offset after the entry
 	read   bool   // the source has a record at next-1
 	sum    uint32 // of that record
+	millis uint32 // the lower half of its timestamp
 	send   bool   // record is its copy
 	bytes  int
 	record kgo.Record
@@ -186,7 +187,8 @@ func (c *copier) take(ctx context.Context, ch *chunk, end int64) (ended bool, er
 // convert fills an entry from a source record.
 func (c *copier) convert(ctx context.Context, rec *recordbatch.Record, e *entry, target *echoReader) (err error) {
 	cur, route := e.cursor, e.cursor.route
-	e.read, e.sum, e.bytes = true, checksum(rec), len(rec.Key)+len(rec.Value)+len(rec.RawHeaders)
+	e.read, e.sum, e.millis = true, checksum(rec), uint32(rec.Timestamp)
+	e.bytes = len(rec.Key)+len(rec.Value)+len(rec.RawHeaders)
 	c.round.headers, err = rec.Headers(c.round.headers[:0])
 	if err != nil {
 		return cur.recordError(rec, err)

@@ -41,7 +41,9 @@ func (c *copier) findInSource(ctx context.Context, cur *cursor, at mirrorstate.C
 		return absent, nil
 	}
 	p := c.source.probe(cur.route.source, cur.Partition)
-	return p.find(ctx, &cur.sourceProof, at.Next, at.Read-1, int64(at.Sum), func(r *recordbatch.Record) int64 { return int64(checksum(r)) })
+	return p.find(ctx, &cur.sourceProof, at.Next, at.Read-1, int64(at.Millis)<<32|int64(at.Sum), func(r *recordbatch.Record) bool {
+		return at.Names(checksum(r), uint32(r.Timestamp))
+	})
 }
 
 // verifySource returns errSourceChanged if a running cursor's state does not belong to the source's current log.
@@ -111,11 +113,9 @@ func (c *cluster) findCopy(ctx context.Context, target *topic, at mirrorstate.Ch
 	if at.Target != target.id {
 		return absent, nil
 	}
-	return c.probe(target, at.To).find(ctx, known, at.End, at.End-1, at.Origin, func(r *recordbatch.Record) int64 {
-		if origin, ok := originOf(r, originPrefix(at.Source, at.Partition)); ok {
-			return origin
-		}
-		return -1
+	return c.probe(target, at.To).find(ctx, known, at.End, at.End-1, at.Origin, func(r *recordbatch.Record) bool {
+		origin, ok := originOf(r, originPrefix(at.Source, at.Partition))
+		return ok && origin == at.Origin
 	})
 }
 

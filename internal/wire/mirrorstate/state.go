@@ -36,6 +36,9 @@ type Checkpoint struct {
 	// Read is one more than the offset of the last source record, or 0. Sum is that record's checksum.
 	Read int64  `json:"read,omitempty"`
 	Sum  uint32 `json:"sum,omitempty"`
+	// Millis is the lower half of that record's timestamp, or 0 if it is unknown. Sum alone is the same for two records
+	// whose first bytes differ in the same bits as their timestamps.
+	Millis uint32 `json:"ms,omitempty"`
 
 	// The last copy is the record before offset End in partition To of the topic with the id Target, and Origin is
 	// its source offset. Target is empty before the first copy.
@@ -64,7 +67,12 @@ func (c Checkpoint) Previous() Checkpoint { return Checkpoint{Epoch: c.Epoch, Ne
 
 // ForkedFrom reports whether c belongs to a history that has replaced that of own.
 func (c Checkpoint) ForkedFrom(own Checkpoint) bool {
-	return c.Fork > own.Fork && own.Read > c.Base && (c.Read != own.Read || c.Sum != own.Sum)
+	return c.Fork > own.Fork && own.Read > c.Base && (c.Read != own.Read || !c.Names(own.Sum, own.Millis))
+}
+
+// Names reports whether a record with the given Sum and Millis is the last source record of c.
+func (c Checkpoint) Names(sum, millis uint32) bool {
+	return c.Sum == sum && (c.Millis == millis || c.Millis == 0 || millis == 0)
 }
 
 // Compare orders the checkpoints of a partition from the earliest to the latest.
@@ -170,7 +178,11 @@ func DecodeCheckpoints(metadata string) []Checkpoint {
 func EncodeCheckpoints(all []Checkpoint) (string, error) {
 	b, err := json.Marshal(all)
 	// Only offsets in the billions need this. The positions matter most, and then the detection of clones.
-	for _, shorten := range []func(*Checkpoint){func(c *Checkpoint) { c.Moved = false }, func(c *Checkpoint) { c.Fork, c.Base = 0, 0 }} {
+	for _, shorten := range []func(*Checkpoint){
+		func(c *Checkpoint) { c.Millis = 0 },
+		func(c *Checkpoint) { c.Moved = false },
+		func(c *Checkpoint) { c.Fork, c.Base = 0, 0 },
+	} {
 		if len(b) <= metadataBytesMax {
 			break
 		}

@@ -33,7 +33,7 @@ func TestForeignCommitIsReset(t *testing.T) {
 
 func TestMetadataFitsKafkasLimit(t *testing.T) {
 	const id, offset = "0123456789012345678901", 999_999_999_999_999
-	c := Checkpoint{Source: id, Partition: 99_999, Epoch: 999_999_999, Next: offset, Read: offset, Sum: 1<<32 - 1, Target: id, To: 99_999, End: offset, Origin: offset,
+	c := Checkpoint{Source: id, Partition: 99_999, Epoch: 999_999_999, Next: offset, Read: offset, Sum: 1<<32 - 1, Millis: 1<<32 - 1, Target: id, To: 99_999, End: offset, Origin: offset,
 		Step: offset, Fork: 999_999_999, Base: offset}
 	metadata, err := EncodeCheckpoints(slices.Repeat([]Checkpoint{c}, CheckpointsMax))
 	require.NoError(t, err)
