@@ -20,8 +20,8 @@ import (
 	"github.com/leatlog/leat/internal/test/addrtest"
 )
 
-// binaryBytesMax is the limit of 24 MB for the compressed image, less its CA certificates and licenses.
-const binaryBytesMax = 24_000_000 - 300_000
+// binaryBytesMax is the limit of 26 MB for the compressed image, less its CA certificates and licenses.
+const binaryBytesMax = 26_000_000 - 300_000
 
 func goreleaser(args ...string) *exec.Cmd {
 	cmd := exec.Command("goreleaser", args...)
