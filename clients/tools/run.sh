@@ -22,7 +22,7 @@ consumer() { tool org.apache.kafka.tools.consumer.ConsoleConsumer "${at[@]}" "$@
 groups() { tool org.apache.kafka.tools.consumer.group.ConsumerGroupCommand "${at[@]}" "$@"; }
 share_consumer() { tool org.apache.kafka.tools.consumer.ConsoleShareConsumer "${at[@]}" "$@"; }
 share_groups() { tool org.apache.kafka.tools.consumer.group.ShareGroupCommand "${at[@]}" "$@"; }
-configs() { tool kafka.admin.ConfigCommand "${at[@]}" "$@"; }
+configs() { tool org.apache.kafka.tools.ConfigCommand "${at[@]}" "$@"; }
 transactions() { tool org.apache.kafka.tools.TransactionsCommand "${at[@]}" "$@"; }
 acls() { tool org.apache.kafka.tools.AclCommand "${at[@]}" "$@"; }
 
