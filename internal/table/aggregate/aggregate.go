@@ -140,6 +140,11 @@ func (a *Aggregate) Sync(ctx context.Context) (_ *table.Table, err error) {
 	for err == nil {
 		changed := a.changed.Next()
 		s := a.read()
+		if s.failed() != nil { // a corrected program may have committed a position that the watch has not delivered yet
+			if p, err := a.loadFrom(ctx, s.positions); err == nil { // otherwise the failure is the better explanation
+				s.latest = p
+			}
+		}
 		// A visible position belongs to a committed transaction, whose rows every later Get and Scan sees.
 		current := s.latest.TableID == aggregatestate.ID(s.rows.Topic.ID) && !s.rows.Topic.Deleted()
 		switch {

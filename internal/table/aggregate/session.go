@@ -139,9 +139,11 @@ func readPositions(ctx context.Context, positions *table.Table) (map[int]stored,
 }
 
 // load returns the stored position, which is zero if there is none.
-func (s *session) load(ctx context.Context) (p stored, _ error) {
-	key := aggregatestate.Key(s.opts.Version)
-	r, ok, err := s.positions.Get(ctx, key, table.Current)
+func (s *session) load(ctx context.Context) (stored, error) { return s.loadFrom(ctx, s.positions) }
+
+func (a *Aggregate) loadFrom(ctx context.Context, positions *table.Table) (p stored, _ error) {
+	key := aggregatestate.Key(a.opts.Version)
+	r, ok, err := positions.Get(ctx, key, table.Current)
 	if !ok {
 		return stored{at: base.NoOffset}, err
 	}

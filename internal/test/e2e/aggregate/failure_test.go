@@ -52,6 +52,7 @@ func TestFailedFoldStopsBeforeItsRecord(t *testing.T) {
 
 				s.exact(s.open(config{}), 1)
 				s.exact(first, 1)
+				time.Sleep(time.Second) // the alerts follow a watch
 				require.Empty(s, s.log.Alerts())
 			})
 		})
