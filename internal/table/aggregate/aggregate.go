@@ -140,10 +140,8 @@ func (a *Aggregate) Sync(ctx context.Context) (_ *table.Table, err error) {
 	for err == nil {
 		changed := a.changed.Next()
 		s := a.read()
-		if s.failed() != nil { // a corrected program may have committed a position that the watch has not delivered yet
-			if p, err := a.loadFrom(ctx, s.positions); err == nil { // otherwise the failure is the better explanation
-				s.latest = p
-			}
+		if s.failed() != nil { // a corrected program may have committed meanwhile
+			s = a.current(ctx)
 		}
 		// A visible position belongs to a committed transaction, whose rows every later Get and Scan sees.
 		current := s.latest.TableID == aggregatestate.ID(s.rows.Topic.ID) && !s.rows.Topic.Deleted()
@@ -196,6 +194,16 @@ func (a *Aggregate) read() state {
 	return a.state
 }
 
+// current is read with the stored position, which the watch may not have delivered yet. It is for judging a failure, so it
+// falls back to the delivered position, and does not replace that failure by another.
+func (a *Aggregate) current(ctx context.Context) state {
+	s := a.read()
+	if p, err := a.loadFrom(ctx, s.positions); err == nil {
+		s.latest = p
+	}
+	return s
+}
+
 func (a *Aggregate) change(fn func(*state)) {
 	a.mu.Lock()
 	fn(&a.state)
@@ -209,13 +217,13 @@ func (a *Aggregate) run(s *session) {
 	for {
 		var at base.Offset
 		err := restart.Run(a.open, again, func() (err error) {
-			at = a.read().latest.at
+			at = 0
 			if s == nil {
 				s, err = a.openSession(a.open)
 			}
 			if err == nil {
 				err = s.serve(a.open)
-				at, s = max(at, s.failedAt), nil
+				at, s = s.failedAt, nil
 			}
 			return err
 		})
@@ -223,6 +231,9 @@ func (a *Aggregate) run(s *session) {
 			return
 		}
 		a.env.Logger.Error("aggregate stopped; retrying in 30 s", "err", err)
+		if at <= 0 { // no writer has stored the failure, and the session's own commits must not count as getting past it
+			at = a.current(a.open).latest.at
+		}
 		a.change(func(s *state) { s.failure, s.failedAt = err, at })
 		if base.Sleep(a.open, base.SystemClock{}, retryDelay) != nil {
 			return

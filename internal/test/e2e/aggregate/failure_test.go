@@ -135,6 +135,7 @@ func TestMisuseIsAnError(t *testing.T) {
 			return nil
 		}, config{})
 		close(opened)
+		time.Sleep(time.Second) // the writer commits a position before it fails
 		s.add(1)
 		require.ErrorContains(s, s.syncError(a), "Goexit")
 		require.NoError(s, a.Close())
