@@ -42,8 +42,8 @@ func (t *Table) isPlaced() bool { return t.Topic.Given().Placed || len(t.Topic.P
 
 // CheckPlacement scans each table that may have misplaced rows and whose first partition is stored here. If it finds none,
 // it stores that result.
-func (s *Set) CheckPlacement(ctx context.Context, admin *catalog.Admin) {
-	for _, topic := range s.opts.Catalog.All() {
+func (s *Set) CheckPlacement(ctx context.Context, admin *catalog.Admin, topics []*catalog.Topic) {
+	for _, topic := range topics {
 		if !topic.Config().Table || s.Of(topic).isPlaced() {
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -20,9 +21,12 @@ func openCounts(t *testing.T, l *leat.Log, name string) *leat.TypedTable[string,
 	return table
 }
 
-func TestGetMany(t *testing.T) {
+func TestGetMany(t *testing.T) { synctest.Test(t, testGetMany) }
+
+func testGetMany(t *testing.T) {
 	l, ctx := fixture.Open(t, leat.Config{}), t.Context()
 	table := openCounts(t, l, "t")
+	synctest.Wait() // the first sweep would delete the expired row, and cause a further conflict
 	require.NoError(t, table.PutAll(ctx, maps.All(map[string]int{"": 0, "a": 1, "b": 2})))
 	require.NoError(t, fixture.OnlyError(table.Topic().ProduceRecords(ctx,
 		leat.TypedRecord[string, int]{Key: "expired", Value: 3, Record: leat.Record{Headers: []leat.Header{leat.ExpiresAt(time.Unix(1, 0))}}})))
