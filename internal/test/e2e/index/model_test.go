@@ -161,6 +161,9 @@ func (m *model) write() {
 	case op < 11:
 		err = update(func(tx *leat.Tx) error { return errors.Join(m.theirs.PutTx(tx, key, d), m.theirs.PutTx(tx, other, d)) })
 	case op < 12:
+		if m.cluster != nil {
+			time.Sleep(500 * time.Millisecond) // until the writer's metadata shows that a restarted node is back
+		}
 		compact(m.t, m.theirs)
 	default:
 		err = m.theirs.Put(ctx, key, d)
