@@ -83,7 +83,7 @@ func TestCostOfATrickle(t *testing.T) {
 		name                string
 		interval, retention time.Duration
 		records             int // in each commit, as one batch each
-	}{{"default", 0, 0, 1}, {"minute", time.Minute, 0, 24}, {"forever", time.Minute, leat.Forever, 24}} {
+	}{{"second", 0, 7 * fixture.Day, 1}, {"minute", time.Minute, 7 * fixture.Day, 24}, {"forever", time.Minute, leat.Forever, 24}} {
 		t.Run(c.name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T, _ *leattest.Bucket) {
 				cost, n := &billed{Bucket: new(sharded)}, *trickleDays*86_400
