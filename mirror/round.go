@@ -188,7 +188,7 @@ func (c *copier) take(ctx context.Context, ch *chunk, end int64) (ended bool, er
 func (c *copier) convert(ctx context.Context, rec *recordbatch.Record, e *entry, target *echoReader) (err error) {
 	cur, route := e.cursor, e.cursor.route
 	e.read, e.sum, e.millis = true, checksum(rec), uint32(rec.Timestamp)
-	e.bytes = len(rec.Key)+len(rec.Value)+len(rec.RawHeaders)
+	e.bytes = len(rec.Key) + len(rec.Value) + len(rec.RawHeaders)
 	c.round.headers, err = rec.Headers(c.round.headers[:0])
 	if err != nil {
 		return cur.recordError(rec, err)
