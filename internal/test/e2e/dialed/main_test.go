@@ -35,6 +35,7 @@ type site struct {
 	readOnly bool
 	log      *leat.Log
 	serving  sync.WaitGroup
+	crashing sync.Mutex
 }
 
 // run calls test on virtual time, with a running server.
@@ -60,7 +61,7 @@ func (s *site) start() {
 	require.NoError(s.t, err)
 	s.log = l
 	s.serving.Go(func() {
-		err := l.ServeKafka(context.Background(), ln, append(s.options, leat.WithKafkaInsecure(), leat.WithKafkaDial())...)
+		err := l.ServeKafka(context.Background(), heldListener{ln, &s.crashing}, append(s.options, leat.WithKafkaInsecure(), leat.WithKafkaDial())...)
 		assert.True(s.t, errors.Is(err, leat.ErrClosed) || errors.Is(err, net.ErrClosed), "%v", err)
 	})
 }
@@ -72,10 +73,25 @@ func (s *site) stop() {
 
 // crash cuts the server's power.
 func (s *site) crash() {
+	s.crashing.Lock()
 	s.net.Node("server").Crash()
 	s.disk.Crash(50)
+	s.crashing.Unlock()
 	_ = s.log.Close() // its disk is gone
 	s.serving.Wait()
+}
+
+// heldListener hides its end until a crash is complete. The server would otherwise begin an orderly shutdown, and store part of it.
+type heldListener struct {
+	net.Listener
+	crashing *sync.Mutex
+}
+
+func (l heldListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	l.crashing.Lock()
+	defer l.crashing.Unlock()
+	return c, err
 }
 
 // config returns the DialConfig of a client on a host.
