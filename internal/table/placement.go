@@ -40,8 +40,8 @@ func (t *Table) MisplacedCopies(ctx context.Context, home *catalog.Partition, ke
 
 func (t *Table) isPlaced() bool { return t.Topic.Given().Placed || len(t.Topic.Partitions()) == 1 }
 
-// CheckPlacement scans each table that may have misplaced rows and whose first partition is stored here. If it finds none,
-// it stores that result.
+// CheckPlacement scans each table among topics that may have misplaced rows and whose first partition is stored here.
+// If it finds none, it stores that result.
 func (s *Set) CheckPlacement(ctx context.Context, admin *catalog.Admin, topics []*catalog.Topic) {
 	for _, topic := range topics {
 		if !topic.Config().Table || s.Of(topic).isPlaced() {

@@ -194,8 +194,8 @@ func (a *Aggregate) read() state {
 	return a.state
 }
 
-// current is read with the stored position, which the watch may not have delivered yet. It is for judging a failure, so it
-// falls back to the delivered position, and does not replace that failure by another.
+// current returns the state with the stored position, which the watch may not have delivered yet. If that position cannot
+// be read, the state keeps the delivered one, so that the caller reports the aggregate's failure instead of the failed read.
 func (a *Aggregate) current(ctx context.Context) state {
 	s := a.read()
 	if p, err := a.loadFrom(ctx, s.positions); err == nil {

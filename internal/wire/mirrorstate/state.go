@@ -177,7 +177,7 @@ func DecodeCheckpoints(metadata string) []Checkpoint {
 // EncodeCheckpoints returns the metadata for up to CheckpointsMax checkpoints.
 func EncodeCheckpoints(all []Checkpoint) (string, error) {
 	b, err := json.Marshal(all)
-	// Only offsets in the billions need this. The positions matter most, and then the detection of clones.
+	// Only many checkpoints with large offsets need this. The positions matter most, and then the detection of clones.
 	for _, shorten := range []func(*Checkpoint){
 		func(c *Checkpoint) { c.Millis = 0 },
 		func(c *Checkpoint) { c.Moved = false },
