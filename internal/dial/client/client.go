@@ -19,8 +19,9 @@
 // # Differences from Open
 //
 // Consumer.Lag returns the last known lag while the server is unreachable. Internal topics cannot be altered. Timestamps
-// and row expiry use the clock of the client's process, or the server's if the two differ by over a second. Reading an
-// expired row in Update also needs the ACL write, because Update deletes the row.
+// use the clock of the client's process, or the server's if the two differ by over a second. A row expires once that
+// clock and the server's last reported time have both passed its deadline. Reading an expired row in Update also needs
+// the ACL write, because Update deletes the row.
 //
 // While no server is reachable, any call to which you pass a job handler's context waits without a limit. When the
 // connection closes or the server restarts, a job of a queue with OrderByKey moves to another worker only after the

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/dial/session"
 )
 
 // A lease is a row whose value is its TTL.
@@ -28,6 +29,9 @@ func (c *tableClient) putLease(ctx context.Context, rng *rand.Rand) error {
 		return c.leases.PutWithTTLTx(tx, key, ttl, ttl)
 	})
 	jumps, begun := c.r.clockJumps.Load(), time.Now().UnixMilli()
+	if c.l.Metrics().Dial.Dialed { // it knows the server's time from a response, which a fault can delay for as long as a session lasts
+		begun -= session.Timeout.Milliseconds()
+	}
 	leases, err := collectAll(c.leases.All().Scan(ctx))
 	if jumps%2 == 1 || jumps != c.r.clockJumps.Load() {
 		leases = nil // the node's clock may have been behind

@@ -57,6 +57,25 @@ func TestWrongClockExpiresNoRowEarly(t *testing.T) {
 	}
 }
 
+// The client cannot tell a slow response from a clock that is ahead, so it assumes the earliest time that the server can have.
+func TestRowExpiresLateByTheDelayOfAResponse(t *testing.T) {
+	run(t, func(t *testing.T, s *site) {
+		const delay, margin = 200 * time.Millisecond, 2 * time.Millisecond
+		fixture.CreateTopic(t, s.log, "rows", leat.TopicConfig{Table: true, CleanupPolicy: leat.Compact, RowTTL: leat.Forever})
+		s.net.SlowAll(faultnet.Conditions{Latency: delay})
+		rows := openTable(t, s.dial("a"))
+		s.net.SlowAll(faultnet.Conditions{})
+
+		local := openTable(t, s.log)
+		require.NoError(t, s.log.Update(t.Context(), func(tx *leat.Tx) error { return tx.PutWithTTL(local, []byte("k"), []byte("x"), time.Second) }))
+		time.Sleep(time.Second + margin)
+		require.Zero(t, count(t, local, "k"))
+		require.Equal(t, 1, count(t, rows, "k"))
+		time.Sleep(delay)
+		require.Zero(t, count(t, rows, "k"))
+	})
+}
+
 // follow runs every kind of reader on the topic "in". It returns a function that waits until each has seen n records.
 func follow(t *testing.T, l *leat.Log, name string) (awaitAll func(n int) time.Duration) {
 	var running sync.WaitGroup
