@@ -183,7 +183,10 @@ func (w *writer) step(ctx context.Context, c *consume.Consumer) error {
 	if err := s.collect(ctx, c); err != nil {
 		return err
 	}
-	next, behind := w.advanced(c)
+	next, behind := w.advanced(c) // records that arrive from now on are no backlog
+	if err := s.readRows(ctx); err != nil {
+		return err
+	}
 	if !sameProgress(&next, &w.position.Position) {
 		if err := s.commit(ctx, next); err != nil {
 			return err
@@ -205,7 +208,7 @@ type step struct {
 	stopped   error // of the record before which the batch has ended
 }
 
-// collect folds records into the batch, until it is full or none is available.
+// collect adds records to the batch, until it is full or none is available.
 func (s *step) collect(ctx context.Context, c *consume.Consumer) error {
 	var began time.Time
 	var last *engine.Record
@@ -249,7 +252,7 @@ func (s *step) collect(ctx context.Context, c *consume.Consumer) error {
 			break
 		}
 	}
-	return s.readRows(ctx)
+	return nil
 }
 
 // skipDeleted explains an error of the consumer, or moves past deleted records if that is allowed.

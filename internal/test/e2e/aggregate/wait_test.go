@@ -58,9 +58,13 @@ func TestSyncIncludesRecordsBeforeTheirFsync(t *testing.T) {
 	}, leattest.WithConfig(func(c *leat.Config) { c.Machine.DelaySync = func() { time.Sleep(time.Second) } }))
 }
 
+// Records arrive during each fold. They are no backlog, and must wait for the interval.
 func TestRowIsWrittenOncePerInterval(t *testing.T) {
 	standalone(t, func(s *site) {
-		a := s.open(config{Interval: time.Second})
+		a := s.openWith(func(k key, t *total, r record) error {
+			time.Sleep(23 * time.Microsecond)
+			return foldOf(1)(k, t, r)
+		}, config{Interval: time.Second})
 		for range 1000 {
 			s.produce(eventOf("c", event{}))
 			time.Sleep(5 * time.Millisecond)
