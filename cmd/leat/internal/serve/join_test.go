@@ -11,6 +11,7 @@ import (
 )
 
 func TestMemberWithoutSeedsReloadsCertificate(t *testing.T) {
+	testenv.NeedsCluster(t)
 	t.Parallel()
 	ca := certtest.New(t)
 	_, cert, key := ca.Sign(t)

@@ -11,9 +11,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/test/certtest"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 func TestReloadRejectsUnusableCertificates(t *testing.T) {
+	testenv.NeedsCluster(t)
 	t.Parallel()
 	ca, other := certtest.New(t), certtest.New(t)
 	certFile, keyFile, caFile := ca.Files(t)
