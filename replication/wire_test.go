@@ -211,12 +211,13 @@ func FuzzHandshake(f *testing.F) {
 	hi.versions.newest++
 	f.Add(append(hi.append(nil), "more"...))
 	f.Add(appendWelcome(nil, 2, &RefusedError{Reason: RefusedBadTest, Detail: "x"}, Peer{Node: 1}))
+	f.Add(appendWelcome(nil, supportedVersions.newest, nil, Peer{Node: 1, ClusterID: "c"}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if h, err := decodeHello(b); err == nil && !bytes.HasPrefix(b, h.append(nil)) {
 			t.Fatalf("%x became %+v", b, h)
 		}
-		if p, _, err := decodeWelcome(b, "h:1"); err == nil {
-			if d, _, err := decodeWelcome(appendWelcome(nil, 2, nil, p), "h:1"); err != nil || d != p {
+		if p, version, err := decodeWelcome(b, "h:1"); err == nil {
+			if d, _, err := decodeWelcome(appendWelcome(nil, version, nil, p), "h:1"); err != nil || d != p {
 				t.Fatalf("%x became %+v", b, p)
 			}
 		}
