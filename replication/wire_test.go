@@ -213,8 +213,10 @@ func FuzzHandshake(f *testing.F) {
 	f.Add(appendWelcome(nil, 2, &RefusedError{Reason: RefusedBadTest, Detail: "x"}, Peer{Node: 1}))
 	f.Add(appendWelcome(nil, supportedVersions.newest, nil, Peer{Node: 1, ClusterID: "c"}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if h, err := decodeHello(b); err == nil && !bytes.HasPrefix(b, h.append(nil)) {
-			t.Fatalf("%x became %+v", b, h)
+		if h, err := decodeHello(b); err == nil { // the bytes may differ, because a length has several encodings
+			if d, err := decodeHello(h.append(nil)); err != nil || d != h {
+				t.Fatalf("%x became %+v", b, h)
+			}
 		}
 		if p, version, err := decodeWelcome(b, "h:1"); err == nil {
 			if d, _, err := decodeWelcome(appendWelcome(nil, version, nil, p), "h:1"); err != nil || d != p {
