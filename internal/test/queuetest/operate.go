@@ -19,6 +19,7 @@ const (
 	operatedTopic = "chores"
 	doneTopic     = "chores-done"
 	ticksTopic    = "ticks"
+	scheduleName  = "seconds"
 )
 
 // chore is what clients know about a job of the third queue.
@@ -50,7 +51,7 @@ func (w *Workload) CreateOperated(ctx context.Context, l *leat.Log) error {
 }
 
 func declare(ctx context.Context, l *leat.Log) error {
-	return l.SetSchedule(ctx, leat.Schedule{Name: "seconds", Every: time.Second, CatchUp: true, Topic: ticksTopic, Value: []byte("0")})
+	return l.SetSchedule(ctx, leat.Schedule{Name: scheduleName, Every: time.Second, CatchUp: true, Topic: ticksTopic, Value: []byte("0")})
 }
 
 // Operate produces jobs for the third queue, and runs, reschedules and cancels listed jobs while a worker runs them. It
@@ -133,8 +134,9 @@ func (w *Workload) act(ctx context.Context, l *leat.Log, j *leat.JobInfo) error 
 }
 
 // FinishOperated runs the remaining jobs of the third queue, and checks that each has ended exactly once, and that the
-// schedule has neither repeated nor skipped a tick. It returns the confirmed cancellations. All calls of Operate must have
-// returned. It reports a violation only when ctx is done.
+// schedule has neither repeated nor skipped a tick. It then deletes the schedule, so that the replicas stop changing and can
+// be compared. It returns the confirmed cancellations. All calls of Operate must have returned. It reports a violation only
+// when ctx is done.
 func (w *Workload) FinishOperated(ctx context.Context, l *leat.Log) (canceled int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var working sync.WaitGroup
@@ -150,7 +152,7 @@ func (w *Workload) FinishOperated(ctx context.Context, l *leat.Log) (canceled in
 			failed = w.checkTicks(ctx, l, began)
 		}
 		if failed == nil {
-			return canceled, nil
+			return canceled, l.DeleteSchedule(ctx, scheduleName)
 		} else if ctx.Err() == nil || err == nil {
 			err = failed
 		}
