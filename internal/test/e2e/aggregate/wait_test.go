@@ -58,7 +58,7 @@ func TestSyncIncludesRecordsBeforeTheirFsync(t *testing.T) {
 	}, leattest.WithConfig(func(c *leat.Config) { c.Machine.DelaySync = func() { time.Sleep(time.Second) } }))
 }
 
-// Records arrive during each fold. They are no backlog, and must wait for the interval.
+// Records arrive while each batch is folded. They are no backlog, and must wait for the interval.
 func TestRowIsWrittenOncePerInterval(t *testing.T) {
 	standalone(t, func(s *site) {
 		a := s.openWith(func(k key, t *total, r record) error {
