@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -217,9 +216,6 @@ func (t *Target) restore(ctx context.Context, v *view, at time.Time, s *successo
 		return fmt.Errorf("%w: the backup is of an encrypted directory, and %s has no key; set one with Config.Encryption or "+
 			"WithRestoreEncryption (--dir-key-file)", cryptfs.ErrKey, t.Dir)
 	}
-	if err := t.hideFromOthers(); err != nil {
-		return err
-	}
 	d := &download{view: v, m: m, at: at, fs: t.FS, dir: t.path(unfinishedDir), report: t.Progress, strict: t.Strict, successor: s}
 	known := len(v.lostFiles)
 	if err = d.run(ctx); err == nil && s != nil {
@@ -241,28 +237,16 @@ func (t *Target) restore(ctx context.Context, v *view, at time.Time, s *successo
 	return t.restore(ctx, v, at, s)
 }
 
-// hideFromOthers takes the permissions of other users from an empty directory that was made for the restore. Those of its
-// group are somebody's choice, as is the mode of a volume that this user cannot change.
-func (t *Target) hideFromOthers() error {
-	if cryptfs.Raw(t.FS) != db.Disk() || t.checkEmpty(false) != nil {
-		return nil
-	}
-	info, err := os.Stat(t.Dir)
-	if err == nil {
-		err = os.Chmod(t.Dir, info.Mode()&^0o007)
-	}
-	if errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) {
-		return nil
-	}
-	return err
-}
-
 // moveUp moves the files of finishedDir into the directory. It can be repeated after a crash.
 func (t *Target) moveUp() error {
 	from := t.path(finishedDir)
 	names, err := t.FS.List(from)
 	if err == nil {
 		err = diskfs.SyncDir(t.FS, t.Dir)
+	}
+	// Until now, the subdirectory has kept other users from the files.
+	if err == nil && cryptfs.Raw(t.FS) == db.Disk() && !diskfs.MakePrivate(t.Dir) {
+		err = diskfs.MakeEntriesPrivate(from, func(string) bool { return true })
 	}
 	if err != nil {
 		return err

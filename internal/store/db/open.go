@@ -122,7 +122,11 @@ func newDB(opts Options) (_ *DB, err error) {
 		}
 	}()
 	opts.FS = inUse.Unwrap()
-	if err := resolveDir(&opts); err != nil {
+	var exposed bool
+	if err = resolveDir(&opts); err == nil {
+		exposed, err = makePrivate(&opts)
+	}
+	if err != nil {
 		if opts.Lock != nil {
 			err = errors.Join(err, opts.Lock.Close())
 		}
@@ -134,6 +138,9 @@ func newDB(opts Options) (_ *DB, err error) {
 	})
 	opts.MemTableBytes = space.MemTableBytes(opts.MemTableBytes)
 	retrying := diskfs.RetryFS{FS: inUse.IfNeeded(), Files: files}
+	if exposed {
+		retrying.FS = diskfs.PrivateFS{FS: retrying.FS}
+	}
 	var db *DB
 	opts.FS = &integrity.ReadsFS{FS: retrying, Damaged: func(e *integrity.FileError) { db.fileDamaged(e.Path, e) }}
 	db = &DB{
@@ -186,6 +193,18 @@ func resolveDir(o *Options) error {
 		o.Dir = real
 	}
 	return nil
+}
+
+// makePrivate keeps other users from the data. If the directory itself stays exposed to them, it restricts the files.
+func makePrivate(o *Options) (exposed bool, err error) {
+	if o.ReadOnly || cryptfs.Raw(o.FS) != vfs.Default || diskfs.MakePrivate(o.Dir) {
+		return false, nil
+	}
+	hasData := func(name string) bool { return OwnsFile(name) || name == StagedRoot || name == "raft" }
+	if err := diskfs.MakeEntriesPrivate(o.Dir, hasData); err != nil {
+		return true, fmt.Errorf("restricting the files of %s to their owner: %w", o.Dir, err)
+	}
+	return true, nil
 }
 
 // openPebble opens Pebble, and recovers from its panics on some kinds of corruption.

@@ -1,9 +1,11 @@
 package encrypt
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 func TestRestoreOfEncryptedLogNeedsKey(t *testing.T) {
@@ -48,10 +51,57 @@ func TestDirectoriesArePrivate(t *testing.T) {
 	require.NoError(t, os.CopyFS("shared", os.DirFS("checkpoint")))
 	require.NoError(t, backup.Restore(ctx, "shared", "copied", nil))
 
-	for dir, want := range map[string]os.FileMode{"existing": 0o755, "empty": 0o750,
+	for dir, want := range map[string]os.FileMode{"existing": 0o700, "empty": 0o700,
 		"parent/data": 0o700, "checkpoint": 0o700, "restored": 0o700, "converted": 0o700, "copied": 0o700} {
 		info, err := os.Stat(dir)
 		require.NoError(t, err)
 		require.Equal(t, want, info.Mode().Perm(), dir)
 	}
+}
+
+// Like a volume that belongs to another user, a directory with the sticky bit keeps its mode.
+func TestFilesInSharedDirectoryArePrivate(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows has no modes")
+	}
+	const shared = os.ModeSticky | 0o777
+	dir, restored, b := t.TempDir(), t.TempDir(), leat.DirBucket(t.TempDir())
+	cfg := leat.Config{Dir: dir, Remote: &leat.RemoteConfig{Bucket: b}}
+	write := func() {
+		l := open(t, cfg)
+		produce(t, l, 0, 3, 10)
+		require.NoError(t, l.Close())
+	}
+	write() // these files rely on their directory
+	require.NoError(t, errors.Join(os.Chmod(dir, shared), os.Chmod(restored, shared)))
+	write()
+	require.NoError(t, leat.Restore(t.Context(), b, restored, time.Time{}))
+
+	for _, dir := range []string{dir, restored} {
+		info, err := os.Stat(dir)
+		require.NoError(t, err)
+		require.Equal(t, os.ModeDir|shared, info.Mode())
+		entries, err := os.ReadDir(dir)
+		require.NoError(t, err)
+		for _, e := range entries {
+			info, err := e.Info()
+			require.NoError(t, err)
+			if e.IsDir() || db.IsImmutable(e.Name()) || strings.HasSuffix(e.Name(), ".log") {
+				require.Zero(t, info.Mode()&0o077, e.Name())
+			}
+		}
+	}
+}
+
+func TestReadOnlyOpenKeepsMode(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows has no modes")
+	}
+	dir := t.TempDir()
+	require.NoError(t, open(t, leat.Config{Dir: dir}).Close())
+	require.NoError(t, os.Chmod(dir, 0o750))
+	require.NoError(t, open(t, leat.Config{Dir: dir, ReadOnly: true}).Close())
+	info, err := os.Stat(dir)
+	require.NoError(t, err)
+	require.Equal(t, os.FileMode(0o750), info.Mode().Perm())
 }
