@@ -47,7 +47,8 @@ func ReadOnly() Option { return func(c *Console) { c.readOnly = true } }
 //
 // With [New], pass the options of a Kafka listener, including [leat.WithKafkaAccess]. With
 // [Connect], pass no options; the client options must not configure SASL.
-// Login(leat.WithKafkaNoAuthentication()) shows no login page, and gives everyone whom your middleware admits full access.
+// With either, Login(leat.WithKafkaNoAuthentication()) shows no login page, and gives everyone whom your middleware admits
+// full access, on any address.
 //
 // Passwords are accepted only over TLS, on a loopback address or on a Unix socket.
 func Login(listener ...leat.KafkaOption) Option {
@@ -89,7 +90,7 @@ type Console struct {
 	logins *logins
 	user   string
 	expire func() // ends the user's session
-	// waived is set if the program has turned authentication off, so that the Log's requirement does not apply.
+	// waived is set if the program has turned authentication off, so that every visitor is admitted.
 	waived bool
 
 	mu     sync.Mutex
@@ -276,6 +277,10 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	required, changed := c.lacksAuthentication(r)
 	if required {
 		http.Error(w, needsAuthentication, http.StatusForbidden)
+		return
+	}
+	if err := c.checkVisitor(r); err != nil {
+		http.Error(w, "Access denied: "+err.Error()+".", http.StatusForbidden)
 		return
 	}
 	var watcher sync.WaitGroup

@@ -24,6 +24,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/console"
+	"github.com/leatlog/leat/internal/access/localuser"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/leattest"
 )
@@ -50,7 +51,11 @@ func visitInMemory(t *testing.T, h http.Handler) *visitor {
 	ln, err := host.Listen("127.0.0.1:8080")
 	require.NoError(t, err)
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) }
-	return visitOver(t, ln, &http.Transport{DialContext: dial}, "/", h)
+	// The kernel knows no user for these connections.
+	waived := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h.ServeHTTP(w, r.WithContext(localuser.Waive(r.Context())))
+	})
+	return visitOver(t, ln, &http.Transport{DialContext: dial}, "/", waived)
 }
 
 func visitOver(t *testing.T, ln net.Listener, transport *http.Transport, path string, h http.Handler) *visitor {

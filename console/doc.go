@@ -6,9 +6,10 @@
 //	defer c.Close()
 //	mux.Handle("/log/", c)
 //
-// A [Console] is an http.Handler that can be mounted at any path that ends in a slash. By default
-// it does not authenticate users; restrict access with middleware, or use [Login]. If the Log requires authentication,
-// a console without Login rejects requests. On a loopback address, it accepts only the host name localhost and IP addresses.
+// A [Console] is an http.Handler that can be mounted at any path that ends in a slash. Without [Login], it
+// serves only loopback addresses, Unix sockets and clients with a verified certificate. On Linux, a visitor on loopback must
+// also be root or the program's own user. If the Log requires authentication, a console without Login rejects requests.
+// On a loopback address, a console accepts only the host name localhost and IP addresses.
 //
 // The console uses the Kafka protocol: over in-memory connections with [New], and over the network
 // to any Kafka cluster with [Connect]. It connects on the first request, and does not poll the

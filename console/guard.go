@@ -1,18 +1,48 @@
 package console
 
 import (
+	"errors"
 	"net"
 	"net/http"
 	"strings"
+
+	"github.com/leatlog/leat/internal/access/localuser"
 )
 
 const needsAuthentication = "The Log requires authentication, and this console has none. Use console.Login, or start \"leat serve\" with " +
 	"--console-password-file, or with --console-login and flags such as --admin."
 
+var errNotLoopback = errors.New("without a login, the console serves only loopback addresses; use console.Login, or admit everyone " +
+	"who passes your middleware with console.Login(leat.WithKafkaNoAuthentication())")
+
+// checkVisitor returns an error if the console has no login, and r may come from somebody who cannot open the Log's directory.
+func (c *Console) checkVisitor(r *http.Request) error {
+	if c.logins != nil || c.waived || localuser.IsWaived(r.Context()) || hasVerifiedCertificate(r) {
+		return nil
+	}
+	at, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	switch {
+	case at == nil, at.Network() == "pipe": // the program's own request
+		return nil
+	case at.Network() == "unix": // the socket has permissions of its own
+		return nil
+	case !localuser.IsLoopback(at):
+		return errNotLoopback
+	case r.Context().Value(http.ServerContextKey) == nil: // no server has read r from a connection
+		return nil
+	}
+	return localuser.Check(at.String(), r.RemoteAddr)
+}
+
+// hasVerifiedCertificate reports whether r has passed the program's own mTLS.
+func hasVerifiedCertificate(r *http.Request) bool {
+	return r.TLS != nil && len(r.TLS.VerifiedChains) > 0
+}
+
 // isExpectedHost prevents DNS rebinding: on a loopback address, any name but localhost may be that of another site.
 func isExpectedHost(r *http.Request) bool {
-	at, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if !ok || !at.IP.IsLoopback() {
+	at, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	if !localuser.IsLoopback(at) {
 		return true
 	}
 	host := r.Host
@@ -28,7 +58,7 @@ func (c *Console) lacksAuthentication(r *http.Request) (lacks bool, changed <-ch
 	switch {
 	case c.log == nil, c.logins != nil, c.waived:
 		return false, nil
-	case r.TLS != nil && len(r.TLS.VerifiedChains) > 0: // the program's own mTLS
+	case hasVerifiedCertificate(r):
 		return c.log.InheritsAuthentication()
 	}
 	return c.log.RequiresAuthentication()

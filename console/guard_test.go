@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/console"
@@ -25,10 +26,27 @@ func statusAt(t *testing.T, c *console.Console, ip, host string) int {
 func TestHostNameOnLoopback(t *testing.T) {
 	c := newConsole(t, leattest.New(t))
 	require.Equal(t, http.StatusMisdirectedRequest, statusAt(t, c, "127.0.0.1", "other.example:8080"))
-	require.Equal(t, http.StatusOK, statusAt(t, c, "10.0.0.1", "other.example:8080"))
 	for _, host := range []string{"localhost:8080", "127.0.0.1", "[::1]:8080"} {
 		require.Equal(t, http.StatusOK, statusAt(t, c, "127.0.0.1", host), host)
 	}
+}
+
+func TestConsoleWithoutLoginServesOnlyLoopback(t *testing.T) {
+	log, open := leattest.New(t), console.Login(leat.WithKafkaNoAuthentication())
+	brokers := []kgo.Opt{kgo.SeedBrokers(leattest.ServeKafka(t, log))}
+	connect := func(opts ...console.Option) *console.Console {
+		c, err := console.Connect(brokers, opts...)
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, c.Close()) })
+		return c
+	}
+	for _, ip := range []string{"192.0.2.10", "2001:db8::1"} {
+		require.Equal(t, http.StatusForbidden, statusAt(t, newConsole(t, log), ip, "shop.example"))
+		require.Equal(t, http.StatusForbidden, statusAt(t, newConsole(t, log, console.ReadOnly()), ip, "localhost"))
+		require.Equal(t, http.StatusForbidden, statusAt(t, connect(), ip, "shop.example"))
+	}
+	require.Equal(t, http.StatusOK, statusAt(t, newConsole(t, log, open), "192.0.2.10", "shop.example"))
+	require.Equal(t, http.StatusOK, statusAt(t, connect(open), "192.0.2.10", "shop.example"))
 }
 
 func TestSecuredLogNeedsLogin(t *testing.T) {

@@ -142,17 +142,17 @@ func (c *Console) end() {
 // checkLogin returns an error if the options make login impossible, or already authenticate the
 // client.
 func (c *Console) checkLogin() error {
+	var o kafka.Options
+	for _, opt := range c.listener {
+		if opt != nil {
+			opt(&o)
+		}
+	}
+	if o.Access == nil && o.NoAuthentication {
+		c.logins, c.waived = nil, true
+		return nil
+	}
 	if c.log != nil {
-		var o kafka.Options
-		for _, opt := range c.listener {
-			if opt != nil {
-				opt(&o)
-			}
-		}
-		if o.Access == nil && o.NoAuthentication {
-			c.logins, c.waived = nil, true
-			return nil
-		}
 		if o.Access == nil {
 			return errors.New("console: Login: authentication is not configured: pass leat.WithKafkaAccess, as for the Log's listener")
 		}

@@ -44,10 +44,14 @@ func (a *app) consoleCommand() *cobra.Command {
 	f.StringVar(&t.Cert, "listen-tls-cert", "", "PEM `file` with the console's certificate; enables HTTPS")
 	f.StringVar(&t.Key, "listen-tls-key", "", "PEM `file` with the key of --listen-tls-cert")
 	f.BoolVar(&insecure, "insecure", false, "allow a non-loopback address without TLS")
+	f.BoolVar(&c.NoAuthentication, "no-authentication", false, "on a loopback address, admit every user of this machine without a password")
 	c.Registry.AddFlags(f, serve.ConsoleRegistryPurpose)
 	cmd.RunE = a.runE(func(ctx context.Context, _ []string) error {
 		if c.Login && a.dir.path != "" {
 			return cli.Hintf(cli.Usagef("--dir and --login are mutually exclusive: a directory checks no credentials"), "use --console-password-file")
+		}
+		if c.NoAuthentication && (c.Login || c.PasswordFile != "") {
+			return cli.Usagef("--no-authentication cannot be combined with --login or --console-password-file")
 		}
 		if err := a.attach(ctx); err != nil {
 			return err
@@ -60,7 +64,6 @@ func (a *app) consoleCommand() *cobra.Command {
 			if err := a.checkDirectoryIsOpen(ctx); err != nil {
 				return err
 			}
-			fmt.Fprintln(a.Stderr, "warning: every user of this machine can reach the Log through the console; set --console-password-file")
 		}
 		client, err := a.client.options(nil)
 		if err != nil {

@@ -63,7 +63,6 @@ func TestCommandsOnRunningAndStoppedDirectory(t *testing.T) {
 	read()
 	console := runInBackground(t, onDir(dir, "console --listen 127.0.0.1:0")...)
 	require.Contains(t, consolePage(t, console, "topics"), "orders")
-	require.Contains(t, console.stderr.String(), "every user of this machine")
 	require.NoError(t, l.Close())
 	require.NoError(t, fixture.Open(t, cfg).Close(), "the console must not take the lock during a restart")
 	console.stop()

@@ -70,7 +70,8 @@ func (a *app) unreachable(ctx context.Context, err error) error {
 	}
 	if isClosedByPeer(err) {
 		return cli.Hintf(wrapped, "the broker closed the connection: it may require SASL (--user) or a client certificate (--tls-cert), "+
-			"be at its limit of connections, or not be a Kafka listener")
+			"be at its limit of connections, or not be a Kafka listener. On loopback, another user's server admits you only if it has "+
+			"authentication or --no-authentication")
 	}
 	if isTimeout(err) {
 		return cli.Hintf(wrapped, waitLonger)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/access/localuser"
 )
 
 // conn is a client connection. Its reader goroutine handles one request at a time, after all
@@ -126,7 +127,7 @@ func (c *conn) reason(err error) Reason {
 		return ClosedNoMemory
 	case errors.Is(err, errIdle), errors.Is(err, errControllerKnown):
 		return ClosedIdle
-	case errors.Is(err, errNotAuthenticated), errors.Is(err, errAuthFailed), errors.Is(err, errSessionExpired):
+	case errors.Is(err, errNotAuthenticated), errors.Is(err, errAuthFailed), errors.Is(err, errSessionExpired), errors.Is(err, localuser.ErrRefused):
 		return ClosedLogin
 	case errors.Is(err, errLate):
 		return ClosedLate
@@ -169,6 +170,9 @@ func (c *conn) read() (err error) {
 		}
 	}()
 	wait := c.server.limits.RequestTimeout // the first request has a shorter timeout
+	if err := c.checkUser(wait); err != nil {
+		return err
+	}
 	for {
 		f, err := c.readFrame(wait)
 		if errors.Is(err, errIdle) && wait == c.server.limits.IdleTimeout && c.server.shareSessions.holdsLocks(c) {
@@ -192,6 +196,29 @@ func (c *conn) read() (err error) {
 		}
 		wait = c.readTimeout()
 	}
+}
+
+// checkUser returns an error if the local user at the other end may not use the listener.
+func (c *conn) checkUser(wait time.Duration) error {
+	s := c.server
+	if !s.ownerOnly {
+		return nil
+	}
+	err := localuser.CheckConn(c.raw)
+	if err == nil || errors.Is(err, net.ErrClosed) { // a client that has left is worth no warning
+		return err
+	}
+	// Nor is a health check, which connects, sends nothing and may reset the connection.
+	if err := c.awaitFrame(wait); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	report, others := s.refused.add(s.backend.Clock().Now())
+	s.mu.Unlock()
+	if report {
+		s.opts.Logger.Warn("kafka: local user refused", "err", err, "others_since_last_line", others)
+	}
+	return err
 }
 
 // watchInput returns a channel that is closed when the client sends more, or the connection ends. It

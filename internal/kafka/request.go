@@ -155,15 +155,21 @@ func (f *frame) grow(from *bufpool.Pool, capacity int64) {
 	f.bytes, f.pooled = to.bytes, to.pooled
 }
 
+// awaitFrame waits for the first byte of the next request.
+func (c *conn) awaitFrame(wait time.Duration) error {
+	if err := c.net.SetReadDeadline(time.Now().Add(wait)); err != nil {
+		return err
+	}
+	err := c.in.wait()
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return errIdle
+	}
+	return err
+}
+
 // readFrame reads the next request. The caller must release f.held, even on error.
 func (c *conn) readFrame(wait time.Duration) (f frame, err error) {
-	if err := c.net.SetReadDeadline(time.Now().Add(wait)); err != nil {
-		return f, err
-	}
-	if err := c.in.wait(); err != nil {
-		if errors.Is(err, os.ErrDeadlineExceeded) {
-			err = errIdle
-		}
+	if err := c.awaitFrame(wait); err != nil {
 		return f, err
 	}
 	if err := c.net.SetReadDeadline(time.Now().Add(c.server.limits.RequestTimeout)); err != nil {

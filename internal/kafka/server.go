@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/clientauth"
+	"github.com/leatlog/leat/internal/access/localuser"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/bufpool"
 	"github.com/leatlog/leat/internal/base/openfiles"
@@ -36,10 +37,10 @@ type Options struct {
 	// Insecure allows plain TCP on a non-loopback address. Unless Access is set, any client that
 	// can connect can read, write and delete everything.
 	Insecure bool
-	// Access configures authentication and authorization. If nil, every client has full access.
+	// Access configures authentication and authorization. If nil, every client that is admitted has full access.
 	Access *access.Policy
-	// NoAuthentication withdraws the stored requirement that clients authenticate.
-	// It is read by the Log, not by the server.
+	// NoAuthentication admits other users on a loopback address. The Log also withdraws its stored requirement that
+	// clients authenticate.
 	NoAuthentication bool
 	// Advertised is the host:port that clients are told to connect to (advertised.listeners). The
 	// default is the listener's address or, for a wildcard address, the address that the client
@@ -95,6 +96,8 @@ type Server struct {
 	limits  Limits
 	host    string // advertised host; if empty, the connection's local address is used
 	port    int32
+	// ownerOnly admits only the users that package localuser does. It is set before any connection is accepted.
+	ownerOnly bool
 
 	now       func() time.Time // monotonic, for measuring durations
 	auth      *authenticator   // nil without Options.Access
@@ -128,6 +131,7 @@ type Server struct {
 	conns    map[*conn]struct{}
 	perAddr  map[string]*addrState
 	rejected rejectionLog
+	refused  rejectionLog // of other users
 
 	denials       denialLog
 	unsupported   denialLog
@@ -274,6 +278,7 @@ func (s *Server) begin(ctx context.Context, ln net.Listener) error {
 		return errors.New("kafka: Serve was already called")
 	}
 	s.ln = ln
+	s.ownerOnly = localuser.IsLoopback(ln.Addr()) && s.opts.Security().IsUndecided()
 	if s.auth != nil {
 		s.auth.listen(ln.Addr())
 	}

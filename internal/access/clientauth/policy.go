@@ -88,8 +88,16 @@ const TLSAloneRule = "with TLS alone, anyone who can connect has full access; se
 
 // HasTLSAlone reports whether a listener has TLS, but neither authenticates clients nor waives that.
 func HasTLSAlone(o Security) bool {
-	if o.TLS == nil || o.Access != nil || o.NoAuthentication || o.Insecure {
+	return o.TLS != nil && !o.Insecure && o.IsUndecided()
+}
+
+// IsUndecided reports whether a listener neither authenticates clients nor has authentication turned off.
+func (o Security) IsUndecided() bool {
+	if o.Access != nil || o.NoAuthentication {
 		return false
+	}
+	if o.TLS == nil {
+		return true
 	}
 	verifiesItself := o.TLS.ClientAuth == tls.RequireAnyClientCert && (o.TLS.VerifyPeerCertificate != nil || o.TLS.VerifyConnection != nil)
 	return o.TLS.ClientAuth != tls.RequireAndVerifyClientCert && !verifiesItself

@@ -119,7 +119,8 @@ func (c *connection) checkOffer(clientID string) error {
 	kafkatype.SetDialOffer(&req.UnknownTags, true)
 	var resp kmsg.ApiVersionsResponse
 	if err := c.ask(clientID, &req, &resp); err != nil && resp.ErrorCode != kerr.UnsupportedVersion.Code { // that response has version 0
-		return fmt.Errorf("no response of a Kafka listener; check the address, and whether it uses TLS: %w", err)
+		return fmt.Errorf("no response of a Kafka listener; check the address, and whether it uses TLS; on loopback, another user's "+
+			"server needs authentication or --no-authentication (leat.WithKafkaNoAuthentication): %w", err)
 	}
 	switch enabled, found := kafkatype.DialOffer(&resp.UnknownTags); {
 	case !found:

@@ -336,6 +336,9 @@ func (p *pair) breakBoth() {
 	p.wakeLocked()
 }
 
+// InProcess tells servers that no other user can be at the other end, although the address may be on loopback.
+func (*conn) InProcess() {}
+
 // LocalAddr returns this end's address.
 func (c *conn) LocalAddr() net.Addr { return c.local.standard() }
 

@@ -53,7 +53,7 @@ func (a *accessConfig) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&a.tokens.Issuer, "token-issuer", "", "`issuer` that an OAuth token must name")
 	f.StringVar(&a.tokens.Audience, "token-audience", "", "comma-separated `audiences`; an OAuth token must name one of them. If unset, tokens that name an audience are rejected")
 	f.StringVar(&a.tokens.UserClaim, "token-user-claim", "", "token `claim` that holds the user name (default sub)")
-	f.BoolVar(&a.off, "no-authentication", false, "accept every client, also with TLS on a network address or after authentication was required; in a cluster, set it on every node")
+	f.BoolVar(&a.off, "no-authentication", false, "accept every client: other users on loopback, anyone with TLS on a network address, and also after authentication was required; in a cluster, set it on every node")
 }
 
 // isOn reports whether the flags enable access control.

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/console"
+	"github.com/leatlog/leat/internal/access/localuser"
 )
 
 const (
@@ -30,7 +31,9 @@ type ConsoleConfig struct {
 	ReadOnly     bool
 	PasswordFile string
 	Login        bool
-	Registry     settings.RegistryConfig
+	// NoAuthentication admits every local user on a loopback address.
+	NoAuthentication bool
+	Registry         settings.RegistryConfig
 }
 
 func (c *ConsoleConfig) addFlags(f *pflag.FlagSet) {
@@ -78,6 +81,7 @@ func (c *ConsoleConfig) startFor(ctx context.Context, log *leat.Log, s *Config, 
 	if err != nil {
 		return nil, err
 	}
+	c.NoAuthentication = s.access.off
 	server, err := c.Start(ctx, "--console", pages, &s.tls, t, s.insecure, logger)
 	if err != nil {
 		return nil, errors.Join(err, pages.Close())
@@ -94,6 +98,9 @@ func (c *ConsoleConfig) Start(ctx context.Context, flag string, pages http.Handl
 	ln, err := bind(flag, at)
 	if err != nil {
 		return nil, err
+	}
+	if password != "" || c.NoAuthentication || !at.IP.IsLoopback() { // prepare has checked the flags of a network address
+		pages = admitAll(pages)
 	}
 	return StartWeb(ctx, "console", ln, t, "/", guardConsole(pages, password), logger), nil
 }
@@ -125,6 +132,13 @@ type consoleServer struct {
 }
 
 func (s *consoleServer) close() error { return errors.Join(s.pages.Close(), s.WebServer.Close()) }
+
+// admitAll lets a console without a login serve other users and other hosts. The Log's stored requirement still applies.
+func admitAll(pages http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		pages.ServeHTTP(w, r.WithContext(localuser.Waive(r.Context())))
+	})
+}
 
 // guardConsole requires the password, if one is set.
 func guardConsole(next http.Handler, password string) http.Handler {
