@@ -22,6 +22,7 @@ type Fetch struct {
 	MaxBytes, PartitionMaxBytes int32
 	MaxWait                     time.Duration // for the first record
 	Committed                   bool          // read_committed
+	Raw                         bool          // for a backup; see wire.SetRawFetch
 	Retry                       bool          // repeat the request after a connection error
 	Lookup                      bool          // only the first record counts, and the broker may replace its batch by that record's wire.Digest
 }
@@ -62,6 +63,9 @@ func (f *Fetch) request() *kmsg.FetchRequest {
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(f.MaxWait.Milliseconds()), 1, f.MaxBytes
 	if f.Committed {
 		req.IsolationLevel = 1
+	}
+	if f.Raw {
+		wire.SetRawFetch(req)
 	}
 	if f.Lookup {
 		wire.SetLookup(req)

@@ -76,7 +76,7 @@ func (at *ScrubPosition) advance(ctx context.Context, s *store.Store, left int64
 	if err != nil {
 		return 0, err
 	}
-	var f storetype.Fetch
+	f := storetype.Fetch{Raw: true}
 	for at.Offset = max(at.Offset, local, p.LogStart()); left > 0 && at.Offset < p.HighWatermark(); left -= int64(f.Bytes) {
 		if err := ctx.Err(); err != nil {
 			return 0, err

@@ -106,8 +106,10 @@ func (c *conn) fetch(r *request, req *kmsg.FetchRequest) error {
 	} else {
 		f.parts = wantedParts(req)
 	}
+	committed := req.IsolationLevel == isolationCommitted
+	raw := !committed && wire.IsRawFetch(req)
 	for i := range f.parts {
-		f.parts[i].fetch.Committed = req.IsolationLevel == isolationCommitted
+		f.parts[i].fetch.Committed, f.parts[i].fetch.Raw = committed, raw
 	}
 	f.resolve()
 	f.authorize()

@@ -57,6 +57,11 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 			one.code, one.remoteFailed = f.conn.code(one.failed), errors.Is(one.failed, storetype.ErrRemote) && !f.conn.isNode()
 			urgent = urgent || !one.remoteFailed
 		}
+		// Behind an open Update, Read reports a lower high watermark. A node needs that, because it skips to the high watermark
+		// after an empty result. A client would take it for the end of the partition.
+		if len(one.fetch.Batches) == 0 && !f.conn.isNode() {
+			one.fetch.HighWatermark = max(one.fetch.HighWatermark, one.replica.HighWatermark())
+		}
 		if total > 0 && one.fetch.Bytes > capacity { // only the first batch may exceed the limit
 			one.fetch.Batches, one.fetch.Bytes, one.fetch.Aborted = one.fetch.Batches[:0], 0, one.fetch.Aborted[:0]
 			if before >= 0 {

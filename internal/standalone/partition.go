@@ -286,19 +286,22 @@ func describe(number int32, r *store.Partition) engine.Info {
 }
 
 // Reader implements engine.Partition.
-func (p *partition) Reader(wake chan<- struct{}, _ int, _ bool) (engine.Reader, error) {
+func (p *partition) Reader(wake chan<- struct{}, _ int, committed bool) (engine.Reader, error) {
 	r, err := p.open()
 	if err != nil {
 		return nil, err
 	}
 	r.Watch(wake)
-	return reader{r, wake}, nil
+	return reader{r, wake, committed}, nil
 }
 
 type reader struct {
 	*store.Partition
-	wake chan<- struct{}
+	wake      chan<- struct{}
+	committed bool
 }
+
+func (r reader) Unstable() (first base.Offset, open bool) { return r.Blocked(r.committed) }
 
 func (r reader) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error {
 	err := r.Partition.Read(f, from, maxBytes)

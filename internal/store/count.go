@@ -13,8 +13,8 @@ import (
 // countBatchesMax limits the index entries that CountRecords reads.
 const countBatchesMax = 10_000
 
-// CountRecords returns the number of records in [from, to), without transaction markers and, if committed
-// is set, aborted records. open is how many of them belong to transactions without a marker in the range.
+// CountRecords returns the number of records in [from, to), without transaction markers, aborted Updates and, if committed
+// is set, other aborted records. open is how many of them belong to transactions without a marker in the range.
 // to must be the end of a batch.
 //
 // The totals in the index include markers, so CountRecords reads an entry for each batch. An offset that it has not
@@ -38,7 +38,8 @@ func (p *Partition) CountRecords(from, to base.Offset, committed bool) (n, open 
 			return true
 		case e.Txn.IsMarker():
 			records = 0
-			if committed && e.Txn != layout.TxnCommit {
+			hidesAborted := committed || recordbatch.IsUpdateProducer(e.ProducerID)
+			if hidesAborted && e.Txn != layout.TxnCommit {
 				n -= unended[e.ProducerID]
 			}
 			delete(unended, e.ProducerID)

@@ -15,7 +15,10 @@ import (
 
 // Read returns batches in f, starting with the batch that contains from, up to the high watermark
 // and about maxBytes. It returns at least one batch if any is available. At the high watermark, or
-// at or above the last stable offset if f.Committed is set, it returns no batches and no error.
+// where an open transaction blocks the reader (see Blocked), it returns no batches and no error.
+//
+// Unless f.Raw is set, a reader gets no record of an Update that has not committed. Without f.Committed, the
+// batches of aborted Updates are left out, and a result without batches has a high watermark that skips no open Update.
 //
 // If from is outside [LogStart, HighWatermark], it returns an *OffsetOutOfRangeError. For a corrupt
 // batch it returns a *CorruptBatchError along with the preceding batches. It never waits for remote storage:
@@ -23,7 +26,15 @@ import (
 //
 // Recent batches come from the tail cache and are shared with other readers. Older batches are read
 // from disk into new memory, or memory from f.Alloc.
-func (p *Partition) Read(f *storetype.Fetch, from base.Offset, maxBytes int) (err error) {
+func (p *Partition) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error {
+	if f.Committed || f.Raw {
+		return p.read(f, from, maxBytes)
+	}
+	return p.readUncommitted(f, from, maxBytes)
+}
+
+// read is Read, but includes the batches of aborted Updates.
+func (p *Partition) read(f *storetype.Fetch, from base.Offset, maxBytes int) (err error) {
 	f.Reset()
 	if err := p.store.BeginRead(); err != nil {
 		return err
@@ -31,10 +42,12 @@ func (p *Partition) Read(f *storetype.Fetch, from base.Offset, maxBytes int) (er
 	defer p.store.EndRead()
 	defer p.recoverPanic(&err)
 	f.HighWatermark, f.LogStart = p.HighWatermark(), p.LogStart()
-	f.LastStable = p.stableBelow(f.HighWatermark)
+	f.LastStable = p.readableBelow(f.HighWatermark, true)
 	f.End = f.HighWatermark
 	if f.Committed {
 		f.End = f.LastStable
+	} else if !f.Raw {
+		f.End = p.readableBelow(f.HighWatermark, false)
 	}
 	if from < f.LogStart || from > f.HighWatermark {
 		return p.outOfRange(from)
@@ -45,11 +58,11 @@ func (p *Partition) Read(f *storetype.Fetch, from base.Offset, maxBytes int) (er
 		}
 		return nil
 	}
-	// The tail cache has the batches, but not the list of aborted transactions, which a read_committed reader then gets
+	// The tail cache has the batches, but not the list of aborted transactions, which the reader then gets
 	// from the database. If compaction removes markers between the two reads, tailAborted reports the batches as not
 	// found, and both are read from disk.
 	found, err := p.readTail(f, from, maxBytes)
-	if found && f.Committed && int64(from) < p.abortedTo.Load() {
+	if found && p.needsAborted(f, from) {
 		found, err = p.tailAborted(f, from)
 		// A trim between the two reads deletes entries of that list. The reader would take aborted records for
 		// committed ones, so it gets the error that it would get after the trim.

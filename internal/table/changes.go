@@ -303,7 +303,7 @@ func (t *Table) checkPosition(ctx context.Context, parts []*catalog.Partition, k
 // hasMarkerAt reports whether a replica is known to have a transaction marker at an offset. The lack of a record
 // proves nothing: the replica may lag or be rebuilt, and replicas compact independently.
 func (t *Table) hasMarkerAt(ctx context.Context, p *catalog.Partition, offset base.Offset) (bool, error) {
-	var f storetype.Fetch
+	f := storetype.Fetch{Raw: true}
 	if local := p.At.Opened(); local == nil {
 		if err := t.fetchRemote(ctx, p, &f, offset); err != nil {
 			return false, err

@@ -337,7 +337,7 @@ func (s *Source) fetch(ctx context.Context, t *backup.Topic, number int32, from 
 		return nil, kerr.LeaderNotAvailable
 	}
 	req := adminclient.Fetch{Topic: t.Name, TopicID: t.ID, From: []adminclient.Position{{Partition: number, Offset: int64(from)}},
-		MaxBytes: int32(maxBytes), PartitionMaxBytes: int32(maxBytes), MaxWait: 500 * time.Millisecond}
+		MaxBytes: int32(maxBytes), PartitionMaxBytes: int32(maxBytes), MaxWait: 500 * time.Millisecond, Raw: true}
 	partitions, err := req.Send(ctx, s.client, leader)
 	if err != nil {
 		return nil, err

@@ -228,7 +228,7 @@ func (s source) Fetch(ctx context.Context, t *backup.Topic, number int32, from b
 		if err != nil {
 			return err
 		}
-		got, err := s.core.Peers.Fetch(ctx, node, peer.FetchRequest{MinBytes: 1, Partitions: []peer.FetchPartition{
+		got, err := s.core.Peers.Fetch(ctx, node, peer.FetchRequest{MinBytes: 1, Raw: true, Partitions: []peer.FetchPartition{
 			{PartitionRef: p.Ref(), Offset: max(from, low), LeaderEpoch: -1, MaxBytes: maxBytes}}})
 		if err == nil {
 			batches, err = got[0].Batches, got[0].Err
@@ -248,7 +248,7 @@ const checkpointReadBytes = 512 << 10
 // readFrom reads from an offset, or from the log start offset if that has moved past it.
 func readFrom(ctx context.Context, r *store.Partition, from base.Offset, maxBytes int, in *backup.Memory) ([][]byte, error) {
 	for {
-		f := storetype.Fetch{Alloc: in.Alloc}
+		f := storetype.Fetch{Alloc: in.Alloc, Raw: true}
 		err := r.ReadWait(ctx, &f, max(from, r.LogStart()), min(maxBytes, checkpointReadBytes))
 		beyond, outOfRange := errors.AsType[*storetype.OffsetOutOfRangeError](err)
 		if outOfRange && beyond.Offset < beyond.LogStart {

@@ -316,7 +316,7 @@ func notifyLastMarker(groups *coordinator.Coordinator, m *marker) {
 	if ended < 0 {
 		return
 	}
-	var f storetype.Fetch
+	f := storetype.Fetch{Raw: true}
 	err := m.replica.Read(&f, ended, 1)
 	if err == nil && len(f.Batches) > 0 {
 		h, err := recordbatch.ParseHeader(f.Batches[0])

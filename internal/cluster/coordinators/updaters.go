@@ -6,16 +6,17 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator/txn"
 )
 
 // UpdateTimeout is the transaction timeout of an Update, after which the coordinator aborts it, for example if its node
-// died. read_committed consumers are blocked until then. It must be long enough for a leader election, and is stretched
+// died. Consumers are blocked until then. It must be long enough for a leader election, and is stretched
 // while the disks are slow.
 const UpdateTimeout = 10 * time.Second
 
 // updaterPrefix starts an updater's id, which continues with the node's id, a dash and a number, and optionally
 // with epochSeparator and a broker epoch.
-const updaterPrefix = "leat-update-"
+const updaterPrefix = txn.UpdaterPrefix
 
 const epochSeparator = "-epoch-"
 

@@ -90,7 +90,7 @@ func (x *Fetcher) giveUpLocked(r *reader) {
 // ReadHole completes a read of the local replica that has failed at from, with the batches of another replica. f has the
 // bounds of the failed read. ReadHole blocks while it asks each live node once, and reports whether one had the batch.
 func (x *Fetcher) ReadHole(ctx context.Context, p *core.Partition, f *storetype.Fetch, from base.Offset, maxBytes int) bool {
-	req := peer.FetchRequest{MinBytes: 1, MaxBytes: max(1, maxBytes), ReadCommitted: f.Committed,
+	req := peer.FetchRequest{MinBytes: 1, MaxBytes: max(1, maxBytes), ReadCommitted: f.Committed, Raw: f.Raw,
 		Partitions: []peer.FetchPartition{{PartitionRef: p.Ref(), Offset: from, LeaderEpoch: -1}}}
 	end := f.HighWatermark
 	if f.Committed {

@@ -95,11 +95,11 @@ func (r *reader) local() (p *store.Partition, elsewhere bool) {
 // Read can return the reason.
 func (r *reader) failed() bool { return r.fetcher.core.Failing.Err() != nil }
 
-// Unstable implements engine.Reader. For a remote partition, the fetch applies the last stable
-// offset.
+// Unstable implements engine.Reader. For a remote partition, the node that serves the fetch
+// withholds the records.
 func (r *reader) Unstable() (first base.Offset, open bool) {
 	if p, _ := r.local(); p != nil && !r.failed() {
-		return p.Unstable()
+		return p.Blocked(r.committed)
 	}
 	return 0, false
 }

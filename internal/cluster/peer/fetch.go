@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // FetchRequest requests batches from a set of partitions.
@@ -23,7 +24,9 @@ type FetchRequest struct {
 	MaxBytes int
 	// ReadCommitted stops before the first open transaction (isolation.level).
 	ReadCommitted bool
-	Partitions    []FetchPartition
+	// Raw is storetype.Fetch.Raw.
+	Raw        bool
+	Partitions []FetchPartition
 }
 
 // FetchPartition is a partition to read from.
@@ -79,6 +82,9 @@ func (p *Pool) Fetch(ctx context.Context, id base.NodeID, r FetchRequest) ([]Fet
 	req.SessionEpoch = -1 // no session
 	if r.ReadCommitted {
 		req.IsolationLevel = 1
+	}
+	if r.Raw {
+		wire.SetRawFetch(req)
 	}
 	for i := range index.topics {
 		t := &index.topics[i]

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 const (
@@ -149,7 +150,9 @@ func (cm *Committer) end(ctx context.Context, u *updater, p txn.Producer, commit
 			Commit: commit, Settle: cm.core.AppendTimeout() / 2})
 		return err
 	})
-	if err == nil {
+	// A coordinator of 0.7.0 gives out ordinary producer ids. The next transaction then asks again, so that the
+	// updater has a producer id for Updates as soon as its coordinator is upgraded.
+	if err == nil && recordbatch.IsUpdateProducer(next.ID) {
 		u.producer = &next
 	}
 	return err

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
+	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 // Coordinator coordinates the transactional ids in the partitions of __transaction_state that this
@@ -86,7 +88,7 @@ func submitForID[T any](ctx context.Context, c *Coordinator, transactionalID str
 		if !errors.Is(err, errNeedsID) {
 			return value, err
 		}
-		fresh, err = c.newProducerID(ctx)
+		fresh, err = c.newProducerID(ctx, transactionalID)
 		if err != nil {
 			return zero, err
 		}
@@ -97,7 +99,11 @@ func submitForID[T any](ctx context.Context, c *Coordinator, transactionalID str
 // and must not block other requests.
 var errNeedsID = errors.New("a new producer id is needed")
 
-func (c *Coordinator) newProducerID(ctx context.Context) (int64, error) {
+// UpdaterPrefix starts the transactional ids with which nodes commit Updates.
+const UpdaterPrefix = "leat-update-"
+
+// newProducerID returns a new producer id for a transactional id. It shows the partitions whether the transactions are Updates.
+func (c *Coordinator) newProducerID(ctx context.Context, transactionalID string) (int64, error) {
 	id, err := c.opts.NewProducerID(ctx)
 	switch {
 	case err != nil && ctx.Err() != nil:
@@ -106,8 +112,11 @@ func (c *Coordinator) newProducerID(ctx context.Context) (int64, error) {
 		return none, fmt.Errorf("%w: allocating a producer id: %w", ErrNotAvailable, err)
 	case id < 0:
 		return none, fmt.Errorf("%w: invalid producer id %d", ErrNotAvailable, id)
+	case strings.HasPrefix(transactionalID, UpdaterPrefix):
+		return recordbatch.UpdateProducerID(id), nil
 	}
-	return id, nil
+	// If 0.7.0 restores a backup with Updates, it continues the allocation above their producer ids.
+	return recordbatch.AllocatedProducerID(id), nil
 }
 
 type submitter[T any] = func(context.Context, *eventloop.Runtime[*cycle], int32, func(*cycle) (T, error)) (T, bool, error)

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 func TestProducerIDReplacedWhenEpochsExhausted(t *testing.T) {
@@ -85,6 +86,25 @@ func TestProducerIDReplacedWhenEpochsExhausted(t *testing.T) {
 			require.Equal(t, "CompleteAbort 8/0", w.show("id"))
 			require.Equal(t, "abort 7/32767", w.marks(base.TopicPartition{Topic: "t", Partition: 1}))
 		})
+	})
+}
+
+func TestOnlyUpdatersGetProducerIDsForUpdates(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		w.lastID = 7
+		w.has(UpdaterPrefix+"1-0", in(StateCompleteCommit)) // as 0.7.0 has left it
+		require.Equal(t, Producer{recordbatch.UpdateProducerID(8), 0}, w.init(UpdaterPrefix+"1-0"))
+		require.Equal(t, Producer{recordbatch.UpdateProducerID(8), 1}, w.init(UpdaterPrefix+"1-0"))
+		require.Equal(t, Producer{recordbatch.UpdateProducerID(9), 0}, w.init(UpdaterPrefix+"1-1"))
+		require.Equal(t, Producer{10, 0}, w.init("client"))
+
+		var replayer Replayer
+		require.NoError(t, w.open().Replay(t.Context(), replayer.Add))
+		require.EqualValues(t, 10, replayer.HighestProducerID(), "a restore continues the allocation below the ids for Updates")
+
+		w.lastID = recordbatch.UpdateProducerID(100) // after a restore by 0.7.0
+		require.Equal(t, Producer{101, 0}, w.init("later"))
 	})
 }
 

@@ -34,7 +34,7 @@ func (cy *cycle) abortTimedOut() {
 		fresh := int64(none)
 		if t.exhausted() {
 			var err error
-			fresh, err = cy.c.newProducerID(cy.ctx)
+			fresh, err = cy.c.newProducerID(cy.ctx, id)
 			if err != nil {
 				t.ends = cy.now.Add(abortRetryInterval)
 				cy.c.opts.Logger.Warn("aborting timed-out transaction failed; retrying", "id", id, "err", err)

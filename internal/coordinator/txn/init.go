@@ -3,9 +3,11 @@ package txn
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 // InitRequest requests a producer id for a transactional id (Kafka's InitProducerId).
@@ -69,6 +71,8 @@ func (cy *cycle) init(req *InitRequest, fresh int64) (initialized, error) {
 	}
 	v := t.value
 	expected := req.Expected
+	// 0.7.0 has given ordinary producer ids to updaters.
+	unmarked := strings.HasPrefix(req.TransactionalID, UpdaterPrefix) && !recordbatch.IsUpdateProducer(v.producer.ID)
 	switch {
 	case v.state.preparing():
 		// The previous transaction is decided, but its markers are still being written. The client retries.
@@ -90,7 +94,7 @@ func (cy *cycle) init(req *InitRequest, fresh int64) (initialized, error) {
 		}
 		cy.finish(t, ending{tv2: true, fresh: fresh, fenced: expected == nil})
 		return initialized{aborted: true}, nil
-	case v.exhausted():
+	case v.exhausted() || unmarked:
 		if fresh == none {
 			return initialized{}, errNeedsID
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 // Replayer builds transaction state from the records of __transaction_state without a Coordinator.
@@ -28,11 +29,11 @@ func (s *Replayer) Add(key, val []byte) error {
 		return nil
 	}
 	s.ids[r.id] = r.value
-	s.highest = max(s.highest, r.value.producer.ID, r.value.next)
+	s.highest = max(s.highest, recordbatch.AllocatedProducerID(r.value.producer.ID), recordbatch.AllocatedProducerID(r.value.next))
 	return nil
 }
 
-// HighestProducerID returns the highest producer id seen, or 0.
+// HighestProducerID returns the highest allocated producer id seen, or 0.
 func (s *Replayer) HighestProducerID() int64 { return s.highest }
 
 // Outcome is the decided outcome of a transaction.

@@ -98,7 +98,8 @@ func (r *reader) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error 
 func (r *reader) Unstable() (first base.Offset, open bool) {
 	r.f.mu.Lock()
 	defer r.f.mu.Unlock()
-	return r.offsets.Stable, r.offsets.Stable < r.offsets.High
+	// For read_uncommitted, a server of 0.7.0 also reports the transactions of Kafka clients. AtEnd covers open Updates.
+	return r.offsets.Stable, r.want.Committed && r.offsets.Stable < r.offsets.High
 }
 
 func (r *reader) TombstonesFrom() base.Offset {

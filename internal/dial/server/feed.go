@@ -156,7 +156,7 @@ func (r *reader) ready() bool {
 		return false
 	}
 	first, open := r.at.Unstable()
-	return !open || !r.Committed || r.From < first || r.From > r.at.HighWatermark()
+	return !open || r.From < first || r.From > r.at.HighWatermark()
 }
 
 // read returns results of about limit bytes.

@@ -53,7 +53,7 @@ func (c *call) readBatch(r engine.Reader, wake <-chan struct{}, at base.Offset) 
 			if err := c.Reserve(verifyBytes); err != nil {
 				return nil, err
 			}
-			var got storetype.Fetch
+			got := storetype.Fetch{Raw: true}
 			err := r.Read(&got, at, 1)
 			switch _, deleted := errors.AsType[*storetype.OffsetOutOfRangeError](err); {
 			case len(got.Batches) > 0:

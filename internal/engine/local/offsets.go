@@ -53,7 +53,7 @@ func (o *OffsetsLog) Confirm(context.Context) error { return nil }
 
 // Replay implements coordinator.Log. It reads only durable records.
 func (o *OffsetsLog) Replay(ctx context.Context, fn func(coordinator.Entry) error) error {
-	var f storetype.Fetch
+	f := storetype.Fetch{Raw: true}
 	var it recordbatch.Iterator
 	d := recordbatch.NewDecompressor(engine.MaxDecompressedBytes)
 	end := o.Stored.HighWatermark()

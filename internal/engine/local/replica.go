@@ -25,7 +25,7 @@ func AwaitOffsetForTime(ctx context.Context, r *store.Partition, d *recordbatch.
 // OffsetForTime finds the first record with a timestamp at or after ms.
 func OffsetForTime(r *store.Partition, d *recordbatch.Decompressor, ms int64) (base.Offset, time.Time, error) {
 	end := r.HighWatermark()
-	f := storetype.Fetch{Lookup: true}
+	f := storetype.Fetch{Lookup: true, Raw: true}
 	var it recordbatch.Iterator
 	// The record is in the first batch that the index finds, unless a trim or compaction removed it. The
 	// result is then in a later batch, or does not exist.

@@ -69,8 +69,14 @@ type Append struct {
 	Unsynced Syncer
 
 	// The store owns the remaining fields during a call.
-	Unstable base.Offset // first offset of the oldest open transaction after this batch, or -1
-	Rows     any         // the batch's decoded rows, if the partition materializes them
+	Unstable Unstable // after this batch
+	Rows     any      // the batch's decoded rows, if the partition materializes them
+}
+
+// Unstable is where the open transactions of a partition begin.
+type Unstable struct {
+	First  base.Offset // first offset of the oldest open transaction, or -1
+	Update base.Offset // first offset of the oldest that is an Update, or -1
 }
 
 // KeepTime raises the timestamp of a LogAppendTime batch to before, the previous batch's timestamp,

@@ -28,6 +28,9 @@ type Fetch struct {
 	// with the aborted transactions that the batches may belong to.
 	Committed bool
 	Aborted   []AbortedTransaction
+	// Raw selects every stored batch, including those of Updates that have not committed. It is for code that copies, checks
+	// or replays the log, never for a reader's records. It must not be set with Committed.
+	Raw bool
 
 	// Lookup means that no Read of the following batches is expected, so none are downloaded ahead.
 	Lookup bool

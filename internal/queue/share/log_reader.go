@@ -91,10 +91,7 @@ func (l *logReader) hasTieredRecords() bool {
 
 // Bounds implements queue.Log.
 func (l *logReader) Bounds() (start, end base.Offset) {
-	if l.committed {
-		return l.records.LogStart(), l.records.LastStable()
-	}
-	return l.records.LogStart(), l.records.HighWatermark()
+	return l.records.LogStart(), l.records.ReadableEnd(l.committed)
 }
 
 // Read implements queue.Log.

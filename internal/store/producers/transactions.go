@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
@@ -47,6 +48,16 @@ func (t *Table) Unstable() base.Offset {
 		return -1
 	}
 	return t.txns.open[0].First
+}
+
+// OpenUpdate returns the first offset of the oldest open transaction that is an Update, or -1.
+func (t *Table) OpenUpdate() base.Offset {
+	for _, open := range t.txns.open {
+		if recordbatch.IsUpdateProducer(open.ProducerID) {
+			return open.First
+		}
+	}
+	return -1
 }
 
 // transactions is the transaction state of one partition. The Table's user holds mu only to write;

@@ -161,7 +161,7 @@ func (c *Consumer) takeFromLocked(p *Cursor, dst []engine.Record, limit int) ([]
 // the transaction wakes the consumer.
 func (c *Consumer) waitsForTransaction(p *Cursor, at base.Offset) bool {
 	first, open := p.r.Unstable()
-	return open && !c.opts.Uncommitted && at >= first && at <= p.r.HighWatermark()
+	return open && at >= first && at <= p.r.HighWatermark()
 }
 
 // readLocked fetches from a partition into the buffer. moved reports that nothing was fetched and
@@ -218,7 +218,7 @@ func (c *Consumer) failedLocked(p *Cursor, at base.Offset, err error) (moved boo
 		to := oor.LogStart
 		if c.opts.Reset == ResetLatest {
 			to = oor.HighWatermark
-			if first, open := p.r.Unstable(); open && !c.opts.Uncommitted {
+			if first, open := p.r.Unstable(); open {
 				to = min(to, first)
 			}
 		}

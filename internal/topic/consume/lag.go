@@ -52,7 +52,7 @@ func (c *Consumer) unread() map[*Cursor]offsetRange {
 	all := make(map[*Cursor]offsetRange, len(c.rotation))
 	for _, p := range c.rotation {
 		end := p.r.HighWatermark()
-		if first, open := p.r.Unstable(); open && !c.opts.Uncommitted {
+		if first, open := p.r.Unstable(); open {
 			end = min(end, first)
 		}
 		all[p] = offsetRange{p.Position(), end}

@@ -77,7 +77,7 @@ func (c *Consumer) ends(ctx context.Context) (map[*Cursor]base.Offset, error) {
 		return nil, err
 	}
 	offsets, err := fanout.Map(ps, func(p *Cursor) (base.Offset, error) {
-		end, err := p.part.End(ctx, !c.opts.Uncommitted)
+		end, err := c.end(ctx, p.part)
 		if catalog.IsGone(err) {
 			return math.MaxInt64, nil // never reached; the iteration yields the error
 		}
@@ -91,6 +91,43 @@ func (c *Consumer) ends(ctx context.Context) (map[*Cursor]base.Offset, error) {
 		ends[p] = offsets[i]
 	}
 	return ends, nil
+}
+
+// end returns the high watermark of a partition, or for read_committed the start of a Kafka client's open transaction below it.
+//
+// The last stable offset would not do. In a healthy cluster some Update is often open, and RecordsToEnd would miss the
+// acknowledged records behind it. An Update ends within seconds, but a client decides how long its transaction lasts.
+func (c *Consumer) end(ctx context.Context, p *catalog.Partition) (base.Offset, error) {
+	stable, err := p.End(ctx, !c.opts.Uncommitted)
+	if err != nil || c.opts.Uncommitted {
+		return stable, err
+	}
+	high, err := p.End(ctx, false)
+	for err == nil && stable < high {
+		open := stable
+		awaitUpdateAt(ctx, c.env, p, open)
+		stable, err = p.End(ctx, true)
+		if stable == open { // so the transaction is no Update
+			return stable, errors.Join(err, ctx.Err())
+		}
+	}
+	return high, err
+}
+
+// awaitUpdateAt returns once no open Update withholds an offset, because a read_uncommitted consumer has passed it. It also
+// returns at that consumer's first error, which the caller's own read of the offset would meet too.
+func awaitUpdateAt(ctx context.Context, env Env, p *catalog.Partition, at base.Offset) {
+	o := DefaultOptions()
+	o.Uncommitted, o.FetchBytes = true, 1
+	c := New(env, o)
+	defer c.Close()
+	cursor, err := c.Assign(p, at)
+	if err != nil {
+		return
+	}
+	for range c.records(ctx, func() bool { return cursor.Position() > at }) {
+		return
+	}
 }
 
 // errAtEnd ends the iteration of RecordsToEnd.

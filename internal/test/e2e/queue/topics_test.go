@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -116,6 +117,31 @@ func TestQueueReadsCompressedAndTransactionalBatches(t *testing.T) {
 		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, committed...)...))
 		x.takeNothing(w, time.Second)
 		require.Equal(x, leat.QueueCounts{}, x.counts())
+	})
+}
+
+func TestQueueWithoutReadCommittedGetsOnlyCommittedUpdates(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		topic := fixture.Topic(x, x.l, "t")
+		aborted, committed, client := recordbatch.UpdateProducerID(1), recordbatch.UpdateProducerID(2), int64(3)
+		begin := func(producer int64, value string) {
+			o := recordbatch.FinishOptions{ProducerID: producer, Transactional: true}
+			fixture.AppendBatch(x, x.l, topic, 0, batchtest.OfValues(x, o, time.Now().UnixMilli(), value))
+		}
+		end := func(producer int64, commit bool) {
+			fixture.AppendBatch(x, x.l, topic, 0, recordbatch.BuildMarker(recordbatch.Marker{Commit: commit}, producer, 0, time.Now().UnixMilli()))
+		}
+		require.NoError(x, x.l.AlterQueue(x.ctx, "q", func(c *leat.QueueConfig) { c.ReadCommitted = false }))
+		begin(client, "client")
+		begin(aborted, "aborted")
+		begin(committed, "committed")
+		w := x.worker("q", "t")
+		x.take(w, "client")
+		end(aborted, false)
+		x.takeNothing(w, time.Second)
+		end(committed, true)
+		x.take(w, "committed")
+		x.takeNothing(w, time.Second)
 	})
 }
 

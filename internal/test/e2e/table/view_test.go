@@ -357,12 +357,12 @@ func TestViewWaitsForMarker(t *testing.T) {
 		x.write(writer, "t", "a", "1")
 		table := x.table(holder, "t")
 		x.cluster.Slow(id, writer+1, leattest.Link{Latency: 20 * time.Millisecond})
-		consumer, err := x.node(holder).NewConsumer(leat.Assign("t"), leat.StartAt(leat.Latest), leat.WithUncommitted())
-		require.NoError(t, err)
+		before := fixture.Bounds(t, table.Topic(), 0)
 		var wg sync.WaitGroup
 		wg.Go(func() { x.write(writer, "t", "a", "2") })
-		_, err = consumer.Poll(x.ctx, 1)
-		require.NoError(t, err)
+		for fixture.Bounds(t, table.Topic(), 0) == before { // until the partition has the batch
+			time.Sleep(time.Millisecond)
+		}
 		x.cluster.CutOneWay(writer+1, id)
 		x.cluster.CutOneWay((writer+1)%3+1, id) // the third node may become the coordinator
 		wg.Wait()
