@@ -307,7 +307,7 @@ func (a *app) remaining(ctx context.Context, topic string) (spans, error) {
 	if err != nil {
 		return nil, err
 	}
-	left, err := start{kind: fromEarliest}.resolve(within, client, chosen, false)
+	left, err := start{kind: fromEarliest}.resolve(within, client, chosen)
 	if err != nil {
 		return nil, err
 	}

@@ -60,9 +60,9 @@ func (a *app) consumeCommand() *cobra.Command {
 	f.StringVar(&c.since, "since", "", "start at this `time`: a duration ago, such as 10m, or RFC 3339")
 	f.StringVarP(&c.group, "group", "g", "", "join this consumer `group`; --offset and --since then apply to partitions without a committed offset")
 	f.Int64VarP(&c.count, "count", "n", 0, "exit after this many `records`")
-	f.BoolVarP(&c.exitAtEnd, "exit-at-end", "e", false, "exit at the end offsets that the partitions had at startup")
+	f.BoolVarP(&c.exitAtEnd, "exit-at-end", "e", false, "exit once all records that existed at startup are printed; exit with 1 if any cannot be read")
 	f.BoolVarP(&c.follow, "follow", "f", false, "wait for new records; the default without --exit-at-end")
-	f.BoolVar(&c.committed, "read-committed", true, "skip records of open or aborted transactions; --read-committed=false prints them too")
+	f.BoolVar(&c.committed, "read-committed", true, "skip records of open or aborted transactions; --read-committed=false prints those of Kafka clients too")
 	f.StringVar(&c.output, "output", "raw", "raw (each value and a newline) or json (same as --json)")
 	f.StringVar(&c.format, "format", "", "print each record with this `template`")
 	c.decode.addFlags(f)
@@ -201,10 +201,11 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	if c.exitAtEnd {
-		p.left, err = begin.resolve(within, client, chosen, c.committed)
+		p.left, err = begin.resolve(within, client, chosen)
 		if err != nil {
 			return nil, err
 		}
+		opts = append(opts, kgo.ConsumeResetOffset(kgo.NoResetOffset())) // a reset would skip deleted records silently
 		if c.group != "" {
 			if err := p.left.from(within, client, c.group); err != nil {
 				return nil, err
@@ -287,7 +288,7 @@ type recordPrinter struct {
 	bar     *progress
 	budget  *decodeBudget
 	waits   *waitReporter
-	timeout time.Duration // how long a leader may return nothing before the end
+	timeout time.Duration // how long a partition may stall before its end
 	stopped bool          // the Log is stopped, so no other leader will resolve a storage error
 
 	// isRead reports whether stdout still has a reader. If it is nil, a reader is assumed.
@@ -338,6 +339,9 @@ func (p *recordPrinter) run(ctx context.Context, client *kgo.Client) error {
 		}
 		if done || ctx.Err() != nil {
 			return nil
+		}
+		if err := lossError(fetches); err != nil && p.left != nil {
+			return err
 		}
 		if err := fetchError(fetches); err != nil {
 			return err
@@ -467,8 +471,8 @@ func (s spans) clientOffsets() map[string]map[int32]kgo.Offset {
 	return out
 }
 
-// groupOptions keeps a group member from starting later than s, where it would wait forever for the skipped records.
-// That would happen with a start relative to an end that moves during the join, or a commit below the log start.
+// groupOptions makes a group member start at s in partitions without a commit. A start relative to an end that moves
+// during the join would be later, and the member would wait forever for the skipped records.
 func (s spans) groupOptions() []kgo.Opt {
 	starts := s.clientOffsets()
 	pin := func(_ context.Context, assigned map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
@@ -481,5 +485,5 @@ func (s spans) groupOptions() []kgo.Opt {
 		}
 		return assigned, nil
 	}
-	return []kgo.Opt{kgo.AdjustFetchOffsetsFn(pin), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())}
+	return []kgo.Opt{kgo.AdjustFetchOffsetsFn(pin), kgo.ConsumeStartOffset(kgo.NewOffset().AtStart())}
 }

@@ -109,8 +109,8 @@ const tieredHint = "increase --timeout to wait longer; if the topic is tiered, i
 // span is the offsets [from, to) of a partition.
 type span struct {
 	from, to int64
-	moved    bool // a record was read since the last isAtEnd
-	// emptySince is when the leader began to return nothing at from; zero if it does not.
+	moved    bool // a record was read since the last isAtEnd, here or by another member of the group
+	// emptySince is when the span was first found stalled at from; zero if it is not.
 	emptySince time.Time
 	empty      error // the reason since then
 }
@@ -118,14 +118,14 @@ type span struct {
 // spans holds a span for each topic and partition.
 type spans map[string]map[int32]span
 
-// resolve returns the span from s to the current end of each partition. If committed is set, the
-// end is the last stable offset.
-func (s start) resolve(ctx context.Context, client *kgo.Client, partitions map[string][]int32, committed bool) (spans, error) {
+// resolve returns the span from s to the high watermark of each partition. The last stable offset would be too low an
+// end even for a reader of committed records, because acknowledged records may follow an open transaction.
+func (s start) resolve(ctx context.Context, client *kgo.Client, partitions map[string][]int32) (spans, error) {
 	first, err := listOffsets(ctx, client, partitions, adminclient.Earliest, false)
 	if err != nil {
 		return nil, fmt.Errorf("listing start offsets: %w", err)
 	}
-	ends, err := listOffsets(ctx, client, partitions, adminclient.Latest, committed)
+	ends, err := listOffsets(ctx, client, partitions, adminclient.Latest, false)
 	if err != nil {
 		return nil, fmt.Errorf("listing end offsets: %w", err)
 	}
@@ -173,9 +173,8 @@ const endCheckInterval = 500 * time.Millisecond
 // done. kgo delivers records but does not report skipping a gap, and in a group it delivers only
 // this member's partitions. Failed requests are retried on the next call.
 func (p *recordPrinter) isAtEnd(ctx context.Context, client *kgo.Client) (bool, error) {
-	adm := kadm.NewClient(client)
 	if group := p.config.group; group != "" {
-		if commits, err := adm.FetchOffsets(ctx, group); err == nil {
+		if commits, err := kadm.NewClient(client).FetchOffsets(ctx, group); err == nil {
 			p.left.skipTo(func(topic string, partition int32) int64 {
 				if o, ok := commits.Lookup(topic, partition); ok && o.Err == nil {
 					return o.At // another member has consumed up to here
@@ -189,34 +188,33 @@ func (p *recordPrinter) isAtEnd(ctx context.Context, client *kgo.Client) (bool, 
 			return false, err
 		}
 	}
-	return len(p.left) == 0 || p.config.group != "" && p.left.assignedToOthers(ctx, adm, client, p.config.group), nil
+	return len(p.left) == 0, nil
 }
 
 // skipTo advances the start of each span to the given offset, if that is larger.
 func (s spans) skipTo(offset func(topic string, partition int32) int64) {
 	for topic, partitions := range s {
 		for n, sp := range partitions {
-			sp.from = max(sp.from, offset(topic, n))
+			if to := offset(topic, n); to > sp.from {
+				sp.from, sp.moved = to, true
+			}
 			s.set(topic, n, sp)
 		}
 	}
 }
 
 // skipRemoved advances to the next record in partitions that made no progress since the last check,
-// because retention or compaction may have removed records. An empty response does not prove that,
-// as brokers also send one while their storage is slow. Empty responses for longer than the timeout
-// are an error, unless other partitions advance: partitions in tiered storage are served in turn.
+// because compaction may have removed records. An empty response does not prove that, as brokers
+// also send one while their storage is slow. A partition that stalls for longer than the timeout
+// is an error, unless other partitions advance: partitions in tiered storage are served in turn.
 func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) error {
-	s, numbers := p.left, make(map[string][]int32)
-	advancing := false
-	for topic, partitions := range s {
-		numbers[topic] = slices.Collect(maps.Keys(partitions))
+	s, advancing := p.left, false
+	for _, partitions := range s {
 		for _, sp := range partitions {
 			advancing = advancing || sp.moved
 		}
 	}
-	starts := adminclient.ListOffsets(ctx, client, adminclient.AtAnyLeader(numbers), adminclient.Earliest, false)
-	s.skipTo(func(topic string, partition int32) int64 { return starts.Of(topic, partition).Offset() })
+	others := assignedToOthers(ctx, client, p.config.group)
 	topics, err := kadm.NewClient(client).ListTopicsWithInternal(ctx, slices.Collect(maps.Keys(s))...)
 	if err != nil {
 		return nil // retried on the next check
@@ -225,7 +223,12 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 		for n, sp := range partitions {
 			var empty error
 			if !sp.moved {
-				sp.from, empty = p.nextRecord(ctx, client, topics[topic], n, sp)
+				// Another member may never commit past a trailing marker, so only this member waits for markers.
+				own := !others[base.TopicPartition{Topic: topic, Partition: n}]
+				sp.from, empty = p.nextRecord(ctx, client, topics[topic], n, sp, own)
+				if !own && empty == nil && sp.from < sp.to {
+					empty = errOtherMember
+				}
 			}
 			timeout := p.timeout
 			if empty == errUnreadable && !p.stopped {
@@ -238,7 +241,7 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 				sp.emptySince, sp.empty = time.Now(), empty
 			case time.Since(sp.emptySince) > timeout:
 				return cli.Hintf(fmt.Errorf("topic %q partition %d: %w at offset %d for %v, but the end is at %d",
-					topic, n, empty, sp.from, timeout, sp.to), tieredHint)
+					topic, n, empty, sp.from, timeout, sp.to), "%s", stallHint(empty))
 			case empty == errNoRecords && time.Since(sp.emptySince) >= faultMax: // no response shows this fault
 				p.waits.warn(empty, cli.Hintf(fmt.Errorf("topic %q partition %d: %w at offset %d", topic, n, empty, sp.from), tieredHint))
 			}
@@ -252,16 +255,30 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 // storageOutageMin is how long a storage error is retried at least. The bucket may return, or another replica take over.
 const storageOutageMin = 5 * time.Minute
 
+// The reasons for which a span stalls.
 var (
-	errNoRecords  = errors.New("the leader has returned no records")
-	errUnreadable = errors.New("the leader has reported a storage error (corrupt or unavailable data)")
+	errOpenTransaction = errors.New("a transaction has stayed open")
+	errOtherMember     = errors.New("another member of the group has the partition, and has stayed")
+	errNoRecords       = errors.New("the leader has returned no records")
+	errUnreadable      = errors.New("the leader has reported a storage error (corrupt or unavailable data)")
 )
 
-// nextRecord returns the offset of the first record in sp, or the end of sp if there is none. If a
-// fetch fails, it returns the offset reached. empty is errNoRecords or errUnreadable if the leader
-// returned no batch at that offset.
-func (p *recordPrinter) nextRecord(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, partition int32, sp span) (offset int64, empty error) {
-	of := kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, Topic: topic.Topic, Partition: partition}
+// stallHint returns the advice for a span that has stalled.
+func stallHint(reason error) string {
+	switch reason {
+	case errOpenTransaction:
+		return "run the command again once the transaction has ended, or increase --timeout to wait for that"
+	case errOtherMember:
+		return "stop the other members of the group, or increase --timeout to wait for their commits"
+	}
+	return tieredHint
+}
+
+// nextRecord returns the offset of the first record in sp, or the end of sp if there is none. With markers, a
+// transaction marker counts as a record. If a fetch fails, it returns the offset reached. empty is the reason
+// if the leader returned no batch at that offset.
+func (p *recordPrinter) nextRecord(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, partition int32, sp span, markers bool) (offset int64, empty error) {
+	of := kgo.ProcessFetchPartitionOpts{KeepControlRecords: markers, Topic: topic.Topic, Partition: partition}
 	if p.config.committed {
 		of.IsolationLevel = kgo.ReadCommitted()
 	}
@@ -276,6 +293,7 @@ func (p *recordPrinter) nextRecord(ctx context.Context, client *kgo.Client, topi
 		}
 		of.Offset = sp.from
 		got, next := kgo.ProcessFetchPartition(of, &partitions[0], newDecodeBudget(p.config.batchBytesMax), nil)
+		behindTransaction := got.LastStableOffset <= sp.from && sp.from < got.HighWatermark
 		switch {
 		case len(got.Records) > 0:
 			return got.Records[0].Offset, nil
@@ -283,6 +301,8 @@ func (p *recordPrinter) nextRecord(ctx context.Context, client *kgo.Client, topi
 			return sp.from, errUnreadable
 		case got.Err != nil && !errors.Is(got.Err, errBatchDeferred):
 			return sp.from, nil
+		case next == sp.from && behindTransaction:
+			return sp.from, errOpenTransaction
 		case next == sp.from:
 			return sp.from, errNoRecords
 		}
@@ -291,30 +311,34 @@ func (p *recordPrinter) nextRecord(ctx context.Context, client *kgo.Client, topi
 	return sp.to, nil
 }
 
-// assignedToOthers reports whether all partitions in s are assigned to other group members, with no
-// rebalance in progress.
-func (s spans) assignedToOthers(ctx context.Context, adm *kadm.Client, client *kgo.Client, group string) bool {
-	g, err := describeMembers(ctx, adm, group)
-	if err != nil || g.State != "Stable" {
-		return false
-	}
+// assignedToOthers returns the partitions that are assigned to other members of a group. It returns none without a
+// group, during a rebalance, and if the coordinator does not respond.
+func assignedToOthers(ctx context.Context, client *kgo.Client, group string) map[base.TopicPartition]bool {
 	own, _ := client.GroupMetadata()
-	joined, others := false, make(map[base.TopicPartition]bool)
+	if own == "" {
+		return nil
+	}
+	g, err := describeMembers(ctx, kadm.NewClient(client), group)
+	if err != nil || g.State != "Stable" {
+		return nil
+	}
+	others := make(map[base.TopicPartition]bool)
 	for _, m := range g.Members {
-		if m.ID == own {
-			joined = true
-			continue
-		}
 		for _, tp := range m.Partitions {
-			others[tp] = true
+			others[tp] = m.ID != own
 		}
 	}
-	for topic, partitions := range s {
-		for n := range partitions {
-			if !others[base.TopicPartition{Topic: topic, Partition: n}] {
-				return false
-			}
+	return others
+}
+
+// lossError returns an error if fetches report that a partition has lost records that the client had yet to read.
+func lossError(fetches kgo.Fetches) error {
+	for _, e := range fetches.Errors() {
+		_, truncated := errors.AsType[*kgo.ErrDataLoss](e.Err)
+		if truncated || errors.Is(e.Err, kerr.OffsetOutOfRange) {
+			lost := fmt.Errorf("topic %q partition %d no longer has the next offset to print: %w", e.Topic, e.Partition, e.Err)
+			return cli.Hintf(lost, "the output is incomplete; run the command again to print the records that are left")
 		}
 	}
-	return joined
+	return nil
 }

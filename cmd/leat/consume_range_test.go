@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"os"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -43,24 +45,83 @@ func TestConsumeExitsAfterRemovedRecords(t *testing.T) {
 	}
 }
 
-// Another group member keeps its partition and never commits.
-func TestConsumeExitsWithoutOtherMembersPartitions(t *testing.T) {
+// stalled checks the remaining offsets of p until it has passed its timeout, and returns the error.
+func stalled(t *testing.T, p *recordPrinter, client *kgo.Client) error {
+	p.timeout = -1
+	for ctx := testContext(t); ctx.Err() == nil; {
+		atEnd, err := p.isAtEnd(ctx, client)
+		if atEnd || err != nil {
+			return err
+		}
+	}
+	return context.DeadlineExceeded
+}
+
+func TestConsumeWaitsForTheCommitsOfOtherMembers(t *testing.T) {
 	t.Parallel()
 	onBrokers(t, func(t *testing.T, brokers string) {
 		mustLeat(t, "", "topic", "create", "t", "-p", "2", "--brokers", brokers)
 		for _, p := range []string{"0", "1"} {
 			mustLeat(t, "a\n", "produce", "t", "-p", p, "--brokers", brokers)
 		}
-		other, err := kgo.NewClient(kgo.SeedBrokers(brokers), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
-		require.NoError(t, err)
-		defer other.Close()
+		join := func() *kgo.Client {
+			c, err := kgo.NewClient(kgo.SeedBrokers(brokers), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit(),
+				kgo.HeartbeatInterval(100*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond))
+			require.NoError(t, err)
+			t.Cleanup(c.Close)
+			return c
+		}
+		other := join()
 		for read := 0; read < 2; {
 			fetches := other.PollFetches(testContext(t))
 			require.NoError(t, fetches.Err())
 			read += fetches.NumRecords()
 		}
-		require.Equal(t, "a\n", mustLeat(t, "", "consume", "t", "--group", "g", "--exit-at-end", "--brokers", brokers))
+		own := join()
+		fetches := own.PollFetches(testContext(t))
+		require.NoError(t, fetches.Err())
+		theirs := 1 - fetches.Records()[0].Partition
+
+		p := &recordPrinter{config: &consumeConfig{group: "g"}, left: spans{"t": {theirs: {to: 1}}}}
+		require.ErrorIs(t, stalled(t, p, own), errOtherMember)
+		require.NoError(t, other.CommitRecords(testContext(t), &kgo.Record{Topic: "t", Partition: theirs, LeaderEpoch: -1}))
+		require.NoError(t, stalled(t, p, own))
 	})
+}
+
+// deleteRecords moves the log start offset of partition 0 of topic t.
+func deleteRecords(ctx context.Context, brokers string, to int64) error {
+	client, err := kgo.NewClient(kgo.SeedBrokers(brokers))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	results, err := kadm.NewClient(client).DeleteRecords(ctx, kadm.Offsets{"t": {0: {Topic: "t", At: to}}})
+	return cmp.Or(err, results.Error())
+}
+
+func TestConsumeFailsAtRecordsThatAreDeletedWhileItRuns(t *testing.T) {
+	t.Parallel()
+	for _, group := range []string{"", "g"} {
+		c, brokers := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+		mustLeat(t, "a\nb\nc\n", "produce", "t", "--brokers", brokers)
+		ctx := testContext(t)
+		c.ControlKey(kmsg.Fetch.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+			c.DropControl()
+			c.SleepControl(func() { assert.NoError(t, deleteRecords(ctx, brokers, 2)) })
+			return nil, nil, false
+		})
+		_, fail := leatOn(t, brokers)
+		require.Contains(t, fail(exitFailed, "consume", "t", "--group", group, "--exit-at-end"), `topic "t" partition 0 no longer has the next offset to print`)
+	}
+}
+
+func TestConsumeInGroupStartsAtTheNearestOffset(t *testing.T) {
+	t.Parallel()
+	_, brokers := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+	mustLeat(t, "a\nb\nc\n", "produce", "t", "--brokers", brokers)
+	require.NoError(t, deleteRecords(testContext(t), brokers, 2))
+	require.Equal(t, "c\n", mustLeat(t, "", "consume", "t", "--group", "g", "--offset", "1", "--exit-at-end", "--brokers", brokers))
 }
 
 // Records past the end are neither printed nor committed, so the next consumer gets them.

@@ -194,13 +194,13 @@ func (c *resetConfig) partitions(ctx context.Context, adm *kadm.Client, commits 
 
 // resolve returns the new offsets, by topic and partition.
 func (c *resetConfig) resolve(ctx context.Context, client *kgo.Client, chosen map[string][]int32, commits kadm.OffsetResponses) ([]resetPartition, error) {
-	all, err := start{kind: fromEarliest}.resolve(ctx, client, chosen, false)
+	all, err := start{kind: fromEarliest}.resolve(ctx, client, chosen)
 	if err != nil {
 		return nil, err
 	}
 	times := all
 	if !c.at.IsZero() {
-		times, err = (start{kind: fromTime, at: c.at}).resolve(ctx, client, chosen, false)
+		times, err = (start{kind: fromTime, at: c.at}).resolve(ctx, client, chosen)
 		if err != nil {
 			return nil, err
 		}

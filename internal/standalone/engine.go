@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -302,8 +303,17 @@ func (e *Engine) AppendHere(_ context.Context, appends []*kafkatype.Append, _ ti
 	return e.Store.Append(list, hooks)
 }
 
-// ReadBarrier has nothing to wait for: a batch is readable before a Kafka client gets its acknowledgement.
-func (e *Engine) ReadBarrier(context.Context, []kafkatype.Replica) []error { return nil }
+// ReadBarrier waits for the fsync of batches that the program has produced with AcksLeader. Any other batch is readable
+// before it is acknowledged.
+func (e *Engine) ReadBarrier(ctx context.Context, replicas []kafkatype.Replica) []error {
+	unsynced := slices.ContainsFunc(replicas, func(r kafkatype.Replica) bool {
+		return r.(local.Replica).Acknowledged() > r.HighWatermark()
+	})
+	if !unsynced {
+		return nil
+	}
+	return slices.Repeat([]error{e.Store.AwaitApplied(ctx)}, len(replicas))
+}
 
 func (e *Engine) CheckPlacement(factor int16, assignment [][]int32) error {
 	if factor > 1 {
