@@ -119,7 +119,12 @@ func (a *app) root() *cobra.Command {
 		SilenceErrors: true,
 		SilenceUsage:  true,
 	}
-	root.PersistentPreRunE = func(*cobra.Command, []string) error { return settings.CheckEnvironment(a.Environ) }
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		if err := settings.CheckEnvironment(a.Environ); err != nil {
+			return err
+		}
+		return settings.RejectEmptyFlags(cmd.Flags(), a.Environ)
+	}
 	root.SetIn(a.stdin)
 	root.SetOut(a.Stdout)
 	root.SetErr(a.Stderr)

@@ -135,6 +135,11 @@ func (f *clientFile) rejectUnsupported() error {
 		p, ofBroker := settings.SecurityProperties[s.Name]
 		switch hint := settings.ClientProperties.Hint(s.Name); {
 		case slices.Contains(settings.ClientProperties, s.Name):
+			// An empty algorithm is Kafka's way to accept any host name, and --brokers may replace the servers.
+			mayBeEmpty := s.Name == "ssl.endpoint.identification.algorithm" || s.Name == "bootstrap.servers"
+			if value == "" && !mayBeEmpty {
+				return s.Problem(f.path, "%v", settings.ErrEmpty)
+			}
 			if hasProviders && settings.Placeholder.MatchString(value) {
 				return s.Problem(f.path, "config providers are not supported; replace the placeholder by its value")
 			}

@@ -77,6 +77,8 @@ func TestCommandConfigRejectsWhatItCannotHonor(t *testing.T) {
 		"a=b\n\xff\xfeb\x00":               ":2: contains a NUL byte",
 		"# only a comment":                 "has no properties",
 		"bootstrap.servers=":               ":1: bootstrap.servers: must name at least one broker",
+		"security.protocol=":               ":1: security.protocol: is empty",
+		ssl + "ssl.truststore.location=":   ":2: ssl.truststore.location: is empty",
 		"bootstrap.server=b:1":             "did you mean bootstrap.servers?",
 		"BOOTSTRAP_SERVERS=b:1":            "did you mean bootstrap.servers?",
 		"\u200bbootstrap.servers=b:1":      "use bootstrap.servers",

@@ -83,6 +83,27 @@ func runIn(t *testing.T, environ []string, args ...string) result {
 	return result{a.run(testContext(t), args), stdout.String(), stderr.String()}
 }
 
+func TestEmptySecurityFlagsAndVariablesAreRejected(t *testing.T) {
+	t.Parallel()
+	check := []string{"serve", "--check", "--in-memory"}
+	rejects := func(name string, environ []string, args ...string) {
+		r := runIn(t, environ, args...)
+		assert.Equal(t, exitUsage, r.status, name)
+		assert.Regexp(t, name+":? is empty", r.stderr)
+	}
+	for _, flag := range []string{"config", "tls-cert", "tls-client-ca", "admin", "super-user", "sasl-enabled-mechanisms", "token-issuer", "raft-tls-ca", "console-password-file"} {
+		rejects("--"+flag, nil, append(check, "--"+flag+"=")...)
+	}
+	for _, variable := range []string{"LEAT_CONFIG", "LEAT_TLS_CLIENT_CA", "LEAT_AUTHORIZE", "LEAT_DELETE_TOPICS", "LEAT_DIR_KEY_FILE", "LEAT_BUCKET_KEY_FILE"} {
+		rejects(variable, []string{variable + "="}, check...)
+	}
+	rejects("a.tls-client-ca", nil, append(check, "--listener=a.tls-client-ca=")...)
+	rejects("--tls-ca", nil, "topic", "list", "--brokers", "127.0.0.1:0", "--tls-ca=")
+
+	r := runIn(t, []string{"LEAT_RACK=", "LEAT_INSECURE=", "LEAT_DELETE_TOPICS="}, append(check, "--delete-topics=false")...)
+	assert.Equal(t, exitOK, r.status, r.stderr)
+}
+
 func TestJoinedVariablesAreRejected(t *testing.T) {
 	t.Parallel()
 	check := []string{"serve", "--check", "--in-memory"}

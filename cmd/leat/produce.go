@@ -130,13 +130,17 @@ func (c *produceConfig) reader(r io.Reader) (*recordReader, error) {
 	if !c.hasDelimiter && c.encoding != encodingBinary {
 		delimiter = "" // any line ending
 	}
-	r, err = decodeInput(r, c.encoding)
-	if err != nil {
-		return nil, cli.Usagef("--encoding %w", err)
+	var text *textReader
+	if c.encoding != encodingBinary {
+		text, err = newTextReader(r, c.encoding)
+		if err != nil {
+			return nil, cli.Usagef("--encoding %w", err)
+		}
+		r = text
 	}
 	rr := newRecordReader(r, delimiter, int(c.maxRecordBytes))
 	rr.json, rr.emptyNull = c.input == "json", c.emptyNull
-	rr.isText, rr.isGuessed = c.encoding != encodingBinary, c.encoding == encodingAuto
+	rr.text = text
 	if separator != "" {
 		rr.separator = []byte(separator)
 	}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -21,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/leatlog/leat"
@@ -102,6 +104,42 @@ func TestProduceConcatenatedFiles(t *testing.T) {
 				require.Empty(t, warning)
 			}
 		}
+	}
+}
+
+func TestProduceRejectsBytesThatAreInvalidInItsEncoding(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct{ valid, invalid string }{
+		"utf-8":       {"é\ufffd😀", "p\xe2te\n"},
+		"utf-16le":    {"é\ufffd😀\ufffda", "\x00\xd8\xfd\xff\n\x00"}, // a lone surrogate before U+FFFD
+		"utf-16be":    {"\ufffdé😀", "\x00a\x00"},
+		"gb18030":     {"中\ufffd😀", "\xff\n"},
+		"gbk":         {"中", "\x81\n"},
+		"big5":        {"中", "a\x81\n"},
+		"shift_jis":   {"日本", "\x81\n"},
+		"euc-jp":      {"日本", "\xa1a\n"},
+		"iso-2022-jp": {"日a本", "\xe9\n"},
+		"euc-kr":      {"한", "\xfd\xff\n"},
+		"iso-8859-7":  {"α", "\xd2\n"},
+	} {
+		e, err := htmlindex.Get(name)
+		require.NoError(t, err)
+		const lines = 1000 // more than the buffers of a transform.Reader hold
+		valid := encoded(t, e, strings.Repeat(tt.valid+"\n", lines))
+		records, _, err := readRecords(t, produceConfig{input: "lines", encoding: name}, valid+tt.invalid)
+		require.ErrorContains(t, err, "line 1001 of the input is not valid "+name)
+		require.Equal(t, slices.Repeat([]string{"=" + tt.valid}, lines), records, name)
+	}
+	_, _, err := readRecords(t, produceConfig{input: "lines"}, "\xff\xfe\x00\xdc\n\x00")
+	require.ErrorContains(t, err, "line 1 of the input is not valid utf-16le", "as the byte-order mark says")
+}
+
+func TestProduceHintsAtTheEncodingOfLinesWithNUL(t *testing.T) {
+	t.Parallel()
+	wide := encoded(t, unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), "{\"value\":\"é\"}\n")
+	for _, c := range []produceConfig{{input: "lines"}, {input: "lines", encoding: "latin1"}, {input: "lines", keySeparator: "::"}, {input: "json"}} {
+		_, warning, _ := readRecords(t, c, wide)
+		require.Contains(t, warning, "line 1 of the input contains NUL bytes; if the input is UTF-16", "%+v", c)
 	}
 }
 

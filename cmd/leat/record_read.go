@@ -9,10 +9,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/htmlindex"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/adminclient/recordjson"
@@ -25,15 +21,14 @@ type recordReader struct {
 	scanner   *bufio.Scanner
 	bytesMax  int
 	json      bool
-	lines     bool   // split at \n or \r\n
-	isText    bool   // the input is not binary, so byte-order marks are not data
-	isGuessed bool   // no encoding was named: check the input for encoding mistakes
-	separator []byte // between key and value; nil if there is no key
-	emptyNull bool   // an empty value is null
-	unit      string // "line" or "record", for messages
-	partial   bool   // the last item has no delimiter
-	read      int64  // items read so far
-	warning   string // warning about the first suspicious item
+	lines     bool        // split at \n or \r\n
+	text      *textReader // the source of scanner; nil if the input is binary, in which byte-order marks are data
+	separator []byte      // between key and value; nil if there is no key
+	emptyNull bool        // an empty value is null
+	unit      string      // "line" or "record", for messages
+	partial   bool        // the last item has no delimiter
+	read      int64       // items read so far
+	warning   string      // warning about the first suspicious item
 
 	shape keyshape.Shape // converts the keys
 	// ahead has the items that were read but not returned: blank ones, and then the one that shows that they are not the last.
@@ -108,7 +103,7 @@ func (r *recordReader) next() (rec *kgo.Record, at int64, err error) {
 func (r *recordReader) readAhead() error {
 	for held := 0; r.scanner.Scan(); {
 		piece := bytes.Clone(r.scanner.Bytes())
-		if r.isText { // each of several concatenated files can begin with a mark
+		if r.text != nil { // each of several concatenated files can begin with a mark
 			piece = bytes.TrimLeft(piece, textfile.ByteOrderMark)
 		}
 		blank := r.isBlank(piece)
@@ -138,7 +133,7 @@ func (r *recordReader) readAhead() error {
 
 // isBlank reports whether an item is empty or, unless it is binary data, white space.
 func (r *recordReader) isBlank(piece []byte) bool {
-	return len(piece) == 0 || (r.isText || r.json) && len(bytes.TrimSpace(piece)) == 0
+	return len(piece) == 0 || (r.text != nil || r.json) && len(bytes.TrimSpace(piece)) == 0
 }
 
 func (r *recordReader) tooLong() error {
@@ -147,7 +142,7 @@ func (r *recordReader) tooLong() error {
 }
 
 func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
-	if r.isGuessed {
+	if r.text != nil {
 		if err := r.checkEncoding(piece); err != nil {
 			return nil, err
 		}
@@ -182,57 +177,28 @@ func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
 // checkEncoding returns an error if piece is clearly in the wrong encoding, and records a warning
 // if it may be.
 func (r *recordReader) checkEncoding(piece []byte) error {
+	if bytes.IndexByte(piece, 0) >= 0 {
+		r.warn("contains NUL bytes; if the input is UTF-16 without a byte-order mark, use --encoding utf-16le or utf-16be; " +
+			"for binary data, use --encoding binary")
+	}
 	switch {
-	case r.warning != "" || utf8.Valid(piece):
-		if r.read == 1 && r.warning == "" && r.lines && bytes.IndexByte(piece, '\r') >= 0 {
-			r.warning = r.position(1) + ` contains carriage returns; if they are line endings, use --delimiter '\r'`
+	case utf8.Valid(piece):
+		if r.read == 1 && r.lines && bytes.IndexByte(piece, '\r') >= 0 {
+			r.warn(`contains carriage returns; if they are line endings, use --delimiter '\r'`)
 		}
+	case r.text.name != encodingAuto:
+		return cli.Hintf(fmt.Errorf("is not valid %s", r.text.name), "set --encoding to the input's encoding, or to binary to store the bytes unchanged")
 	case r.json:
 		return cli.Hintf(errors.New("is not UTF-8, which JSON requires"), "set --encoding, for example to latin1 or windows-1252")
 	default:
-		r.warning = r.position(r.read) + " is not UTF-8 and was stored unchanged; use --encoding latin1, windows-1252 or similar to convert " +
-			"it, or --encoding binary for binary data"
+		r.warn("is not UTF-8 and was stored unchanged; use --encoding latin1, windows-1252 or similar to convert it, or --encoding binary for binary data")
 	}
 	return nil
 }
 
-// Values of --encoding in addition to the WHATWG encoding names, such as latin1.
-const (
-	encodingAuto   = "auto"   // UTF-8, or as the byte-order mark indicates
-	encodingBinary = "binary" // raw bytes
-)
-
-// decodeInput returns r as UTF-8, without a byte-order mark.
-func decodeInput(r io.Reader, name string) (io.Reader, error) {
-	switch name {
-	case encodingBinary:
-		return r, nil
-	case encodingAuto:
-		return &markedReader{buffered: bufio.NewReaderSize(r, 64<<10)}, nil
+// warn records a warning about the last item, unless there is one already.
+func (r *recordReader) warn(text string) {
+	if r.warning == "" {
+		r.warning = r.position(r.read) + " " + text
 	}
-	e, err := htmlindex.Get(name)
-	if err != nil {
-		return nil, fmt.Errorf("%q must be %s, %s, or the name of an encoding, such as latin1, windows-1252, utf-16le or shift_jis", name, encodingAuto, encodingBinary)
-	}
-	if e == encoding.Replacement {
-		return nil, fmt.Errorf("%q is not supported", name)
-	}
-	return transform.NewReader(r, unicode.BOMOverride(e.NewDecoder())), nil
-}
-
-// markedReader reads text that may begin with a byte-order mark. It looks for a mark only if the
-// first byte could start one, so that it does not block for more input from a terminal.
-type markedReader struct {
-	buffered *bufio.Reader
-	decoded  io.Reader // nil before the first read
-}
-
-func (m *markedReader) Read(b []byte) (int, error) {
-	if m.decoded == nil {
-		m.decoded = m.buffered
-		if first, _ := m.buffered.Peek(1); len(first) == 1 && first[0] >= 0xef { // the next Read returns any error again
-			m.decoded = transform.NewReader(m.buffered, unicode.BOMOverride(transform.Nop))
-		}
-	}
-	return m.decoded.Read(b)
 }

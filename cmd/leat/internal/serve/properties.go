@@ -77,6 +77,10 @@ func fromKafka(c *Config, in []settings.Setting, flags *pflag.FlagSet, getenv fu
 			if s.Form == settings.Other {
 				return nil, s.Problem(b.file, "must be a value")
 			}
+			selectsProtocols := s.Name == "listeners" || s.Name == "listener.security.protocol.map"
+			if selectsProtocols && len(b.list(s.Name)) == 0 {
+				return nil, s.Problem(b.file, "%v", settings.ErrEmpty)
+			}
 			continue
 		}
 		k, known := findKafkaConfig(s.Name)

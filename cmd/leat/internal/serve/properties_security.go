@@ -86,6 +86,8 @@ func (b *kafkaBroker) classify(s settings.Setting) (bool, error) {
 		b.unused = append(b.unused, s.Name)
 	case s.Form == settings.Map || s.Form == settings.Other:
 		return true, s.Problem(b.file, "must be a value")
+	case strings.TrimSpace(value) == "":
+		return true, s.Problem(b.file, "%v", settings.ErrEmpty)
 	case p.Use != settings.Rejected && ours && depth <= p.Prefix:
 		b.security[at] = &securitySetting{Setting: s, scope: at, value: value}
 		if settings.Placeholder.MatchString(value) {

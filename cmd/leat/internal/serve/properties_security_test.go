@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -35,7 +36,7 @@ func effectOf(t *testing.T, text string) (effect Config, unused []string, err er
 	return *c, unused, err
 }
 
-// With Kafka's default, no property stops the broker. With a value that restricts access, under any
+// With Kafka's default, unless that is empty, no property stops the broker. With a value that restricts access, under any
 // prefix, it changes the configuration or fails by name, unless Kafka would not read it either.
 func TestConfigEveryBrokerProperty(t *testing.T) {
 	testenv.Sequential(t)
@@ -47,7 +48,6 @@ ssl.truststore.type=PEM
 ssl.truststore.location=truststore.pem
 listener.name.sasl_ssl.ssl.client.auth=requested
 sasl.oauthbearer.jwks.endpoint.url=keys.json
-authorizer.class.name=
 `
 	const listener = "listener.name.sasl_ssl."
 	prefixes := []string{"", listener, "listener.name.SASL_SSL.", listener + "plain.", listener + "scram-sha-256.", listener + "scram-sha-512.", listener + "oauthbearer."}
@@ -69,7 +69,10 @@ authorizer.class.name=
 	require.NoError(t, err)
 	for _, p := range brokerConfigs(t) {
 		_, _, err := effectOf(t, p.name+"="+p.byDefault+"\nlisteners=PLAINTEXT://127.0.0.1:9092\n")
-		if p.byDefault != "" || !strings.HasPrefix(p.name, "log.r") { // Kafka also rejects an empty number
+		security, isSecurity := settings.FindSecurityProperty(p.name)
+		if p.byDefault == "" && isSecurity && security.Use != settings.Harmless {
+			require.ErrorContains(t, err, p.name+": is empty")
+		} else if p.byDefault != "" || !strings.HasPrefix(p.name, "log.r") { // Kafka also rejects an empty number
 			require.NoError(t, err, "the default of %s", p.name)
 		}
 		if p.restrictive == "" {
@@ -91,6 +94,21 @@ authorizer.class.name=
 			}
 		}
 	}
+}
+
+func TestConfigRejectsEmptySecuritySettings(t *testing.T) {
+	t.Parallel()
+	names := append(slices.Collect(maps.Keys(settings.SecurityProperties)), "listener.name.plaintext.ssl.client.auth", "acl.enable",
+		"listeners", "listener.security.protocol.map", "tls-client-ca", "admin", "sasl-enabled-mechanisms", "token-audience", "raft-tls-ca", "delete-topics")
+	for _, name := range names {
+		for _, file := range [][2]string{{"a.properties", name + "= "}, {"a.yaml", name + ":"}, {"a.yaml", name + `: ""`}, {"a.yaml", name + ": ${UNSET:-}"}} {
+			_, err := configIn(t, file[0], file[1])
+			require.ErrorContains(t, err, ":1: "+name+": is empty", file[1])
+		}
+	}
+	_, unused, err := effectOf(t, "ssl.endpoint.identification.algorithm=\nmetric.reporters=\nrack=\n")
+	require.NoError(t, err, "these protect nothing")
+	require.Len(t, unused, 2)
 }
 
 func TestConfigFailsClosed(t *testing.T) {

@@ -115,8 +115,8 @@ func redactURL(s string) string {
 // would keep the server from starting.
 func isSetting(f *pflag.Flag) bool { return f.Name != "help" && f.Name != "check" }
 
-// applyEnv sets flags from their variables, except those given on the command line. An empty
-// variable counts as unset. Other variables with the prefix are not errors: they may be meant for
+// applyEnv sets flags from their variables, except those given on the command line. An empty variable
+// that settings.RejectEmptyFlags has accepted counts as unset. Other variables with the prefix are not errors: they may be meant for
 // the client commands, or come from Kubernetes, which describes a service named leat in LEAT_PORT.
 func (c *Config) applyEnv(flags *pflag.FlagSet, getenv func(string) string) (err error) {
 	apply, finish := c.beneath(flags)

@@ -94,7 +94,6 @@ message.max.bytes=2097152
 queued.max.request.bytes=-1
 log.cleaner.io.max.bytes.per.second=1.7976931348623157E308
 log.segment.delete.delay.ms=60000
-authorizer.class.name=
 connections.max.idle.ms=60000
 `, "--dir", "/data")
 	require.NoError(t, err)
@@ -191,6 +190,28 @@ func TestConfigFileErrors(t *testing.T) {
 		require.Error(t, err, tt.text)
 		require.Contains(t, err.Error(), c.file+tt.want)
 	}
+}
+
+func TestYAMLErrorNamesOnlyItsCause(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		"dir: a\ntopic-default:\n\tretention.ms: 1\n":                 ":3: invalid YAML: a tab is",
+		"# a\tb\r\ntopic-default:\r\n  a: 1\r\n\tretention.ms: 1\r\n": ":4: invalid YAML: a tab is",
+		"topic-default:\n\u00a0\u00a0retention.ms: 1\n":               ":2: invalid YAML: the invisible character U+00A0 is",
+		"rack: a\ndir:\u00a0data\nlisten: b\n":                        ":2: invalid YAML: the invisible character U+00A0 is",
+		"dir:\u3000data\n":                                            ":1: invalid YAML: the invisible character U+3000 is",
+		"dir: a\n\u200bssl.client.auth: required\n":                   ":2: invalid YAML: the invisible character U+200B is",
+		"dir: a\n\x1a": ":2: invalid YAML: the invisible character U+001A is",
+		"dir: a # b\tc\nrack: \"a\u00a0b\"\ntopic-default: [a=b\n": "did not find expected ',' or ']'",
+	} {
+		_, err := configIn(t, "leat.yaml", text)
+		require.ErrorContains(t, err, want, "%q", text)
+		require.NotContains(t, err.Error(), "YAML needs", "%q", text)
+	}
+	_, err := configIn(t, "leat.yaml", "dir:\ta # b\tc\nrack: a\u00a0b\n")
+	require.NoError(t, err)
+	_, err = configIn(t, "leat.yaml", "listen: b # a\tc\ndir:data\n")
+	require.ErrorContains(t, err, "a space after the colon")
 }
 
 // Worst-case files of the maximum size are parsed in linear time and get short errors.

@@ -30,14 +30,13 @@ const (
 type securityProperty struct {
 	Use    securityUse
 	Prefix prefixDepth // the most specific form that is honoured
-	// Neutral reports whether leat's behavior already satisfies a value. The empty value is always
-	// neutral.
+	// Neutral reports whether leat's behavior already satisfies a value. It may be nil.
 	Neutral func(value string) bool
 	Advice  string
 }
 
 func (p securityProperty) IsNeutral(value string) bool {
-	return value == "" || p.Neutral != nil && p.Neutral(value)
+	return p.Neutral != nil && p.Neutral(value)
 }
 
 const (

@@ -53,6 +53,8 @@ func (s *Setting) Set(flags *pflag.FlagSet, flag *pflag.Flag) error {
 	switch {
 	case len(s.Unset) > 0:
 		return s.Unset[0]
+	case s.Form != Other && checkNotEmpty(flag, s.Values...) != nil:
+		return ErrEmpty
 	case s.Form == Scalar && flag.Value.Type() == "bool":
 		return flags.Set(flag.Name, BoolWord(s.Values[0]))
 	case s.Form == Scalar:

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -14,18 +15,29 @@ import (
 )
 
 func parseYAML(file string, text []byte, names Names) ([]Setting, error) {
+	settings, err := decodeYAML(file, text, names)
+	if err == nil {
+		return settings, nil
+	}
+	return nil, blameInvisible(file, text, err, func(changed []byte) error {
+		_, err := decodeYAML(file, changed, names)
+		return err
+	})
+}
+
+func decodeYAML(file string, text []byte, names Names) ([]Setting, error) {
 	var doc yaml.Node
 	dec := yaml.NewDecoder(bytes.NewReader(text))
 	switch err := dec.Decode(&doc); {
 	case errors.Is(err, io.EOF):
 		return nil, nil // empty file
 	case err != nil:
-		return nil, yamlError(file, err)
+		return nil, yamlError(file, text, err)
 	}
 	switch err := dec.Decode(new(yaml.Node)); {
 	case errors.Is(err, io.EOF):
 	case err != nil:
-		return nil, yamlError(file, err)
+		return nil, yamlError(file, text, err)
 	default:
 		return nil, cli.Usagef("%s has more than one YAML document", file)
 	}
@@ -46,6 +58,9 @@ func parseYAML(file string, text []byte, names Names) ([]Setting, error) {
 		key, value := m.Content[i], m.Content[i+1]
 		s := Setting{Name: key.Value, Line: key.Line, IsYAML: true}
 		s.Form, s.Values = valuesOf(value)
+		if strings.ContainsFunc(s.Name, isInvisible) { // as in a line that is indented with no-break spaces
+			return nil, s.Problem(file, "has an invisible character in its name")
+		}
 		if err := names.checkYAMLValue(file, s, value); err != nil {
 			return nil, err
 		}
@@ -67,8 +82,15 @@ func parseYAML(file string, text []byte, names Names) ([]Setting, error) {
 
 const adviceYAML = `YAML needs one "name: value" on each line, with a space after the colon; a file of name=value must be named *.properties`
 
-func yamlError(file string, err error) error {
-	return cli.Usagef("%s: invalid YAML: %s; %s", file, Abridge(strings.TrimPrefix(err.Error(), "yaml: "), MessageRunesMax), adviceYAML)
+// notNameAndValue matches the lines that adviceYAML is about: name:value, name=value, and two settings on one line.
+var notNameAndValue = regexp.MustCompile(`(?m)^ *[\w.-]+(:\S| *=|: [^"'#\[{\n]*: )`)
+
+func yamlError(file string, text []byte, err error) error {
+	message := Abridge(strings.TrimPrefix(err.Error(), "yaml: "), MessageRunesMax)
+	if notNameAndValue.Match(text) {
+		message += "; " + adviceYAML
+	}
+	return cli.Usagef("%s: invalid YAML: %s", file, message)
 }
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
