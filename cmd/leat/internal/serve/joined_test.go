@@ -73,7 +73,7 @@ func TestValuesWithAssignmentsAreAccepted(t *testing.T) {
 			"zookeeper.connect=admin:2181,metrics:2181",
 			"ssl.keystore.password=${file:/etc/secrets:ssl.key.password}",
 			"jvm.options=-Xmx1g -Dlog.dir=/tmp",
-			`listener.name.a.plain.sasl.jaas.config=` + "\nsasl.login.x=a.B required user_admin=\"dir=a\" \\\n user_num.partitions='b';",
+			"sasl.login.class=\nsasl.login.x=a.B required user_admin=\"dir=a\" \\\n user_num.partitions='b';",
 		},
 		"a.yaml": {`rack: "rack=a"`, "listener: [outside.admin=root]", "listener:\n  outside.admin: root", "topic-default: [compression.type=zstd]"},
 	} {
