@@ -21,7 +21,7 @@ import (
 // matches [ErrOutcomeUnknown], the transaction may have committed. After any other error it has not.
 //
 // In a cluster, fn may see stale or inconsistent rows in a run whose result is then discarded. The commit
-// becomes visible in one partition after another, and Kafka consumers need isolation.level=read_committed.
+// becomes visible in one partition after another.
 //
 // The [transactions reference] describes contention, nested calls, the cost of a commit, and node failures.
 //

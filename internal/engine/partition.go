@@ -51,8 +51,8 @@ type Reader interface {
 	Read(f *storetype.Fetch, from base.Offset, maxBytes int) error
 	HighWatermark() base.Offset
 	LogStart() base.Offset
-	// Unstable returns the first offset of the oldest open transaction. A read_committed Read
-	// returns nothing from there on.
+	// Unstable returns the first offset of the oldest open transaction that blocks this reader: any
+	// for read_committed, and otherwise an Update. Read returns nothing from there on.
 	Unstable() (first base.Offset, open bool)
 	NextBatch(after base.Offset) (base.Offset, error)
 	// TombstonesFrom returns an offset from which compaction has removed no tombstone in the
