@@ -14,8 +14,18 @@ import (
 // globalHost is the endpoint of Amazon S3 that belongs to no region.
 const globalHost = "s3.amazonaws.com"
 
-// amazonHost returns the host of a service in a region. Each of Amazon's partitions has its own domain.
+// amazonHost returns the host of a service in a region.
 func amazonHost(service, region string) string {
+	return service + "." + region + "." + amazonDomain(region)
+}
+
+// isAmazon reports whether a host belongs to the partition of a region.
+func isAmazon(host, region string) bool {
+	return strings.HasSuffix(strings.ToLower(host), "."+amazonDomain(region))
+}
+
+// amazonDomain returns the domain of a region. Each of Amazon's partitions has its own.
+func amazonDomain(region string) string {
 	domain := "amazonaws.com"
 	for prefix, own := range map[string]string{
 		"cn-":      "amazonaws.com.cn",
@@ -29,7 +39,7 @@ func amazonHost(service, region string) string {
 			domain = own
 		}
 	}
-	return service + "." + region + "." + domain
+	return domain
 }
 
 // regionalHost matches the regional hosts of Amazon S3, and captures the region and the domain.

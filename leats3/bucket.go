@@ -63,10 +63,7 @@ func open(rawURL string, opts []Option) (*Bucket, error) {
 			opt(&o)
 		}
 	}
-	p, err := loadProfile()
-	if err != nil {
-		return nil, err
-	}
+	p := loadProfile()
 	endpoint, region, err := l.resolve(p)
 	if err != nil {
 		return nil, err
@@ -80,7 +77,7 @@ func open(rawURL string, opts []Option) (*Bucket, error) {
 		}
 		transport = b.owned
 	}
-	source, err := chooseSource(o, p, region, transport)
+	source, err := chooseSource(o, p, endpoint, region, transport)
 	if err != nil {
 		return nil, err
 	}

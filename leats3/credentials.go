@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"net/url"
 	"os"
 	"strings"
 	"time"
@@ -17,7 +18,7 @@ import (
 type source func(context.Context) (credentials.Value, error)
 
 // chooseSource returns the first source that is configured, in the order of the package's documentation.
-func chooseSource(o options, p profile, region string, transport http.RoundTripper) (source, error) {
+func chooseSource(o options, p profile, store *url.URL, region string, transport http.RoundTripper) (source, error) {
 	if o.source != nil {
 		return o.source()
 	}
@@ -29,10 +30,21 @@ func chooseSource(o options, p profile, region string, transport http.RoundTripp
 	if keys.AccessKeyID != "" || keys.SecretAccessKey != "" {
 		return fixedKeys(keys, "the environment (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY)")
 	}
-	if p.Credentials.HasKeys() && p.RoleARN == "" && os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") == "" {
-		return p.reloadKeys, nil // the SDK would read them only once
+	needsProfile := os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") == ""
+	if needsProfile && p.err != nil {
+		return nil, p.err
 	}
-	return sdkKeys(o.instanceMetadata, region, transport)
+	if needsProfile && p.Credentials.HasKeys() && p.RoleARN == "" {
+		return p.reloadKeys, nil
+	}
+	stsEndpoint, err := p.endpoint("STS", "")
+	if err != nil {
+		return nil, err
+	}
+	s := sdk{region: region, transport: transport, stsEndpoint: stsEndpoint, atAmazon: isAmazon(store.Hostname(), region),
+		instanceMetadata: o.instanceMetadata, skipProfile: p.err != nil}
+	_, err = s.provider(context.Background()) // so that Open reports a missing source
+	return s.keys, err
 }
 
 func checkKeys(keys credentials.Value, origin string) error {

@@ -34,15 +34,17 @@
 //
 //  1. [WithCredentials] or [WithCredentialsFunc].
 //  2. AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN.
-//  3. Web identity: AWS_WEB_IDENTITY_TOKEN_FILE, AWS_ROLE_ARN and AWS_ROLE_SESSION_NAME. The token is exchanged at
-//     AWS_ENDPOINT_URL_STS, AWS_ENDPOINT_URL, or the region's STS.
+//  3. Web identity: AWS_WEB_IDENTITY_TOKEN_FILE, AWS_ROLE_ARN and AWS_ROLE_SESSION_NAME.
 //  4. The profile AWS_PROFILE, or "default", in AWS_SHARED_CREDENTIALS_FILE and AWS_CONFIG_FILE, or
 //     ~/.aws/credentials and ~/.aws/config, as the AWS SDK reads it: keys, role_arn, credential_process or single
-//     sign-on. Keys are reloaded every five minutes.
+//     sign-on. Keys are reloaded every five minutes, and those of a role at each renewal.
 //  5. Container credentials: AWS_CONTAINER_CREDENTIALS_RELATIVE_URI or AWS_CONTAINER_CREDENTIALS_FULL_URI, with
 //     AWS_CONTAINER_AUTHORIZATION_TOKEN or AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE.
 //  6. The EC2 instance metadata service, only on request. AWS_EC2_METADATA_SERVICE_ENDPOINT and
 //     AWS_EC2_METADATA_DISABLED apply.
+//
+// A web identity or a role uses the STS at AWS_ENDPOINT_URL_STS, AWS_ENDPOINT_URL or the profile's endpoint_url. Only a bucket
+// at Amazon S3 defaults to the region's STS.
 //
 // Temporary credentials are renewed before they expire. Errors never contain credentials.
 package leats3

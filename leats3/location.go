@@ -97,11 +97,17 @@ func (l *location) parseQuery(rawQuery string) error {
 
 // resolve returns the endpoint and region, from the URL or else from the environment.
 func (l location) resolve(p profile) (endpoint *url.URL, region string, err error) {
-	region = cmp.Or(l.region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), p.Region)
+	region, err = p.setting(cmp.Or(l.region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")), "region", p.Region)
+	if err != nil {
+		return nil, "", err
+	}
 	if ok, _ := regexp.MatchString(`^[\w.-]*$`, region); !ok {
 		return nil, "", errors.New("the region is not a name such as us-east-1")
 	}
-	raw := cmp.Or(l.endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), p.endpoint())
+	raw, err := p.endpoint("S3", l.endpoint)
+	if err != nil {
+		return nil, "", err
+	}
 	if raw == "" {
 		region = cmp.Or(region, defaultRegion)
 		raw = "https://" + amazonHost("s3", region)

@@ -48,8 +48,8 @@ func WithCredentialsFunc(get func(context.Context) (Credentials, error)) Option 
 	return func(o *options) { o.source = func() (source, error) { return funcKeys(get) } }
 }
 
-// WithTransport sends the requests to the store and to STS through rt. AWS_CA_BUNDLE and the proxy variables then
-// have no effect, and [Bucket.Close] leaves rt's connections open.
+// WithTransport sends the requests to the store, to STS and for single sign-on through rt. AWS_CA_BUNDLE and the proxy
+// variables then have no effect, and [Bucket.Close] leaves rt's connections open.
 func WithTransport(rt http.RoundTripper) Option {
 	return func(o *options) { o.transport = rt }
 }

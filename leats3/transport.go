@@ -1,7 +1,6 @@
 package leats3
 
 import (
-	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -37,7 +36,11 @@ func newTransport(p profile) (*http.Transport, error) {
 		DisableCompression:    true,
 		ExpectContinueTimeout: expectContinueTimeout,
 	}
-	if path := cmp.Or(os.Getenv("AWS_CA_BUNDLE"), p.CustomCABundle); path != "" {
+	path, err := p.setting(os.Getenv("AWS_CA_BUNDLE"), "ca_bundle", p.CustomCABundle)
+	if err != nil {
+		return nil, err
+	}
+	if path != "" {
 		pem, err := textfile.Read(path, textfile.PEMBytesMax)
 		if err != nil {
 			return nil, fmt.Errorf("read the CA bundle: %w", err)
