@@ -239,7 +239,7 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 	when := addTimeFlag(cmd)
 	maxAge := cmd.Flags().Duration("max-age", 0, "fail if the newest state is older than this `time` (default: no limit)")
 	scratch := cmd.Flags().String("dir", "", "existing `directory` with space for the restored data (default: the system's temporary directory)")
-	return a.onBucket(cmd, 1, func(ctx context.Context, b leat.Bucket, _ settings.KeyFile, _ []string) (err error) {
+	return a.onBucket(cmd, 1, func(ctx context.Context, b leat.Bucket, _ settings.KeyFile, _ []string) error {
 		at, err := when()
 		if err != nil {
 			return err
@@ -247,15 +247,7 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		if *maxAge < 0 || *maxAge > 0 && !at.IsZero() {
 			return cli.Usagef("--max-age must not be negative, or combined with --time")
 		}
-		dir, err := os.MkdirTemp(*scratch, "leat-verify-")
-		if err != nil {
-			return cli.Hintf(err, "choose another directory with --dir")
-		}
-		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-		bars := a.stages()
-		out, err := remote.Verify(ctx, b, archive.Target{FS: cryptfs.Temporary(db.Disk()), Dir: dir, Retrying: a.warnOfRetry, Progress: func(p archive.Progress) { showRestore(bars, p) }},
-			at, func(bytes int64) { bars.add("tiered bytes", bytes, -1) })
-		bars.end()
+		out, err := a.verifyBucket(ctx, b, at, *scratch)
 		if err != nil {
 			return err
 		}
@@ -279,12 +271,26 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 	})
 }
 
+// verifyBucket is remote.Verify in a temporary directory below scratch.
+func (a *app) verifyBucket(ctx context.Context, b leat.Bucket, at time.Time, scratch string) (_ remote.Verified, err error) {
+	dir, err := os.MkdirTemp(scratch, "leat-verify-")
+	if err != nil {
+		return remote.Verified{}, cli.Hintf(err, "choose another directory with --dir")
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	bars := a.stages()
+	defer bars.end()
+	target := archive.Target{FS: cryptfs.Temporary(db.Disk()), Dir: dir, Retrying: a.warnOfRetry, Progress: func(p archive.Progress) { showRestore(bars, p) }}
+	return remote.Verify(ctx, b, target, at, func(bytes int64) { bars.add("tiered bytes", bytes, -1) })
+}
+
 func (a *app) backupCopyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "copy SRC DST",
 		Short: "Copy a bucket, to move it, encrypt it or retire a key",
 		Long: "Copy copies all objects to an unused prefix or directory. First stop the program that writes to the source. The destination\n" +
 			"cannot be used until the copy is complete; repeat the command to resume it.\n\n" +
+			"The command then verifies the copy of a backup, as \"leat backup verify\" does, and fails if that finds a loss.\n\n" +
 			"The first key of --to-key-file, or else of --bucket-key-file, encrypts the copy.",
 		Example: "  leat backup copy file:///mnt/backup/shop s3://backups/shop --to-key-file new.key\n" +
 			"  leat backup copy s3://backups/shop s3://backups/shop2 --bucket-key-file old.key --to-key-file new.key",
@@ -292,7 +298,7 @@ func (a *app) backupCopyCommand() *cobra.Command {
 	var toKeys settings.KeyFile
 	cmd.Flags().Var(&toKeys, "to-key-file", "`file` with the encryption keys of DST (default --bucket-key-file)")
 	decrypt := cmd.Flags().Bool("decrypt", false, "do not encrypt DST")
-	scratch := cmd.Flags().String("dir", "", "existing `directory` for the objects in transit (default: the system's temporary directory)")
+	scratch := cmd.Flags().String("dir", "", "existing `directory` for the objects in transit, with space for the restored data (default: the system's temporary directory)")
 	return a.onBucket(cmd, 2, func(ctx context.Context, from leat.Bucket, keys settings.KeyFile, args []string) error {
 		if *decrypt && toKeys != "" {
 			return cli.Usagef("--decrypt and --to-key-file are mutually exclusive")
@@ -310,10 +316,16 @@ func (a *app) backupCopyCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		for _, damage := range out.Damage {
-			fmt.Fprintf(a.Stderr, "warning: the source is incomplete, and so is the copy: %s\n", cli.Printable(damage))
+		if len(out.Damage) > 0 {
+			err = errors.New(strings.Join(out.Damage, "; "))
+		} else if out.HasBackup { // only a restore finds a corrupt object or a missing segment
+			_, err = a.verifyBucket(ctx, to, time.Time{}, *scratch)
 		}
-		return a.Print(out, func(w io.Writer) {
+		if err != nil {
+			err = fmt.Errorf("all objects of the source are copied, but verifying the copy failed; keep the source until "+
+				"\"leat backup verify\" accepts the copy: %w", err)
+		}
+		return errors.Join(err, a.Print(out, func(w io.Writer) {
 			fmt.Fprintf(w, "copied %d objects with %s to %s\n", out.Objects, bytesize.Format(out.Bytes), cli.Printable(bucket.Location(to)))
 			if out.Resumed > 0 {
 				fmt.Fprintf(w, "objects from an earlier attempt: %d\n", out.Resumed)
@@ -321,6 +333,6 @@ func (a *app) backupCopyCommand() *cobra.Command {
 			if out.OpenWriter != "" {
 				fmt.Fprintf(w, "warning: writer %s has not closed; if it is running, the copy will lack its later writes\n", cli.Printable(out.OpenWriter))
 			}
-		})
+		}))
 	})
 }

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"os"
@@ -297,7 +299,11 @@ func TestBackupVerifyFailsForAFrozenBackup(t *testing.T) {
 
 	s, err := store.Open(db.Options{Dir: dir})
 	require.NoError(t, err)
-	_, err = archive.Claim(t.Context(), archive.Options{Bucket: b}, s, dir, "c1", "")
+	identity, err := bucket.Get(t.Context(), b, "identity", 0, bucket.ToEnd, nil)
+	require.NoError(t, err)
+	var tiersTo struct{ ID string } // a cluster claims a backup only if it has tiered records there
+	require.NoError(t, json.NewDecoder(bytes.NewReader(identity)).Decode(&tiersTo))
+	_, err = archive.Claim(t.Context(), archive.Options{Bucket: b}, s, dir, "c1", tiersTo.ID)
 	require.NoError(t, errors.Join(err, s.Close()))
 	fails("has ended")
 	mustLeat(t, "", "backup", "verify", url, "--time", "1ns")
@@ -324,20 +330,39 @@ func TestBackupVerifyAndCopyReportMissingLogObjects(t *testing.T) {
 		logs, err := filepath.Glob(filepath.Join(dir, "log", "*", "*")) // newest first
 		require.NoError(t, err)
 		appendTo(t, data, leat.DirBucket(dir), "c")
-		warnings := func() string {
+		copyBucket := func(status int) string {
 			to, _ := newDirBucket(t)
 			r := leatIn(t, t.Context(), "", "backup", "copy", url, to)
-			require.Zero(t, r.status, r.stderr)
+			require.Equal(t, status, r.status, r.stderr)
 			return r.stderr
 		}
-		require.Empty(t, warnings())
+		require.Empty(t, copyBucket(0))
 		require.NoError(t, os.RemoveAll(filepath.Join(filepath.Dir(logs[0]), "999999999999")))          // no snapshot needs it
 		for _, name := range []string{filepath.Base(logs[0]), filepath.Base(logs[1]), "999999999998"} { // the seal, a gap, the start
 			path := filepath.Join(filepath.Dir(logs[0]), name)
 			require.NoError(t, os.Rename(path, aside))
 			require.Contains(t, failLeat(t, exitFailed, "backup", "verify", url), name)
-			require.Contains(t, warnings(), name)
+			require.Contains(t, copyBucket(exitFailed), name)
 			require.NoError(t, os.Rename(aside, path))
 		}
 	})
+}
+
+func TestBackupCopyOfDamagedSourceFails(t *testing.T) {
+	t.Parallel()
+	for name, damage := range map[string]func(path string) error{
+		"missing":   os.Remove,
+		"truncated": func(path string) error { return os.Truncate(path, 10) },
+	} {
+		from, dir := newDirBucket(t)
+		to, copied := newDirBucket(t)
+		appendTo(t, t.TempDir(), leat.DirBucket(dir), "a")
+		manifests, err := filepath.Glob(filepath.Join(dir, "files", "*", "MANIFEST-*"))
+		require.NoError(t, err)
+		require.NoError(t, damage(manifests[0]))
+		r := leatIn(t, t.Context(), "", "backup", "copy", from, to)
+		require.Equal(t, exitFailed, r.status, name)
+		require.Contains(t, r.stderr, filepath.Base(manifests[0]), name)
+		require.FileExists(t, filepath.Join(copied, "identity"), "the rest is copied")
+	}
 }

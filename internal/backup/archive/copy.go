@@ -40,6 +40,8 @@ type Copied struct {
 	OpenWriter string `json:"open_writer,omitempty"`
 	// Damage has what Check reports for the source. The copy has the same damage.
 	Damage []string `json:"damage,omitempty"`
+	// HasBackup is false for the tiered storage of a cluster, and before the first snapshot.
+	HasBackup bool `json:"-"`
 }
 
 // Copy copies a bucket to one that is empty or has an unfinished copy of it. The destination is not a usable bucket until
@@ -60,7 +62,12 @@ func Copy(ctx context.Context, from, to bucket.Bucket, scratch string, progress 
 		snapshots, err = listSnapshots(ctx, from)
 	}
 	var damage []error
+	var cluster string
+	if err == nil {
+		cluster, err = readClaim(ctx, from)
+	}
 	if err == nil && v.hasBackup() {
+		c.result.HasBackup = cluster == "" // a cluster deletes the segments of the backup that it has ended
 		_, damage, err = v.check(ctx)
 	}
 	if err != nil {
