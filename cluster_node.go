@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/directory/loss"
@@ -44,11 +45,18 @@ func (l *Log) openNode(ctx context.Context, m local.Machine) (err error) {
 	if err != nil {
 		return fmt.Errorf("leat: %s: %w", l.cfg.Dir, err)
 	}
+	converts := cfg.Held != nil && identity.Refuse(l.store, l.cfg.Dir, false) == nil
+	if converts {
+		if err := l.remote.CheckConversion(ctx, l.store); err != nil {
+			return err
+		}
+	}
 	n, err := cluster.Open(ctx, host{l}, m, cfg)
 	if err != nil {
 		return err
 	}
 	l.setEngine(n)
+	l.remote.AttachCluster(n.Parts.Checkpointer.Read)
 	if f := l.cfg.Machine.Opened; f != nil {
 		f(n)
 	}

@@ -550,6 +550,25 @@ func ExampleRemoteConfig() {
 	// Output: restored: lamp
 }
 
+// Every node of a cluster runs this code. The schedule produces one job every five minutes, and any node takes it.
+func ExampleLog_UploadBackup() {
+	ctx := context.Background()
+	var log *leat.Log // opened with Config.Cluster
+	upload := leat.UploadConfig{
+		Bucket: leat.DirBucket("/mnt/backup/cluster"), // or a bucket of leats3.Open
+		Dir:    "/var/tmp/staging",
+		Every:  5 * time.Minute,
+	}
+
+	_, err := leat.OpenTopic(ctx, log, "backups", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{Retention: 24 * time.Hour})
+	must(err)
+	must(log.SetSchedule(ctx, leat.Schedule{Name: "backup", Every: upload.Every, Topic: "backups"}))
+	err = log.Work(ctx, "backup", []string{"backups"}, func(ctx context.Context, _ *leat.Job) error {
+		return log.UploadBackup(ctx, upload)
+	}, leat.WithJobTimeout(leat.Forever))
+	fmt.Println(err)
+}
+
 // Each of three machines runs this program with its own id. For a cluster in a test, use leattest.NewCluster.
 func ExampleClusterConfig() {
 	const id = 1

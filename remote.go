@@ -68,7 +68,8 @@ func EncryptedBucket(b Bucket, keys ...[]byte) (Bucket, error) { return bucket.E
 // restores the newest state into an empty directory. Topics with TopicConfig.RemoteStorage also move their old
 // records there.
 //
-// A cluster uses the bucket only for those records, and all nodes need the same one.
+// A cluster uses the bucket only for those records, and all nodes need the same one. [Log.UploadBackup] backs up a cluster.
+// [Open] refuses to convert a standalone Log to a cluster with a bucket that holds only a backup.
 type RemoteConfig struct {
 	// Bucket is required.
 	Bucket Bucket
@@ -92,6 +93,7 @@ type RemoteConfig struct {
 	// TakeOver makes this Log the bucket's writer even if another one may be running, or has written what this directory
 	// lacks. That writer is fenced: it rejects writes from its next upload on. The writes that this directory lacks
 	// are discarded, and stay restorable only for Retention; to keep them, start with an empty directory.
+	// TakeOver also takes a bucket from a cluster that has no tiered records in it.
 	// Set TakeOver for one start, and never in a permanent configuration.
 	TakeOver bool
 	// AllowUnencrypted lets a Log with Config.Encryption upload to a Bucket that is not the direct result of [EncryptedBucket].
@@ -123,9 +125,44 @@ func (l *Log) WaitBackup(ctx context.Context) error {
 	return l.mapError(l.remote.WaitBackup(ctx))
 }
 
+// UploadConfig configures [Log.UploadBackup].
+type UploadConfig struct {
+	// Bucket is required. It must have no other use, so it must not be that of Config.Remote.
+	Bucket Bucket
+	// Dir is the required staging directory on this node. It needs space for the cluster's data, without tiered records. Keep it
+	// between calls, which then copy only what is new.
+	Dir string
+	// Every is the interval at which the program calls UploadBackup. After three intervals without a backup, all nodes raise an
+	// alert. Zero means that backups are not scheduled.
+	Every time.Duration
+	// Retention and AllowUnencrypted are as in [RemoteConfig].
+	Retention        time.Duration
+	AllowUnencrypted bool
+}
+
+// UploadBackup backs up the whole cluster to a bucket, as "leat cluster backup --bucket --users" does. It updates a backup in
+// cfg.Dir like [Log.Checkpoint], uploads the new files, verifies the upload, and deletes expired backups. [Restore] restores
+// it, and [ClusterInfo] reports its time.
+//
+// Any node can make the call, for example in the job of a [Schedule]. Calls must not overlap: the second call on one node
+// returns [ErrLocked], and a call on another node makes the first return [ErrFenced]. After an error, the bucket keeps its
+// earlier backups, and the next call resumes.
+//
+// UploadBackup also returns a [*ConfigError], [ErrRemote] or an error of Checkpoint. A standalone Log, which Config.Remote
+// backs up continuously, returns [errors.ErrUnsupported].
+func (l *Log) UploadBackup(ctx context.Context, cfg UploadConfig) error {
+	if err := l.beginLocal(ctx); err != nil {
+		return err
+	}
+	defer l.end()
+	c := remote.UploadConfig{Bucket: cfg.Bucket, Dir: cfg.Dir, Every: cfg.Every, Retention: cfg.Retention, AllowUnencrypted: cfg.AllowUnencrypted}
+	return l.calls.Offload.Do(ctx, cfg.Dir, func() error { return l.mapError(l.remote.UploadBackup(ctx, c, l.cfg.Logger)) })
+}
+
 // Restore writes the state of a Log at a time to dir, which must be empty or not exist. The zero time, like any after the
-// last upload, means the newest state. For the backups of a cluster, it is the last one up to that time. Restore never
-// writes to the bucket, and does not download tiered records. Other users lose their permissions for an existing dir.
+// last upload, means the newest state. A time at which the Log was closed means the state in which it closed. For the backups
+// of a cluster, it is the last one up to that time. Restore never writes to the bucket, and does not download tiered records.
+// Other users lose their permissions for an existing dir.
 //
 // The directory opens like a [Log.Checkpoint]. It needs the bucket for its tiered records: with RemoteConfig.ReadOnly as
 // a copy, or with TakeOver to replace a later state.
@@ -213,7 +250,7 @@ type RestoreProgress struct {
 
 // BackupInfo describes the backups in a bucket.
 type BackupInfo struct {
-	// Ranges are the times that can be restored, oldest first. Between them, the Log was closed or the backup had a gap.
+	// Ranges are the times that can be restored, oldest first. Between them, the Log was starting, had crashed, or was not backed up.
 	Ranges []BackupRange `json:"ranges"`
 	// Writer is the RemoteConfig.Name of the last writer, and Written the time of its last upload. Closed reports that it
 	// has closed or was fenced.

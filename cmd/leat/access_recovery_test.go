@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/leatlog/leat"
@@ -94,9 +96,18 @@ func TestClusterBackupIncludesUsers(t *testing.T) {
 		require.True(t, info.Mode().Perm() == 0o700 || runtime.GOOS == "windows", info.Mode())
 	}
 	requirePrivate()
-	require.Contains(t, mustLeat(t, "", as("root", "r00t", "cluster", "backup", dir)...), "warning: the previous backup had the credentials of 2 users")
+	require.Contains(t, failLeat(t, exitFailed, as("root", "r00t", "cluster", "backup", dir)...), "would drop; pass --users")
 	requirePrivate()
-	require.NotContains(t, mustLeat(t, "", as("root", "r00t", "cluster", "backup", dir, "--users")...), "warning")
+
+	// The bucket remembers the users if the staging directory is lost.
+	url, _ := newDirBucket(t)
+	upload := func() []string {
+		return as("root", "r00t", "cluster", "backup", filepath.Join(t.TempDir(), "staging"), "--bucket", url)
+	}
+	mustLeat(t, "", append(upload(), "--users")...)
+	for range 2 {
+		require.Contains(t, failLeat(t, exitFailed, upload()...), "would drop; pass --users")
+	}
 
 	restored, err := leat.Open(t.Context(), leat.Config{Dir: dir})
 	require.NoError(t, err)
@@ -108,4 +119,20 @@ func TestClusterBackupIncludesUsers(t *testing.T) {
 
 	addr = leattest.ServeKafka(t, newLog(t), leat.WithKafkaAccess(leat.KafkaAccess{SuperUsers: []string{"root"}, Users: []leat.KafkaUser{root}}))
 	require.Contains(t, failLeat(t, exitFailed, as("root", "r00t", "cluster", "backup", dir+"2", "--users")...), "do not expose credentials")
+}
+
+func TestClusterBackupKeepsHiddenACLs(t *testing.T) {
+	t.Parallel()
+	access := leat.KafkaAccess{Anonymous: true, SuperUsers: []string{"ANONYMOUS"}, Admin: leat.KafkaUser{Name: "root", Password: "r00t"}}
+	p := kafkatest.NewProxy(t, leattest.ServeKafka(t, newLog(t), leat.WithKafkaAccess(access)))
+	in, fail := leatOn(t, p.Addr())
+	dir := filepath.Join(t.TempDir(), "copy")
+	in("", "acl", "allow", "bob", "read", "topic:t")
+	in("", "cluster", "backup", dir)
+	p.Rewrite(func(_ kmsg.Request, resp kmsg.Response) {
+		if resp, ok := resp.(*kmsg.DescribeACLsResponse); ok {
+			resp.ErrorCode, resp.Resources = kerr.SecurityDisabled.Code, nil
+		}
+	})
+	require.Contains(t, fail(exitFailed, "cluster", "backup", dir), "the previous backup has ACLs")
 }

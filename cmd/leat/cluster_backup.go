@@ -32,6 +32,8 @@ type backupResult struct {
 	LeftOut []string `json:"left_out"`
 	// UploadedBytes is set with --bucket. It excludes tiered records.
 	UploadedBytes *int64 `json:"bytes_uploaded,omitempty"`
+
+	incomplete error // the command fails with it, although the backup is stored
 }
 
 func (a *app) clusterBackupCommand() *cobra.Command {
@@ -57,7 +59,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 			"  leat cluster backup staging --bucket s3://backups/shop --every 5m",
 		Args: cobra.ExactArgs(1),
 	}
-	cmd.Flags().BoolVar(&users, "users", false, "include the users' SCRAM credentials, and restrict DIR to its owner; a later backup without this flag drops them")
+	cmd.Flags().BoolVar(&users, "users", false, "include the users' SCRAM credentials, and restrict DIR to its owner; later backups to DIR or the bucket then require this flag")
 	upload.addFlags(a, cmd.Flags())
 	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
 		if err := upload.check(cmd.Flags(), a.dir.keys); err != nil {
@@ -84,7 +86,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.Print(out, func(w io.Writer) {
+		return errors.Join(out.incomplete, a.Print(out, func(w io.Writer) {
 			fmt.Fprintf(w, "%s has %d partitions of %d topics; copied %s at %s/s\n", out.Dir, out.Partitions, out.Topics,
 				bytesize.Format(out.Bytes), bytesize.Format(int64(float64(out.Bytes)/out.Seconds)))
 			if out.UploadedBytes != nil {
@@ -99,7 +101,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 			for _, what := range out.Warnings {
 				fmt.Fprintf(w, "warning: %s\n", cli.Printable(what))
 			}
-		})
+		}))
 	})
 	return cmd
 }
@@ -164,6 +166,7 @@ func (a *app) backUp(ctx context.Context, fsys db.FS, dir string, users bool, to
 	}
 	out.Warnings = cli.NonNil(append(out.Warnings, src.Warnings()...))
 	out.Seconds, out.LeftOut = time.Since(began).Seconds(), cli.NonNil(src.LeftOut())
+	out.incomplete = src.Incomplete()
 	return out, nil
 }
 

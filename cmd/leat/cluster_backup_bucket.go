@@ -69,9 +69,7 @@ func (u *backupUpload) open(dir string, logger *slog.Logger) (finish func(), err
 	}
 	u.job.Options = (&remote.Config{Bucket: b, Retention: u.retention}).Options(dir, base.SystemClock{}, logger)
 	return func() {
-		if err := u.job.Close(); err != nil {
-			logger.Warn("releasing the bucket failed; its backups are not affected", "err", err)
-		}
+		u.job.Release()
 		release()
 	}, nil
 }
@@ -113,9 +111,10 @@ func (u *backupUpload) repeat(ctx context.Context, a *app, logger *slog.Logger, 
 	for ctx.Err() == nil {
 		out, err := once()
 		if err == nil {
-			for _, what := range out.Warnings {
-				logger.Warn("backup has a warning", "warning", what)
-			}
+			err = out.incomplete
+		}
+		if err == nil {
+			u.job.LogWarnings(out.Warnings)
 			logger.Info("backup uploaded", "as_of", out.AsOf, "bytes_copied", out.Bytes, "bytes_uploaded", *out.UploadedBytes,
 				"seconds", out.Seconds, "omitted", out.LeftOut)
 			if a.Json {

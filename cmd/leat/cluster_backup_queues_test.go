@@ -342,6 +342,11 @@ func TestClusterBackupReportsHiddenQueues(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, out.LeftOut, 1)
 	require.Regexp(t, "^state of share groups: .* in q$", out.LeftOut[0])
+	dir := filepath.Join(t.TempDir(), "copy")
+	r := leatIn(t, t.Context(), "", "cluster", "backup", dir, "--brokers", p.Addr())
+	require.Equal(t, exitFailed, r.status)
+	require.Contains(t, r.stderr, "incomplete in its state of share groups")
+	require.DirExists(t, dir)
 
 	var logged strings.Builder
 	l, err := leat.Open(t.Context(), leat.Config{Dir: "copy", Machine: seam.Machine{FS: fsys}, Logger: slog.New(slog.NewTextHandler(&logged, nil))})

@@ -27,6 +27,7 @@ import (
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/raftmeta"
 )
 
 // cluster is an in-memory Source.
@@ -445,6 +446,68 @@ func TestRunDuringCompaction(t *testing.T) {
 	require.Equal(t, map[string][]string{"rows": {"0@7=e1"}}, d.records(t))
 }
 
+// A key is copied, and its tombstone expires before the copy reaches it.
+func TestRunOutlastsTombstone(t *testing.T) {
+	t.Parallel()
+	d, c := newDisk(), new(cluster)
+	rows := c.add("rows", 1)
+	rows.Compacts = true
+	l := &rows.logs[0]
+	for _, value := range []string{"deleted", "tombstone", "stays"} {
+		l.append(t, nobody, value)
+	}
+	fetches := 0
+	c.before = func(string) error {
+		fetches++
+		if fetches == 2 {
+			l.batches = l.batches[2:]
+			d.clock.Advance(rows.TombstonesKept)
+		}
+		return nil
+	}
+	_, err := d.run(t, c)
+	require.ErrorContains(t, err, "increase the topic's delete.retention.ms")
+
+	rows.TombstonesKept = 0 // a single fetch cannot miss a tombstone
+	d.mustRun(t, c)
+	require.Equal(t, map[string][]string{"rows": {"0@2=stays"}}, d.records(t))
+}
+
+// withAccess is a cluster that has one resource, or has not read its kind.
+type withAccess struct {
+	*cluster
+	configured []backup.Configured
+	unread     []raftmeta.ResourceKind
+}
+
+func (s withAccess) Contents(ctx context.Context) (*backup.Contents, error) {
+	all, err := s.cluster.Contents(ctx)
+	if err == nil {
+		all.Configured, all.Unread = s.configured, s.unread
+	}
+	return all, err
+}
+
+func TestRunDropsOnlyDeletedAccessData(t *testing.T) {
+	t.Parallel()
+	for name, kind := range map[string]raftmeta.ResourceKind{"users": raftmeta.ResourceUser, "ACLs": raftmeta.ResourceRules, "quotas": raftmeta.ResourceQuota} {
+		o, c := backup.Options{Dir: "copy", FS: newDisk().FS}, new(cluster)
+		has := withAccess{cluster: c, configured: []backup.Configured{{Kind: kind, Name: "a"}}}
+		unread := withAccess{cluster: c, unread: []raftmeta.ResourceKind{kind}}
+		r, err := backup.Run(t.Context(), has, o)
+		require.NoError(t, err)
+		require.Equal(t, []string{name}, r.Access)
+		for range 2 {
+			_, err = backup.Run(t.Context(), unread, o)
+			require.ErrorContains(t, err, "the previous backup has "+name)
+		}
+		for _, src := range []backup.Source{c, unread} { // the resource is deleted
+			_, err = backup.Run(t.Context(), src, o)
+			require.NoError(t, err)
+		}
+	}
+}
+
 // TestRunDuringTransactionCommits checks that a transaction that commits while end offsets are
 // listed is backed up completely.
 func TestRunDuringTransactionCommits(t *testing.T) {
@@ -453,12 +516,12 @@ func TestRunDuringTransactionCommits(t *testing.T) {
 		commits int // number of commits before they stop
 		holds   bool
 		unheld  error
-		warning string // expected suffix of the warning
+		failure string // expected part of the error
 	}{
 		"once":        {commits: 1},
 		"until held":  {commits: 1 << 20, holds: true},
-		"always":      {commits: 1 << 20, warning: "not in others"},
-		"unreachable": {commits: 1 << 20, holds: true, unheld: errors.New("no route"), warning: "could not be paused: no route"},
+		"always":      {commits: 1 << 20, failure: "stop the transactional producers"},
+		"unreachable": {commits: 1 << 20, holds: true, unheld: errors.New("no route"), failure: "no route"},
 		"denied":      {commits: 1 << 20, holds: true, unheld: backup.ErrHoldDenied},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -490,14 +553,16 @@ func TestRunDuringTransactionCommits(t *testing.T) {
 				require.ErrorIs(t, err, backup.ErrHoldDenied)
 				return
 			}
-			r := d.mustRun(t, c)
+			r, err := d.run(t, c)
 			require.False(t, c.held)
 			require.Positive(t, n)
-			if x.warning != "" {
-				require.Len(t, r.Warnings, 1)
-				require.Regexp(t, x.warning+"$", r.Warnings[0])
+			if x.failure != "" {
+				require.ErrorContains(t, err, x.failure)
+				_, err = d.Stat("copy")
+				require.ErrorIs(t, err, fs.ErrNotExist)
 				return
 			}
+			require.NoError(t, err)
 			require.Empty(t, r.Warnings)
 			var both [2][]string
 			for _, rec := range d.records(t)["accounts"] {

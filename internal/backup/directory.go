@@ -302,8 +302,11 @@ func (d *directory) finish() error {
 	return d.remove(d.previous())
 }
 
-// failed adds recovery advice to err. If the disk is full, it removes the unfinished backup.
+// failed adds recovery advice to err. It removes what the next Run cannot resume.
 func (d *directory) failed(err error) error {
+	if errors.Is(err, ErrSuperseded) {
+		return errors.Join(err, d.remove(d.unfinished()), d.remove(d.dir))
+	}
 	if unusable := new(engine.DirectoryError); errors.As(err, &unusable) {
 		if d.created {
 			err = errors.Join(err, d.remove(d.unfinished()))

@@ -64,14 +64,13 @@
 //     transactions are atomic.
 //   - Queues are as of one snapshot for each partition, taken after Run began. A record that a
 //     transaction acknowledges is finished if and only if the backup has that transaction.
+//   - A Run fails, and leaves DIR unchanged, if it cannot establish the conditions above, or would drop users, ACLs or
+//     quotas that it has not read.
 //   - Every batch, and every page of queue state, is verified against its checksum.
 //   - A partition of the previous backup is reused if its last batch still matches the source. Successive
 //     Runs also read the reused batches in rotation, and copy everything again if one is corrupt.
 //
 // # Caveats
-//
-// If transactions or updates commit continuously and cannot be paused, the backup still completes,
-// with a warning in Result.Warnings. It also warns if queues keep being created, reset or deleted.
 //
 // A topic leaves the backup only when all brokers agree that it is deleted. Only a restore checks the
 // indexes of a backup that is larger than one Run's scrub.

@@ -53,6 +53,7 @@ type job struct {
 
 	// gap reports that some offset between the resume point and the end offset has no record.
 	gap       bool
+	lateGap   bool // there is such an offset after the first fetch, so its record may have deleted a key that was copied
 	stalled   bool // the Source did not deliver up to the end offset
 	gone      bool // the topic was deleted during the iteration
 	committed bool // a transaction committed while end offsets were listed
@@ -81,8 +82,8 @@ func (r *run) fetch(ctx context.Context, j *job) {
 		return
 	}
 	end := j.bounds().End
-	for {
-		n := 0
+	for resumed := from; ; {
+		n, gap, late := 0, false, from > resumed
 		for ; n < len(first.batches); n++ {
 			h, err := recordbatch.ParseHeader(first.batches[n])
 			if err != nil {
@@ -90,13 +91,15 @@ func (r *run) fetch(ctx context.Context, j *job) {
 				return
 			}
 			if h.BaseOffset >= end { // appended after the end offset was listed
-				j.gap = j.gap || from < end
+				gap = gap || from < end
 				from = end
 				break
 			}
-			j.gap = j.gap || h.BaseOffset > from || h.NumRecords != h.LastOffsetDelta+1
+			gap = gap || h.BaseOffset > from || h.NumRecords != h.LastOffsetDelta+1
 			from = h.NextOffset()
 		}
+		j.gap = j.gap || gap
+		j.lateGap = j.lateGap || (gap && late)
 		if n > 0 {
 			select {
 			case j.batches <- fetched{first.batches[:n], first.memory}:
@@ -116,6 +119,7 @@ func (r *run) fetch(ctx context.Context, j *job) {
 		}
 		if len(first.batches) == 0 {
 			j.gap, j.stalled = true, true
+			j.lateGap = j.lateGap || from > resumed
 			return
 		}
 	}
@@ -271,10 +275,10 @@ func (r *run) recordCopied(j *job, open bool) error {
 	// If a tombstone expired before it was copied, the backup would keep the deleted key.
 	if took := r.Clock.Now().Sub(j.since); j.gap && j.topic.Compacts && took >= j.topic.TombstonesKept {
 		now.recopy = !j.scratch
-		if j.scratch {
-			r.warn("topic %q partition %d: copying took %v, but delete.retention.ms is %v; the backup may contain keys "+
-				"that were deleted during the copy",
-				j.topic.Name, j.number, took.Round(time.Millisecond), j.topic.TombstonesKept)
+		if j.scratch && j.lateGap {
+			err := fmt.Errorf("copying took %v, but delete.retention.ms is %v, so the backup could keep deleted keys; increase "+
+				"the topic's delete.retention.ms", took.Round(time.Millisecond), j.topic.TombstonesKept)
+			return errors.Join(err, r.copier.Flush(), r.s.DropCopied(j.id)) // the next Run must not resume this copy
 		}
 	}
 	r.copied[j.id] = now

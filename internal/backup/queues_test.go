@@ -136,7 +136,7 @@ func TestRunWithLostQueueSnapshot(t *testing.T) {
 // The coordinator's records about a queue must agree with its snapshot.
 func TestRunWhileQueuesAreCreated(t *testing.T) {
 	t.Parallel()
-	for creations, warnings := range map[int]int{1: 0, 1000: 1} {
+	for creations, fails := range map[int]bool{1: false, 1000: true} {
 		d, c := newDisk(), newQueueSource(t)
 		offsets := &c.add(engine.OffsetsTopic, 1).logs[0]
 		record := func(key string) {
@@ -148,7 +148,12 @@ func TestRunWhileQueuesAreCreated(t *testing.T) {
 			}
 			return nil
 		}
-		require.Len(t, d.mustRun(t, c.cluster).Warnings, warnings)
+		if fails {
+			_, err := d.run(t, c.cluster)
+			require.ErrorContains(t, err, "queues were created, reset or deleted")
+		} else {
+			d.mustRun(t, c.cluster)
+		}
 		require.Equal(t, min(creations+1, 20), c.pins)
 	}
 }

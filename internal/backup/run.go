@@ -18,7 +18,6 @@ import (
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/db"
-	"github.com/leatlog/leat/raftmeta"
 )
 
 const (
@@ -27,8 +26,7 @@ const (
 	iterationsMax     = 100
 	iterationsTimeMax = 10 * time.Minute
 	// triesMax is the number of iterations with concurrent transaction commits after which the backup
-	// is accepted with a warning. After triesBeforeHold such iterations, the Source is asked to pause
-	// commits.
+	// fails. After triesBeforeHold such iterations, the Source is asked to pause commits.
 	triesMax        = 20
 	triesBeforeHold = 2
 	// snapshotsMax is the number of times that the copy of the queues may lose a snapshot.
@@ -90,10 +88,12 @@ type Result struct {
 	// Anew is the number of partitions copied from the beginning although the previous backup had
 	// them.
 	Anew int `json:"partitions_anew"`
-	// Warnings describe possible inconsistencies in the backup.
+	// Warnings describe conditions that need attention, although the backup is complete.
 	Warnings []string `json:"warnings"`
 	// AsOf is the time of the backup's state.
 	AsOf time.Time `json:"as_of"`
+	// Access names the kinds of access data that the backup has, such as "users".
+	Access []string `json:"-"`
 	// Needs and Numbering describe the segments of the backup. They are zero without Options.Bucket.
 	Needs     segments.Needs     `json:"-"`
 	Numbering segments.Numbering `json:"-"`
@@ -117,7 +117,8 @@ type run struct {
 	listedAt  time.Time // just before contents was listed
 	iteration int       // 0 is the first
 	copied    map[base.PartitionID]*copied
-	stale     bool // data of the previous backup was removed
+	stale     bool     // data of the previous backup was removed
+	hadAccess []string // Result.Access of the previous backup
 	result    Result
 
 	reclaiming sync.RWMutex // excludes resume, which reads and changes partitions, from reclaim
@@ -135,8 +136,8 @@ type copied struct {
 }
 
 // Run creates a backup of src, or updates the existing backup. It returns an *engine.DirectoryError
-// if the directory is not a backup of the same cluster, db.ErrLocked if another Run is using it,
-// ctx's error, or an error from the Source or the disk.
+// if the directory is not a backup of the same cluster or has data that src does not read, db.ErrLocked if
+// another Run is using it, ctx's error, or an error from the Source or the disk.
 func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 	o = o.withDefaults()
 	dir, err := destination(o.FS, o.Dir)
@@ -153,7 +154,13 @@ func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 		return Result{}, err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	r.s, err = d.open(func(s *store.Store) error { return r.load(ctx, s) })
+	r.s, err = d.open(func(s *store.Store) error {
+		err := r.load(ctx, s)
+		if r.record != nil { // also if the backup's records are corrupt
+			r.hadAccess = accessOf(r.record.Configured)
+		}
+		return err
+	})
 	if err != nil {
 		return Result{}, err
 	}
@@ -202,11 +209,8 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	}
 	if r.Private {
 		if err := d.makePrivate(); err != nil {
-			r.warn("the directory could not be restricted to its owner: %v", err)
+			return fmt.Errorf("restricting the directory to its owner: %w", err)
 		}
-	}
-	if had := countUsers(r.record.Configured); had > 0 && countUsers(r.contents.Configured) == 0 {
-		r.warn("the previous backup had the credentials of %d users; this one replaces it and has none", had)
 	}
 	r.copier, err = r.s.NewCopier()
 	if err != nil {
@@ -225,6 +229,7 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	}
 	r.record.Whole, r.record.AsOf = true, r.listedAt
 	r.result.Cluster, r.result.Topics, r.result.AsOf = r.record.Cluster, len(r.record.Topics), r.listedAt
+	r.result.Access = accessOf(r.record.Configured)
 	if r.put != nil {
 		r.result.Needs, r.result.Numbering = r.describeSegments()
 		r.result.Segments = make(map[base.PartitionID][]store.Segment)
@@ -254,16 +259,6 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 		return err
 	}
 	return errors.Join(r.record.save(r.s), d.mark(r.record))
-}
-
-// countUsers returns the number of users with credentials.
-func countUsers(all []Configured) (n int) {
-	for _, c := range all {
-		if c.Kind == raftmeta.ResourceUser {
-			n++
-		}
-	}
-	return n
 }
 
 // copy copies the records, and then the queues. A snapshot is lost if its iteration was long or its node has
@@ -323,25 +318,12 @@ func (r *run) iterations(ctx context.Context) error {
 		switch {
 		case hole == nil && !committed && !altered:
 			return nil
-		case hole == nil && tries >= triesMax && committed && errors.Is(unheld, ErrHoldDenied):
-			return unheld
+		case hole == nil && tries >= triesMax && committed:
+			return errors.Join(fmt.Errorf("transactions or updates committed during all %d attempts to find a consistent point; "+
+				"repeat the backup, and stop the transactional producers if commits cannot be paused", tries), unheld, r.contents.Unmarked)
 		case hole == nil && tries >= triesMax:
-			why := ""
-			if unheld != nil {
-				why = fmt.Sprintf("; commits could not be paused: %v", unheld)
-			}
-			if err := r.contents.Unmarked; err != nil {
-				why += fmt.Sprintf("; updates could not be observed: %v", err)
-			}
-			if committed {
-				r.warn("transactions or updates committed during all %d attempts to find a consistent point; the latest may "+
-					"be in some partitions and not in others%s", tries, why)
-			}
-			if altered {
-				r.warn("queues were created, reset or deleted during the last of %d attempts to find a consistent point; "+
-					"those may lack their state", tries)
-			}
-			return nil
+			return fmt.Errorf("queues were created, reset or deleted during the last of %d attempts to find a consistent point; "+
+				"repeat the backup", tries)
 		case hole != nil && (r.iteration >= iterationsMax || r.Clock.Now().Sub(first) > iterationsTimeMax):
 			return fmt.Errorf("topic %q partition %d: new records were still compacted before they could be copied after %d "+
 				"iterations; increase the topic's min.compaction.lag.ms",
@@ -356,15 +338,12 @@ func (r *run) iterations(ctx context.Context) error {
 	}
 }
 
-// warn records and logs a possible inconsistency in the backup.
-func (r *run) warn(format string, args ...any) {
-	r.result.Warnings = append(r.result.Warnings, fmt.Sprintf(format, args...))
-	r.Logger.Warn("backup may be inconsistent", "dir", r.Dir, "why", r.result.Warnings[len(r.result.Warnings)-1])
-}
-
 // plan updates the Record from the current contents and returns a job for each partition that
 // changed since the previous iteration, ordered by partition ID.
 func (r *run) plan() (jobs []*job, err error) {
+	if err := r.checkAccess(); err != nil {
+		return nil, err
+	}
 	old := r.record
 	r.record = &Record{Version: recordVersion, Cluster: old.Cluster, AsOf: old.AsOf, NextPartition: old.NextPartition, Configured: r.contents.configured(),
 		Bucket: old.Bucket, Scrubbed: old.Scrubbed}

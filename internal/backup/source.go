@@ -16,6 +16,10 @@ import (
 // ErrGone is returned by a Source for a topic that was deleted after Contents listed it.
 var ErrGone = errors.New("topic was deleted during the backup")
 
+// ErrSuperseded is matched by the error of an OpenBucket if the bucket may no longer have the directory's tiered records. Run
+// then removes the directory, so that the next Run starts over.
+var ErrSuperseded = errors.New("the staging directory is outdated")
+
 // ErrHoldDenied is matched by the error of a Source.Hold that lacks a permission.
 var ErrHoldDenied = errors.New("a consistent backup must pause commits, which requires the alter-configs ACL on the cluster " +
 	"(leat acl allow USER alter-configs cluster)")
@@ -47,6 +51,8 @@ type Contents struct {
 	Unmarked error
 	// Configured holds the configs of groups, users and other resources.
 	Configured []Configured
+	// Unread lists the kinds of resources that Configured omits, although the source may have some.
+	Unread []raftmeta.ResourceKind
 	// Authentication is what the source requires of its clients. Its Mode is empty if that is unknown.
 	Authentication access.Authentication
 	// Encrypted reports that a directory of the source is encrypted, so that the backup needs keys too.
@@ -61,7 +67,8 @@ func (c *Contents) configured() []Configured {
 	if required.Mode == "" {
 		return c.Configured
 	}
-	if countUsers(c.Configured) > 0 { // nobody could log in to a listener that inherits the policy without them
+	hasUsers := slices.ContainsFunc(c.Configured, func(c Configured) bool { return c.Kind == raftmeta.ResourceUser })
+	if hasUsers { // nobody could log in to a listener that inherits the policy without them
 		required.Policy = c.Authentication.Policy
 	}
 	r := access.AuthenticationResource(0, "")

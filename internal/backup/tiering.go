@@ -25,26 +25,36 @@ func (t *Topic) Tiered() bool {
 	return strings.EqualFold(strings.TrimSpace(t.Properties["remote.storage.enable"]), "true")
 }
 
-// OpenBucket returns the id that the backup directory has in a bucket, and a function that uploads there. cluster is the
-// source's id. had is the directory's last id if it references segments, or else "".
-type OpenBucket func(ctx context.Context, cluster, had string) (id string, put store.PutSegment, err error)
+// OpenBucket connects to the bucket of a backup directory. cluster is the source's id. had is the directory's last id if it
+// references segments, or else "".
+type OpenBucket func(ctx context.Context, cluster, had string) (Bucket, error)
+
+// Bucket is the result of an OpenBucket.
+type Bucket struct {
+	ID     string // of the backup directory in the bucket
+	Put    store.PutSegment
+	Access []string // Result.Access of the last upload
+}
 
 // openTiering connects to the bucket, if there is one. It rejects a backup whose records are in another.
 func (r *run) openTiering(ctx context.Context, d *directory) (err error) {
-	var bucket, had string
+	var bucket Bucket
+	var had string
 	if r.s.HasRemote() {
 		had = r.record.Bucket
 	}
 	if r.Bucket != nil {
-		bucket, r.put, err = r.Bucket(ctx, r.record.Cluster, had)
+		bucket, err = r.Bucket(ctx, r.record.Cluster, had)
 		if err != nil {
 			return err
 		}
+		r.put = bucket.Put
+		r.hadAccess = append(r.hadAccess, bucket.Access...) // the staging directory may be new
 	}
-	if had != "" && bucket != had {
+	if had != "" && bucket.ID != had {
 		return d.reject("directory references records in the bucket of its earlier backups; specify that bucket, or another directory")
 	}
-	r.record.Bucket = bucket
+	r.record.Bucket = bucket.ID
 	if r.Bucket != nil && r.record.NextPartition == 1 {
 		r.inherited, err = r.Numbering(ctx)
 		r.record.NextPartition = max(r.inherited.Next, 1)

@@ -71,7 +71,7 @@ func (s *Source) readConfigured(ctx context.Context) error {
 		policy           map[string]string
 		retentionChosen  bool
 		protection       protection
-		leftOut          []string
+		omissions
 	}
 	read := func(ctx context.Context) (result, error) {
 		r := result{set: make(configuredSet)}
@@ -110,8 +110,15 @@ func (s *Source) readConfigured(ctx context.Context) error {
 				denials = append(denials, err)
 			case errors.Is(err, errors.ErrUnsupported):
 				r.leftOut = append(r.leftOut, fmt.Sprintf("%s: %v", part.what, err))
+				if part.key != kmsg.DescribeConfigs { // a broker that cannot describe a config does not have it
+					r.lost = append(r.lost, part.what)
+				}
 			case !s.lacks(ctx, part.key, err):
 				return r, fmt.Errorf("%s: %w", part.key.Name(), err)
+			case part.key == kmsg.DescribeACLs:
+				r.unread = append(r.unread, raftmeta.ResourceRules)
+			case part.key == kmsg.DescribeClientQuotas:
+				r.unread = append(r.unread, raftmeta.ResourceQuota)
 			}
 		}
 		if len(denials) > 0 {
@@ -120,6 +127,7 @@ func (s *Source) readConfigured(ctx context.Context) error {
 		if s.o.Users {
 			return r, s.addUsers(ctx, r.set)
 		}
+		r.unread = append(r.unread, raftmeta.ResourceUser)
 		return r, nil
 	}
 	var r result
@@ -141,7 +149,8 @@ func (s *Source) readConfigured(ctx context.Context) error {
 	for resource, configs := range r.set {
 		s.configured = append(s.configured, backup.Configured{Kind: resource.Kind, Name: resource.Name, Configs: configs})
 	}
-	s.defaults.OffsetsRetentionMinutes, s.defaults.Policy, s.leftOut = r.offsetsRetention, r.policy, r.leftOut
+	s.defaults.OffsetsRetentionMinutes, s.defaults.Policy = r.offsetsRetention, r.policy
+	s.omissions = r.omissions
 	if !s.o.Users {
 		s.noteUsers(ctx)
 	}
@@ -276,8 +285,7 @@ func denied(err error) bool {
 	return errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.Is(err, kerr.GroupAuthorizationFailed)
 }
 
-// lacks reports whether a request failed because the brokers do not have the feature, and so have no
-// data of that kind.
+// lacks reports whether a request failed because the brokers do not have the feature, or have disabled it.
 func (s *Source) lacks(ctx context.Context, key kmsg.Key, err error) bool {
 	if code := new(kerr.Error); errors.As(err, &code) {
 		return code == kerr.SecurityDisabled || code == kerr.UnsupportedVersion

@@ -2,7 +2,7 @@
 //
 // A Source implements backup.Source for one backup, of leat or of any Kafka that reports topic ids. One broker's
 // response may be stale, so it merges the topics of all brokers, and reads configs twice. Data that the user may not
-// read, or that leat cannot store, is either an error or is named by Source.LeftOut.
+// read is an error. Source.LeftOut names the data that leat cannot store, and Source.Incomplete then returns an error.
 //
 // On a cluster with TLS but no authentication, pausing commits requires a client certificate from the cluster's CA.
 //

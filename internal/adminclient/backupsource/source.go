@@ -49,12 +49,12 @@ type Options struct {
 
 // Source implements backup.Source over the Kafka protocol.
 type Source struct {
-	o                 Options
-	client            *kgo.Client
-	adm               *kadm.Client
-	leftOut, warnings []string
-	queues            *backup.Queues
-	queuesHidden      atomic.Bool // a broker does not expose queue state
+	o            Options
+	client       *kgo.Client
+	adm          *kadm.Client
+	warnings     []string
+	queues       *backup.Queues
+	queuesHidden atomic.Bool // a broker does not expose queue state
 	// These fields are read once per backup, not in every iteration.
 	read       bool // set by the first iteration
 	described  map[engine.TopicID]*backup.Topic
@@ -62,6 +62,7 @@ type Source struct {
 	groups     []string // the queues that existed then; configs are read again if they change
 	defaults   engine.Defaults
 	protection protection
+	omissions
 
 	mu      sync.Mutex
 	nodes   []int32
@@ -82,10 +83,7 @@ func New(c *kgo.Client, o Options) *Source {
 // Release releases the brokers' snapshots of queue state, even if ctx is done.
 func (s *Source) Release(ctx context.Context) { s.queues.Release(ctx) }
 
-// LeftOut describes the data that the finished backup omits.
-func (s *Source) LeftOut() []string { return s.leftOut }
-
-// Warnings describes the possible inconsistencies of the finished backup.
+// Warnings describes the conditions of the finished backup that need attention.
 func (s *Source) Warnings() []string { return s.warnings }
 
 // Contents implements backup.Source. It fails for a user who may not see all topics. Transient
@@ -106,6 +104,7 @@ func (s *Source) Contents(ctx context.Context) (*backup.Contents, error) {
 	s.read = true
 	all.Configured, all.Defaults, all.Queues = s.withQueueTopics(), s.defaults, s.queues
 	all.Authentication, all.Encrypted = s.protection.authentication, s.protection.encrypted
+	all.Unread = s.unread
 	return all, nil
 }
 

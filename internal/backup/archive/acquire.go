@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"time"
 )
 
 // acquire makes the directory the bucket's writer.
@@ -28,7 +29,7 @@ func (b *Backup) beginEpoch(ctx context.Context, place string) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(checkUnclaimed(ctx, b.Bucket), b.checkConditionalWrites(ctx, *id)); err != nil {
+	if err := cmp.Or(b.ensureUnclaimed(ctx), b.checkConditionalWrites(ctx, *id)); err != nil {
 		return err
 	}
 	last, known, err := b.sealAs(ctx, *id, st, place)
@@ -51,10 +52,12 @@ func (b *Backup) beginEpoch(ctx context.Context, place string) error {
 	if err := b.tap.Sync(st.encode()); err != nil {
 		return err
 	}
-	if err := w.begin(ctx, last, header{Identity: *id, Writer: st.Writer, Mark: st.Mark, Interval: b.Interval, Retention: st.Tail.Retention}); err != nil {
+	h := header{Identity: *id, Writer: st.Writer, Mark: st.Mark, Interval: b.Interval, Retention: st.Tail.Retention, ClosedUntil: st.Opened}
+	if err := w.begin(ctx, last, h); err != nil {
 		return err
 	}
 	st.Follows = (position{})
+	st.Opened = time.Time{}
 	if b.store.HasRemote() {
 		st.Shipped = w.head.at
 	}
@@ -112,21 +115,28 @@ func (b *Backup) bind(ctx context.Context) (*identity, error) {
 // adopt starts a new backup, if the bucket has none. id is nil if the bucket is empty.
 func (b *Backup) adopt(ctx context.Context, id *identity) (*identity, error) {
 	st := &b.state
+	tiered, err := hasSegments(b.store)
+	if err != nil {
+		return nil, err
+	}
 	if id != nil {
-		// A Log that lost its directory before its first snapshot has left nothing but the identity and the log.
+		// A Log that lost its directory before its first snapshot has left nothing but the identity and the log. A cluster
+		// that has only claimed the bucket has left no log, so TakeOver may begin a new backup as in an empty bucket.
 		head, err := readHead(ctx, b.Bucket)
-		if err != nil || st.Bound || id.Source != "" || head != nil && head.Snapshot != (position{}) {
+		if err != nil || id.Source != "" || head != nil && head.Snapshot != (position{}) {
 			return id, err
 		}
-		*st = (state{Bucket: id.ID})
+		moves := b.TakeOver && head == nil && !tiered
+		if st.Bound && !moves {
+			return id, nil
+		}
+		*st = state{Bucket: id.ID, Tail: tail{Retention: st.Tail.Retention}}
 		if head != nil {
 			st.Follows = head.at
 		}
 		return id, nil
 	}
-	switch tiered, err := hasSegments(b.store); {
-	case err != nil:
-		return nil, err
+	switch {
 	case tiered:
 		return nil, unusable("it is empty, but " + movedAdvice)
 	case st.Bound && !st.Ended && !b.TakeOver:

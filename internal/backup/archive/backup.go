@@ -125,7 +125,10 @@ func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, 
 	b := &Backup{Options: o, store: s, dir: dir, faults: statelog.New(o.Logger, o.Clock), failures: make(map[string]error),
 		urgent: make(chan struct{}, 1), changed: make(chan struct{}, 1), failed: make(chan struct{}, 1), closing: make(chan struct{}),
 		unrestorable: errPending, intact: o.Clock.Now()}
-	var err error
+	err := NoteOpen(s, o.Clock.Now())
+	if err != nil {
+		return nil, err
+	}
 	b.state, err = loadState(s)
 	if err != nil {
 		return nil, err

@@ -18,9 +18,29 @@ import (
 // ErrUnclaimed means that a node must wait until the node that was restored from a bucket has claimed it.
 var ErrUnclaimed = errors.New("the bucket holds a backup; a cluster needs an unused prefix for its tiered storage, unless it was restored from that backup")
 
+// ClusterBackupAdvice names the replacements of a continuous backup.
+const ClusterBackupAdvice = `back up the cluster to a new prefix, with Log.UploadBackup or "leat cluster backup --bucket --every"`
+
+// errOnlyBackup is for a cluster that would end a backup although it needs nothing in the bucket.
+var errOnlyBackup = unusable("it holds a backup, which a cluster cannot continue. Remove Config.Remote (--bucket), or give it an unused "+
+	"prefix for tiered storage; then %s", ClusterBackupAdvice)
+
+// CheckConversion fails if a standalone directory must not become a cluster node with the bucket b.
+func CheckConversion(ctx context.Context, b bucket.Bucket, s *store.Store) error {
+	tiered, err := hasSegments(s)
+	if err != nil || tiered {
+		return err
+	}
+	at, err := newest(ctx, b, logPrefix)
+	if err != nil || at == (position{}) {
+		return err
+	}
+	return errOnlyBackup
+}
+
 // Claim reserves a bucket for the segments of a cluster, and returns the bucket's id. want is the id that the
-// cluster has recorded, or "". s is the node's store, in dir: if the cluster began as a Log with this bucket, or was restored
-// from it, that backup ends here.
+// cluster has recorded, or "". s is the node's store, in dir: if the cluster began as a Log with tiered records in this bucket,
+// or was restored from such a backup, that backup ends here.
 func Claim(ctx context.Context, o Options, s *store.Store, dir, cluster, want string) (string, error) {
 	tiered, err := hasSegments(s)
 	if err != nil {
@@ -42,8 +62,12 @@ func Claim(ctx context.Context, o Options, s *store.Store, dir, cluster, want st
 		return "", unusable("it is not the bucket that has the cluster's tiered records; all nodes need the same bucket and prefix. " + lostAdvice)
 	}
 	owner, err := readClaim(ctx, o.Bucket)
+	if err == nil && owner != "" && owner != cluster {
+		owner = ""
+		err = o.ensureUnclaimed(ctx)
+	}
 	if err == nil && owner == "" {
-		if err = o.claim(ctx, s, dir, tiered, id, cluster); errors.Is(err, errTaken) {
+		if err = o.claim(ctx, s, dir, tiered, want != "", id, cluster); errors.Is(err, errTaken) {
 			err = nil
 		}
 		if err == nil {
@@ -59,7 +83,8 @@ func Claim(ctx context.Context, o Options, s *store.Store, dir, cluster, want st
 	return id.ID, err
 }
 
-func (o *Options) claim(ctx context.Context, s *store.Store, dir string, tiered bool, id *identity, cluster string) error {
+// claim creates the claim. tiered reports that the node has segments, and bound that its cluster has recorded the bucket.
+func (o *Options) claim(ctx context.Context, s *store.Store, dir string, tiered, bound bool, id *identity, cluster string) error {
 	st, err := loadState(s)
 	if err != nil {
 		return err
@@ -79,6 +104,9 @@ func (o *Options) claim(ctx context.Context, s *store.Store, dir string, tiered 
 			return "", fmt.Errorf("%w: %w", storetype.ErrRemote, ErrUnclaimed)
 		}
 		_, _, err := o.succeed(ctx, &st, place, head)
+		if err == nil && !tiered && !bound { // the bucket was unavailable for CheckConversion
+			err = errOnlyBackup
+		}
 		return sealFenced, err
 	})
 	if err != nil {
@@ -139,9 +167,30 @@ func checkUnclaimed(ctx context.Context, b bucket.Bucket) error {
 	return err
 }
 
-// claimed is the error for the bucket of a cluster. TakeOver does not override it, because a cluster cannot be fenced.
+// ensureUnclaimed is checkUnclaimed, but TakeOver removes the claim on a bucket without segments. A cluster that still runs
+// finds the new owner before its next upload; see CheckClaim.
+func (o *Options) ensureUnclaimed(ctx context.Context) error {
+	cluster, err := readClaim(ctx, o.Bucket)
+	if err != nil || cluster == "" {
+		return err
+	}
+	if !o.TakeOver {
+		return claimed(cluster)
+	}
+	segment, err := first(ctx, o.Bucket, "segments/")
+	if err != nil {
+		return err
+	}
+	if segment != "" { // a cluster cannot be fenced, and may still read it
+		return unusable("it is the tiered storage of cluster %s, and has its records; use another prefix. Only if that cluster will never "+
+			"start again, delete the object %q: the next writer may delete those records", cluster, claimName)
+	}
+	o.Logger.Info("taking over the bucket", "from", "cluster "+cluster)
+	return objectError(claimName, bucket.Retry(ctx, func() error { return o.Bucket.Delete(ctx, claimName) }))
+}
+
+// claimed is the error for the bucket of a cluster.
 func claimed(cluster string) error {
-	return unusable("it is the tiered storage of cluster %s; use another prefix. Only if that cluster will never start again, delete the object %q: "+
-		"the next writer may delete the cluster's tiered records",
-		cluster, claimName)
+	return unusable("it is the tiered storage of cluster %s; use another prefix. If that cluster no longer uses the bucket, "+
+		"start a Log once with RemoteConfig.TakeOver (--bucket-take-over)", cluster)
 }

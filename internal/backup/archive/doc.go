@@ -12,6 +12,9 @@
 // predecessor. A lost manifest is therefore noticed, and one from a fenced writer is ignored. Within an epoch, the log
 // continues across snapshots, so a restore can start from an older one instead.
 //
+// A writer that has closed leaves a state that stays valid until the next Open. The directory records the time of that Open,
+// even if it runs without the bucket, and the next manifest carries it.
+//
 // Headers and a cluster's claim repeat the bucket's identity. If that object is lost, readers use the copy, and the next
 // writer creates it again.
 //

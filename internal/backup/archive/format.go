@@ -111,6 +111,8 @@ type header struct {
 	Interval time.Duration `json:"interval,omitempty"`
 	// Staging is the id of an Uploader's directory.
 	Staging string `json:"staging,omitempty"`
+	// Access is Staged.Access of an Uploader's newest snapshot. Earlier releases store none.
+	Access []string `json:"access,omitempty"`
 	// Mark is a number that the directory has stored. A copy of the directory with a lower one lacks commits.
 	Mark uint64    `json:"mark,omitempty"`
 	Time time.Time `json:"time"`
@@ -119,6 +121,8 @@ type header struct {
 	// the first snapshot.
 	Snapshot   position  `json:"snapshot,omitzero"`
 	Restorable time.Time `json:"restorable,omitzero"`
+	// ClosedUntil is manifest.ClosedUntil of the next snapshot.
+	ClosedUntil time.Time `json:"closed_until,omitzero"`
 	// Through is manifest.Through of that snapshot, and Step is how far the wall clock has stepped between it and Restorable.
 	Through db.CommitNumber `json:"through,omitempty"`
 	Step    time.Duration   `json:"step,omitempty"`
@@ -149,6 +153,8 @@ type manifest struct {
 	Previous position  `json:"previous,omitzero"`
 	// GapSince is set if the times between it and Time cannot be restored.
 	GapSince time.Time `json:"gap_since,omitzero"`
+	// ClosedUntil is set if the previous writer has closed at GapSince. The Log kept that state until it was opened at this time.
+	ClosedUntil time.Time `json:"closed_until,omitzero"`
 	// Step is how far the wall clock has stepped between the previous snapshot and GapSince, or else Time.
 	Step time.Duration `json:"step,omitempty"`
 	// Clock is the state of the bucketClock.

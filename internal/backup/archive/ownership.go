@@ -50,6 +50,8 @@ type state struct {
 	NodePlace string `json:"node_place,omitempty"`
 	// Ended is set by End, until the directory acquires a bucket again.
 	Ended bool `json:"ended,omitempty"`
+	// Opened is the time of the first Open that no epoch has followed yet, or zero; see NoteOpen.
+	Opened time.Time `json:"opened,omitzero"`
 	// Since is the epoch from which the bucket has had no other writer.
 	Since uint64 `json:"since,omitempty"`
 	// Follows is the log object whose state a restore has produced, until the directory begins an epoch.
@@ -84,6 +86,17 @@ func (st *state) save(s *store.Store) error {
 
 // copied reports whether the state was stored in other files than those at place.
 func (st *state) copied(place string) bool { return st.Place != "" && st.Place != place }
+
+// NoteOpen must precede the first write of a Log, even of one that has no bucket now. It records since when the directory may
+// differ from the state in which its backup was closed.
+func NoteOpen(s *store.Store, now time.Time) error {
+	st, err := loadState(s)
+	if err != nil || !st.Bound || !st.Opened.IsZero() {
+		return err
+	}
+	st.Opened = now.UTC()
+	return s.SetUnsynced(db.TapSetting, st.encode())
+}
 
 // Expected reports whether the directory has had a continuous backup, which End has not ended. It is false for a checkpoint
 // and for a restored directory, until they write to a bucket.

@@ -23,6 +23,19 @@ type period struct {
 	lost error
 }
 
+// last returns the last time that the period restores. That is after to if the Log then stayed closed.
+func (p *period) last(head *header) time.Time {
+	if p.next == nil || p.lost != nil {
+		return p.to
+	}
+	// If the next writer's clock was ahead, its start would hide the times at which it has written.
+	opened := p.next.ClosedUntil
+	if p.next.step != 0 || opened.After(head.Time) || opened.Before(p.to) {
+		return p.to
+	}
+	return opened
+}
+
 // trueTime returns the time of commit n, whose clock showed t, on the scale of from and to. previous is that of the commit
 // before it.
 func (p *period) trueTime(n db.CommitNumber, t, previous time.Time) time.Time {
@@ -125,7 +138,7 @@ func (v *view) find(ctx context.Context, at time.Time) (*period, error) {
 	if !at.IsZero() {
 		p = t.choose(at, v.head)
 		if p == nil {
-			return nil, t.explain(at)
+			return nil, t.explain(at, v.head)
 		}
 	}
 	if p.lost != nil && (at.IsZero() || at.After(p.to)) && (!p.HasLog || p.at.Epoch != v.head.Snapshot.Epoch) {
@@ -163,11 +176,19 @@ func (t *timeline) choose(at time.Time, head *header) (best *period) {
 			best = p
 		}
 	}
-	return best
+	if best != nil {
+		return best
+	}
+	for _, p := range t.periods {
+		if at.After(p.to) && !at.After(p.last(head)) {
+			return p
+		}
+	}
+	return nil
 }
 
 // explain returns the error for a time that no period has.
-func (t *timeline) explain(at time.Time) error {
+func (t *timeline) explain(at time.Time, head *header) error {
 	var before, after *period
 	for _, p := range t.periods {
 		if p.to.Before(at) && (before == nil || !p.to.Before(before.to)) {
@@ -184,7 +205,7 @@ func (t *timeline) explain(at time.Time) error {
 		return lastGood(before.lost, before.to)
 	}
 	return fmt.Errorf("%w: %s is in a gap of the backup; the nearest restorable times are %s and %s",
-		ErrNoBackup, formatTime(at), formatTime(before.to), formatTime(after.from))
+		ErrNoBackup, formatTime(at), formatTime(before.last(head)), formatTime(after.from))
 }
 
 // expired returns how many of the oldest periods have ended at a time that is due. One that has not protects all newer

@@ -186,7 +186,11 @@ func (b *Backup) publish(m *manifest, skew time.Duration) error {
 		}
 	}
 	w.newest.from, w.newest.skew, w.readBack = m.From, skew, readBack{}
-	if err := w.appendLocked(b.ctx, nil, func(h *header) { h.Mark, h.Snapshot, h.Through, h.Restorable = b.state.Mark, m.at, m.Through, asOf }); err != nil {
+	err := w.appendLocked(b.ctx, nil, func(h *header) {
+		h.Mark, h.Snapshot, h.Through, h.Restorable = b.state.Mark, m.at, m.Through, asOf
+		h.ClosedUntil = time.Time{}
+	})
+	if err != nil {
 		return err
 	}
 	b.run.restorable = m.HasLog

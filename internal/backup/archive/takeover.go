@@ -173,7 +173,7 @@ func (s *successor) observe(head *header) {
 }
 
 func (s *successor) restore(ctx context.Context, t *Target, v *view) (err error) {
-	if err := checkUnclaimed(ctx, s.Bucket); err != nil || v.head == nil {
+	if err := s.ensureUnclaimed(ctx); err != nil || v.head == nil {
 		return err
 	}
 	st := &state{Follows: v.head.at}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -17,6 +18,9 @@ import (
 	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/db"
 )
+
+// ErrSuperseded means that another staging directory has uploaded to the bucket since this one.
+var ErrSuperseded = errors.New("another staging directory has uploaded since")
 
 // Uploader stores the backups of a cluster, each as a snapshot without a log. A later Uploader of the same cluster
 // fences it. After an error, it must be closed. It is not safe for concurrent use.
@@ -55,7 +59,7 @@ func OpenUploader(ctx context.Context, o Options, cluster, staging string) (*Upl
 			return "", unusable("%q was restored from it and has used it since; use another prefix", head.Name)
 		}
 		if staging != "" && head.Staging != staging {
-			return "", stale
+			return "", fmt.Errorf("%w: %w", stale, ErrSuperseded)
 		}
 		return sealFenced, nil
 	})
@@ -78,6 +82,9 @@ func OpenUploader(ctx context.Context, o Options, cluster, staging string) (*Upl
 
 // StagingID identifies the directory in this bucket.
 func (u *Uploader) StagingID() string { return u.w.head.Staging }
+
+// Access returns Staged.Access of the newest snapshot.
+func (u *Uploader) Access() []string { return u.w.head.Access }
 
 // Numbering returns the ids that a new directory must give its partitions. With others, it would store their segments again,
 // and the old ones would look like those of an unrelated partition, and never expire.
@@ -104,6 +111,8 @@ type Staged struct {
 	AsOf      time.Time
 	Needs     segments.Needs
 	Numbering segments.Numbering
+	// Access is backup.Result.Access.
+	Access []string
 	// Segments are those that the backup references.
 	Segments map[base.PartitionID][]store.Segment
 	// Begin is called with the bytes to upload, and again for a repair, and Progress with each increment, by one goroutine at a time.
@@ -169,7 +178,11 @@ func (u *Uploader) snapshot(ctx context.Context, s *Staged, download bool) (err 
 		return err
 	}
 	w.newest.from, w.newest.skew = m.From, w.clock.skew()
-	if err := w.append(ctx, func(h *header) { h.Snapshot, h.Restorable = m.at, m.Time }); err != nil {
+	err = w.append(ctx, func(h *header) {
+		h.Snapshot, h.Restorable = m.at, m.Time
+		h.Access = s.Access
+	})
+	if err != nil {
 		return err
 	}
 	return w.verify(ctx, s.eachSegment, download)

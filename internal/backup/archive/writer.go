@@ -61,8 +61,8 @@ type writer struct {
 	readable map[string]bool // the files that this writer has probed since it last found damage
 }
 
-// begin starts the epoch after a seal, which is nil in an empty log. h has the fields that identify the directory, and
-// the last retention that it has known.
+// begin starts the epoch after a seal, which is nil in an empty log. h has the fields that identify the directory, the last
+// retention that it has known, and state.Opened as ClosedUntil.
 func (w *writer) begin(ctx context.Context, last *header, h header) error {
 	if err := w.inherit(ctx, h.Identity.ID, last, h.Retention); err != nil {
 		return err
@@ -71,6 +71,10 @@ func (w *writer) begin(ctx context.Context, last *header, h header) error {
 	if last != nil {
 		h.Snapshot, h.Restorable, h.Collected, h.at.Epoch = last.Snapshot, last.Restorable, last.Collected, last.at.Epoch+1
 		h.Step, h.Suspect, h.Listed = last.Step, last.Suspect, last.Listed
+		h.Access = last.Access
+		if last.Seal != sealClosed { // the writer may have crashed before its first snapshot
+			h.ClosedUntil = last.ClosedUntil
+		}
 	}
 	h.Retention, w.auditor = w.retention, audit.New(w.Bucket, identityName, h.Nonce)
 	w.auditor.Listed = h.Listed
@@ -194,6 +198,7 @@ func (w *writer) writeManifest(ctx context.Context, m *manifest) error {
 	head := w.lastHeader()
 	w.snapshots++
 	m.at, m.Previous = position{head.at.Epoch, w.snapshots}, head.Snapshot
+	m.ClosedUntil = head.ClosedUntil
 	w.clock.Save()
 	m.Log, m.Nonce, m.Clock = head.Identity.ID, head.Nonce, w.clock.state
 	err := write(ctx, w.Bucket, m.at.snapshotName(), m)

@@ -2,12 +2,14 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -60,6 +62,21 @@ func (s *Service) claim(ctx context.Context, writer archive.Options) error {
 // copiedAlert is for a node that cannot rule out a second cluster with its id, whose segments it would delete.
 const copiedAlert = "the data directory was copied or moved, so this node deletes no expired segment from tiered storage. If the original " +
 	"will never run again, start once with RemoteConfig.TakeOver (--bucket-take-over); otherwise give this cluster a copy of the bucket first"
+
+// CheckConversion precedes the conversion of a standalone store to a cluster node. It fails if the bucket responds, and holds
+// only a backup. After an outage, the node's claim fails instead.
+func (s *Service) CheckConversion(ctx context.Context, st *store.Store) error {
+	if s.o.Config == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	err := archive.CheckConversion(ctx, s.writer.Bucket, st)
+	if errors.Is(err, storetype.ErrRemote) && !archive.IsRejection(err) {
+		return nil
+	}
+	return err
+}
 
 // CheckBucket compares the directory's past with its configuration, and reserves a node's bucket. It fails if the bucket
 // responds, and has another use, or is not the one that has the tiered records of the cluster or the directory.

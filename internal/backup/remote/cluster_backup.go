@@ -3,17 +3,17 @@ package remote
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/segments"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/db"
 )
 
-// sealTimeout bounds ClusterBackup.Close.
+// sealTimeout bounds ClusterBackup.Release.
 const sealTimeout = 10 * time.Second
 
 // ClusterBackup stores successive backups of a cluster in a bucket. It is not safe for concurrent use.
@@ -35,19 +35,30 @@ type Uploaded struct {
 // Run updates the staging directory o.Dir with backup.Run, and uploads its new files. The source's tiered records go to the
 // bucket as segments, and take no space in the directory. A failure to delete expired backups is a warning in the result.
 // A segment that the bucket has lost is an error, after the upload. Run can be repeated after an error.
-func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Options) (out Uploaded, err error) {
+func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Options) (Uploaded, error) {
+	out, err := c.run(ctx, src, o)
+	if errors.Is(err, backup.ErrSuperseded) { // a scheduled job moves between nodes, and each has its own staging directory
+		return c.run(ctx, src, o)
+	}
+	return out, err
+}
+
+func (c *ClusterBackup) run(ctx context.Context, src backup.Source, o backup.Options) (out Uploaded, err error) {
 	if o.FS == nil {
 		o.FS = db.Disk()
 	}
-	o.Bucket = func(ctx context.Context, cluster, staging string) (string, store.PutSegment, error) {
+	o.Bucket = func(ctx context.Context, cluster, staging string) (backup.Bucket, error) {
 		if c.uploader == nil {
 			u, err := archive.OpenUploader(ctx, c.Options, cluster, staging)
+			if errors.Is(err, archive.ErrSuperseded) {
+				err = fmt.Errorf("%w: %w", backup.ErrSuperseded, err)
+			}
 			if err != nil {
-				return "", nil, err
+				return backup.Bucket{}, err
 			}
 			c.uploader = u
 		}
-		return c.uploader.StagingID(), segments.Putter(c.Bucket, false), nil
+		return backup.Bucket{ID: c.uploader.StagingID(), Put: segments.Putter(c.Bucket, false), Access: c.uploader.Access()}, nil
 	}
 	o.Numbering = func(ctx context.Context) (segments.Numbering, error) { return c.uploader.Numbering(ctx) }
 	o.Finished = func(dir string, r backup.Result) (err error) {
@@ -57,12 +68,12 @@ func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Opt
 		}
 		var stored bool
 		out.UploadedBytes, stored, err = c.uploader.Upload(ctx, archive.Staged{FS: view, Dir: dir, AsOf: r.AsOf, Needs: r.Needs,
-			Numbering: r.Numbering, Segments: r.Segments, Begin: c.Begin, Progress: c.Progress})
+			Numbering: r.Numbering, Access: r.Access, Segments: r.Segments, Begin: c.Begin, Progress: c.Progress})
 		r.Warnings = append(r.Warnings, c.uploader.Alerts()...)
 		out.Result = r
 		if err != nil && stored {
 			out.Warnings = append(out.Warnings, "expired backups were not deleted: "+err.Error())
-			err = c.Close()
+			err = c.release()
 		}
 		return err
 	}
@@ -72,8 +83,21 @@ func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Opt
 	return out, err
 }
 
-// Close releases the bucket. A later Run acquires it again.
-func (c *ClusterBackup) Close() error {
+// LogWarnings logs the warnings of a Run.
+func (c *ClusterBackup) LogWarnings(warnings []string) {
+	for _, what := range warnings {
+		c.Logger.Warn("backup has a warning", "warning", what)
+	}
+}
+
+// Release releases the bucket, and logs a failure. A later Run acquires the bucket again.
+func (c *ClusterBackup) Release() {
+	if err := c.release(); err != nil {
+		c.Logger.Warn("releasing the bucket failed; its backups are not affected", "err", err)
+	}
+}
+
+func (c *ClusterBackup) release() error {
 	u := c.uploader
 	c.uploader = nil
 	if u == nil {

@@ -13,6 +13,9 @@ func (s *Service) checkInterruption() error {
 	if s.backup != nil {
 		return nil
 	}
+	if err := archive.NoteOpen(s.store, s.o.Clock.Now()); err != nil {
+		return err
+	}
 	if expected, err := archive.Expected(s.store); err != nil || !expected {
 		return err
 	}
@@ -36,7 +39,7 @@ func (s *Service) interruption() string {
 	case !s.backupExpected.Load(), s.o.Clustered && !clusterinfo.LastBackup(s.engine).Time.IsZero():
 		return ""
 	case s.o.Clustered:
-		why = `a cluster has no continuous backup; run "leat cluster backup --bucket --every" with a new prefix`
+		why = "a cluster has no continuous backup; " + archive.ClusterBackupAdvice
 	case s.o.Config == nil:
 		why = "no bucket is configured; set Config.Remote (--bucket) again"
 	default:

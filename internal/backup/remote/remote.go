@@ -127,6 +127,7 @@ type Service struct {
 	backupExpected atomic.Bool // see archive.Expected; false if backup is set
 
 	// Only in a cluster.
+	readCluster      ReadCluster
 	original, copied atomic.Bool           // the result of archive.NodeCopied; neither is set before that
 	unreserved       atomic.Pointer[error] // why reserve has failed, or nil
 	clones           tier.CloneDetector

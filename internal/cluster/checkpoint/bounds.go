@@ -28,6 +28,15 @@ func (cp *Checkpointer) fetchBounds(ctx context.Context, into boundsByPartition)
 	return err
 }
 
+// listOffsets asks another node for the offset of a timestamp in each partition.
+func (cp *Checkpointer) listOffsets(ctx context.Context, node base.NodeID, led []*core.Partition, timestamp int64) ([]peer.ListedOffset, error) {
+	parts := make([]peer.ListOffsetsPartition, len(led))
+	for i, p := range led {
+		parts[i] = peer.ListOffsetsPartition{PartitionRef: p.Ref(), Timestamp: timestamp, LeaderEpoch: -1}
+	}
+	return cp.core.Peers.ListOffsets(ctx, node, parts)
+}
+
 // localBounds reads the bounds of partitions that this node leads. It returns one error per partition.
 func (cp *Checkpointer) localBounds(ctx context.Context, led []*core.Partition, into boundsByPartition) []error {
 	var shards []base.ShardID // the partitions of a shard share one barrier
@@ -52,19 +61,12 @@ func (cp *Checkpointer) localBounds(ctx context.Context, led []*core.Partition, 
 
 // remoteBounds fetches bounds from another node. It returns one error per partition, or one for all.
 func (cp *Checkpointer) remoteBounds(ctx context.Context, node base.NodeID, led []*core.Partition, into boundsByPartition) ([]error, error) {
-	list := func(timestamp int64) ([]peer.ListedOffset, error) {
-		parts := make([]peer.ListOffsetsPartition, len(led))
-		for i, p := range led {
-			parts[i] = peer.ListOffsetsPartition{PartitionRef: p.Ref(), Timestamp: timestamp, LeaderEpoch: -1}
-		}
-		return cp.core.Peers.ListOffsets(ctx, node, parts)
-	}
 	// In the other order, a trim between the two requests could put the start after the end.
-	starts, err := list(peer.OffsetEarliest)
+	starts, err := cp.listOffsets(ctx, node, led, peer.OffsetEarliest)
 	if err != nil {
 		return nil, err
 	}
-	ends, err := list(peer.OffsetLatest)
+	ends, err := cp.listOffsets(ctx, node, led, peer.OffsetLatest)
 	if err != nil {
 		return nil, err
 	}

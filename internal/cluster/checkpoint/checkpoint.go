@@ -42,13 +42,8 @@ func New(c *core.Core, queues *queues.Router, commits engine.CommitHolder) *Chec
 // Checkpoint is engine.Lifecycle.Checkpoint. It copies the whole cluster's data, from local replicas
 // where possible.
 func (cp *Checkpointer) Checkpoint(ctx context.Context, dir string, progress func(done, total int64)) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(cp.core.Changing, func() { cancel(engine.ErrClosed) })()
 	var done, total int64
-	src := source{cp.core, cp, backup.NewQueues(cp.exportFrom)}
-	defer src.queues.Release(ctx)
-	_, err := backup.Run(ctx, src, backup.Options{Dir: dir, FS: cp.core.Store.FS(), Clock: cp.core.Clock, Logger: cp.core.Logger,
+	o := backup.Options{Dir: dir, FS: cp.core.Store.FS(), Clock: cp.core.Clock, Logger: cp.core.Logger,
 		Begin: func(_ int, bytes int64) {
 			total = bytes
 			progress(0, total)
@@ -57,7 +52,21 @@ func (cp *Checkpointer) Checkpoint(ctx context.Context, dir string, progress fun
 			done += bytes
 			progress(done, total)
 		},
+	}
+	return cp.withSource(ctx, func(ctx context.Context, src source) error {
+		_, err := backup.Run(ctx, src, o)
+		return err
 	})
+}
+
+// withSource calls use with the source of one backup, and a context that ends when the node closes.
+func (cp *Checkpointer) withSource(ctx context.Context, use func(context.Context, source) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(cp.core.Changing, func() { cancel(engine.ErrClosed) })()
+	src := source{cp.core, cp, backup.NewQueues(cp.exportFrom)}
+	defer src.queues.Release(ctx)
+	err := use(ctx, src)
 	if err != nil && context.Cause(ctx) == engine.ErrClosed {
 		return errors.Join(engine.ErrClosed, err)
 	}

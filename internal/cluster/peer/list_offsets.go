@@ -13,12 +13,14 @@ import (
 const (
 	OffsetLatest   int64 = -1 // the high watermark
 	OffsetEarliest int64 = -2 // the log start offset
+	// OffsetEarliestLocal is the first offset that is not only in tiered storage (KIP-405).
+	OffsetEarliestLocal int64 = -4
 )
 
 // ListOffsetsPartition requests the offset for a timestamp in a partition.
 type ListOffsetsPartition struct {
 	PartitionRef // must have a name; the API has no topic IDs
-	// Timestamp is in Unix milliseconds, or is OffsetLatest or OffsetEarliest.
+	// Timestamp is in Unix milliseconds, or is one of the special timestamps.
 	Timestamp   int64
 	LeaderEpoch base.LeaderEpoch // as in FetchPartition
 

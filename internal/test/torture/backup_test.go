@@ -46,21 +46,14 @@ func (r *torture) backup() {
 	}
 }
 
-// checkpoint retries Checkpoint on a node until it succeeds without a warning, and returns the start time of that call.
+// checkpoint retries Checkpoint on a node until it succeeds, and returns the start time of that call.
 func (r *torture) checkpoint(id int, dir string) (begun time.Duration, err error) {
-	l, warnings := r.c.Node(id), &r.logTailOf(id).inconsistent
+	l := r.c.Node(id)
 	ctx, cancel := context.WithTimeout(r.t.Context(), backupWithin)
 	defer cancel()
 	for {
 		begun = r.h.Since()
-		last := r.admin(l, "back up the cluster to "+dir, func() error {
-			before := warnings.Load()
-			if err := l.Checkpoint(ctx, dir); err != nil || warnings.Load() == before {
-				return err
-			}
-			r.t.Logf("repeating a backup by node %d that found no consistent point", id)
-			return errors.New("the backup found no consistent point")
-		})
+		last := r.admin(l, "back up the cluster to "+dir, func() error { return l.Checkpoint(ctx, dir) })
 		if last == nil {
 			return begun, nil
 		}

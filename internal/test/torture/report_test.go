@@ -1,12 +1,10 @@
 package torture
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/test/history"
@@ -20,16 +18,11 @@ const reportLines = 100
 type logTail struct {
 	mu              sync.Mutex
 	lines, warnings []string
-	// inconsistent counts the backups that found no consistent point, which only the log reports.
-	inconsistent atomic.Int64
 }
 
 func (l *logTail) Write(line []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if bytes.Contains(line, []byte("backup may be inconsistent")) {
-		l.inconsistent.Add(1)
-	}
 	l.lines = append(l.lines, string(line))
 	if len(l.lines) > reportLines {
 		if old := l.lines[0]; strings.Contains(old, " level=WARN ") || strings.Contains(old, " level=ERROR ") {

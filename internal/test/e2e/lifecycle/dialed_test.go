@@ -22,7 +22,7 @@ import (
 // valid arguments, so that no validation hides that, and is called again after Close.
 func TestDialedMethods(t *testing.T) {
 	unsupported := []string{"Checkpoint", "ClusterInfo", "DialClient", "DialNode", "DrainNode", "FinalizeUpgrade", "RemoveNode",
-		"ServeKafka", "SetDefaultReplicationFactor", "SetReplicationFactor", "UndrainNode", "WaitBackup"}
+		"ServeKafka", "SetDefaultReplicationFactor", "SetReplicationFactor", "UndrainNode", "UploadBackup", "WaitBackup"}
 	for i, of := range []reflect.Type{reflect.TypeFor[*leat.Log](), reflect.TypeFor[*leat.Topic](), reflect.TypeFor[*leat.Partition]()} {
 		for n := range of.NumMethod() {
 			name := of.Method(n).Name

@@ -86,8 +86,7 @@ func (m *machine) cluster(opts ...leattest.Option) *leattest.Cluster {
 
 func TestConvertedLogAlertsUntilAClusterBackup(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
-		m := newMachine(t, b, "a").start()
-		m.write(1, 100)
+		m, _ := tiered(t, b, 10, 3000)
 		m.stop()
 		l := m.cluster().Node(1)
 		require.Regexp(t, "no longer backed up, because a cluster", l.Alerts())

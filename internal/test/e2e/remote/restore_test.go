@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path"
 	"path/filepath"
@@ -69,6 +70,64 @@ func TestLostObjectNeverRestoresWrongData(t *testing.T) {
 		_, err := archive.Check(t.Context(), b)
 		require.NoError(t, err)
 	})
+}
+
+func TestRestoreTimeBetweenRuns(t *testing.T) {
+	// Each case continues after the Log has closed. What it writes is not in the backup of that time.
+	for name, meanwhile := range map[string]func(m *machine){
+		"restart":  func(*machine) {},
+		"new disk": func(m *machine) { m.disk.Wipe() },
+		"run without the bucket": func(m *machine) {
+			m.config.Remote = nil
+			fill(m.t, m.start().Log, "s", 1, 100)
+			m.stop()
+			m.config.Remote = &m.remote
+		},
+		"crash in an outage": func(m *machine) {
+			m.bucket.SetFault(down)
+			fill(m.t, m.start().Log, "s", 1, 100)
+			m.kill()
+		},
+		"crash before the first snapshot": func(m *machine) {
+			m.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+				if r.Op == "create" && strings.HasPrefix(r.Name, "snapshots/") {
+					return errDown
+				}
+				return nil
+			})
+			fill(m.t, m.start().Log, "s", 1, 100)
+			m.kill()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				pause := func() time.Time {
+					defer time.Sleep(time.Minute)
+					time.Sleep(time.Minute)
+					return time.Now()
+				}
+				m := newMachine(t, b, "a").start()
+				end := m.write(2, 100)
+				m.stop()
+				closed := pause()
+				meanwhile(m)
+				later := pause()
+				written := m.start().end("s") > end
+				m.write(1, 100)
+				m.kill()
+				crashed := pause()
+				m.start().write(1, 100)
+
+				require.Equal(t, end, restoredEnd(t, b, closed))
+				info, err := leat.DescribeBackup(t.Context(), b)
+				require.NoError(t, err)
+				require.True(t, info.Ranges[0].To.After(closed))
+				require.Equal(t, written, later.After(info.Ranges[0].To))
+				require.Equal(t, written, errors.Is(newMachine(t, b, "copy").restore(later), leat.ErrNoBackup))
+				require.ErrorContains(t, newMachine(t, b, "copy").restore(crashed), "is in a gap")
+			})
+		})
+	}
 }
 
 func TestRestoreOnFullDisk(t *testing.T) {
