@@ -48,7 +48,7 @@ func TestTopicConfigMatchesItsMirror(t *testing.T) {
 	c.ReplicationFactor = 3
 	mirror := c.internal()
 	require.Equal(t, c, publicTopicConfig(&mirror))
-	require.Equal(t, reflect.TypeOf(c).NumField()-2, reflect.TypeOf(mirror).NumField()-2, "all fields but AlterExisting and ReplaceKeyShape, and Placed and Aggregate")
+	require.Equal(t, reflect.TypeOf(c).NumField()-2, reflect.TypeOf(mirror).NumField()-3, "all fields but AlterExisting and ReplaceKeyShape, and Placed, Aggregate and KeysMoved")
 	text, err := json.Marshal(c)
 	require.NoError(t, err)
 	stored, err := mirror.Encode()

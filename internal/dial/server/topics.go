@@ -94,7 +94,7 @@ func (c *call) mutate(partitions int, change func() error) error {
 func configOf(s engine.Settings) (topicconfig.Config, error) {
 	cfg := topicconfig.Config{Partitions: s.Partitions, ReplicationFactor: s.Factor}
 	for name, value := range s.Properties {
-		if name == topicconfig.PlacedProperty { // a client returns it as it has received it
+		if name == topicconfig.PlacedProperty || name == topicconfig.KeysMovedProperty { // a client returns them as it has received them
 			continue
 		}
 		if name == topicconfig.AggregateProperty {

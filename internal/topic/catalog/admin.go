@@ -213,7 +213,11 @@ func (a *Admin) Alter(ctx context.Context, t *Topic, alter func(*topicconfig.Con
 	}
 	defer a.Calls.End()
 	err := a.Topics.AlterTopic(ctx, t.ID, func(now engine.Settings) (engine.Settings, error) {
-		cfg, err := a.altered(t.Name, a.Catalog.ConfigOf(t.Name, now), alter)
+		old := a.Catalog.ConfigOf(t.Name, now)
+		cfg, err := a.altered(t.Name, old, alter)
+		if err == nil {
+			err = a.checkCanCompact(ctx, t, old, cfg)
+		}
 		switch {
 		case err != nil:
 			return engine.Settings{}, engine.WithTopic(t.Name, err)
@@ -235,6 +239,7 @@ func (a *Admin) altered(topic string, cfg topicconfig.Config, alter func(*topicc
 		return cfg, err
 	}
 	cfg.Placed = cfg.Placed || old.Placed // it stays true, because a topic with a misplaced key cannot become a table
+	cfg.KeysMoved = cfg.KeysMoved || old.KeysMoved
 	if old.Aggregate {
 		cfg.Aggregate = true
 		if err := checkAggregate(&old, &cfg); err != nil {
@@ -286,7 +291,7 @@ func (a *Admin) AddPartitions(ctx context.Context, name string, total int, valid
 	defer a.Calls.End()
 	if a.Sync == nil { // the server of a dialed Log checks it
 		has := len(t.Partitions())
-		if err := cmp.Or(t.checkKeysCanMove(ctx, total), t.checkGrowth(has, total)); err != nil {
+		if err := t.checkGrowth(has, total); err != nil {
 			return err
 		}
 		release, err := a.Catalog.reserve(name, total-has)
@@ -294,30 +299,14 @@ func (a *Admin) AddPartitions(ctx context.Context, name string, total int, valid
 			return err
 		}
 		defer release()
+		if err := a.moveKeys(ctx, t, total, validateOnly); err != nil {
+			return err
+		}
 	}
 	if validateOnly {
 		return t.checkGrowth(len(t.Partitions()), total)
 	}
 	return t.MapError(a.Topics.AddPartitions(ctx, t.ID, func(now int) (int, error) { return total, t.checkGrowth(now, total) }))
-}
-
-// checkKeysCanMove returns a ConfigError if the topic is compacted and has records. A key's tombstone would go to
-// another partition than its value, which would then never be deleted.
-func (t *Topic) checkKeysCanMove(ctx context.Context, total int) error {
-	if !t.Config().CleanupPolicy.Compacts() || t.Config().Table { // checkGrowth rejects even an empty table
-		return nil
-	}
-	for _, p := range t.Partitions() {
-		low, end, err := p.LeaderBounds(ctx)
-		if err != nil {
-			return err
-		}
-		if low < end {
-			return engine.WithTopic(t.Name, &engine.ConfigError{Property: "partitions", Value: fmt.Sprint(total), Rule: fmt.Sprintf("must stay %d: the topic "+
-				"is compacted and has records, whose keys would move; copy it to a new topic with more partitions", len(t.Partitions()))})
-		}
-	}
-	return nil
 }
 
 // checkGrowth returns a ConfigError if the topic cannot grow from n to total partitions.

@@ -125,7 +125,7 @@ func (c *Catalog) SetDefaults(defaults topicconfig.Config) { c.defaults.Store(&d
 
 // Effective returns cfg with inherited and default values filled in.
 func (c *Catalog) Effective(cfg topicconfig.Config) topicconfig.Config {
-	if cfg.EverRemote() { // the defaults may have changed since, and tiered records cannot be compacted
+	if cfg.EverRemote() || cfg.KeysMoved { // the defaults may have changed since, and such a topic cannot be compacted
 		cfg.CleanupPolicy = cmp.Or(cfg.CleanupPolicy, topicconfig.Delete)
 	}
 	return cfg.Inherit(c.Defaults()).WithDefaults()

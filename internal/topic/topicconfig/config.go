@@ -61,6 +61,8 @@ type Config struct {
 	Placed bool `json:"placed,omitempty"`
 	// Aggregate is set for the tables of an aggregate, which only it may write to. Users neither see nor set it.
 	Aggregate bool `json:"aggregate,omitempty"`
+	// KeysMoved is set once a topic has gained partitions while it may have had records. Users neither see nor set it.
+	KeysMoved bool `json:"keys_moved,omitempty"`
 
 	Spread bool  `json:"-"` // only for creating the topic
 	Texts  Texts `json:"-"`

@@ -46,8 +46,8 @@ func TestConfigDefaultsLeaveNoZero(t *testing.T) {
 	got := reflect.ValueOf(Config{}.WithDefaults())
 	for i := range got.NumField() {
 		if name := got.Type().Field(i).Name; name == "ReplicationFactor" || name == "Table" || name == "RowTTL" || name == "Spread" || name == "Texts" || name == "Placed" ||
-			name == "Aggregate" || strings.HasPrefix(name, "Remote") || strings.HasPrefix(name, "Local") {
-			continue // respectively: set by the cluster; false by default; off by default; not stored; set only by clients; both set by leat; off by default
+			name == "Aggregate" || name == "KeysMoved" || strings.HasPrefix(name, "Remote") || strings.HasPrefix(name, "Local") {
+			continue // respectively: set by the cluster; false by default; off by default; not stored; set only by clients; all three set by leat; off by default
 		}
 		if got.Field(i).IsZero() {
 			t.Errorf("%s has no default", got.Type().Field(i).Name)
@@ -62,8 +62,8 @@ func TestConfigDefaultsLeaveNoZero(t *testing.T) {
 }
 
 func TestConfigEveryFieldIsAProperty(t *testing.T) {
-	if n := reflect.TypeFor[Config]().NumField(); len(fields) != n-6 { // Partitions, ReplicationFactor, Placed, Aggregate, Spread, Texts
-		t.Errorf("%d properties for %d fields", len(fields), n-6)
+	if n := reflect.TypeFor[Config]().NumField(); len(fields) != n-7 { // Partitions, ReplicationFactor, Placed, Aggregate, KeysMoved, Spread, Texts
+		t.Errorf("%d properties for %d fields", len(fields), n-7)
 	}
 	full, want := fullConfig(), Config{}.Properties()
 	full.Retention = time.Hour // Forever is the default

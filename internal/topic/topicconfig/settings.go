@@ -7,10 +7,11 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// These properties stand for Config.Placed and Config.Aggregate in an engine.Settings.
+// These properties stand for Config.Placed, Config.Aggregate and Config.KeysMoved in an engine.Settings.
 const (
 	PlacedProperty    = "leat.table.placed"
 	AggregateProperty = "leat.table.aggregate"
+	KeysMovedProperty = "leat.keys.moved"
 )
 
 // Settings returns c in the form that an engine keeps.
@@ -22,6 +23,9 @@ func (c Config) Settings() engine.Settings {
 	}
 	if c.Aggregate {
 		s.Properties[AggregateProperty] = "true"
+	}
+	if c.KeysMoved {
+		s.Properties[KeysMovedProperty] = "true"
 	}
 	return s
 }
@@ -35,6 +39,8 @@ func FromSettings(topic string, s engine.Settings, logger *slog.Logger) Config {
 			c.Placed = value == "true"
 		} else if name == AggregateProperty {
 			c.Aggregate = value == "true"
+		} else if name == KeysMovedProperty {
+			c.KeysMoved = value == "true"
 		} else if err := c.SetKafkaProperty(name, value); err != nil {
 			logger.Warn("ignoring topic property not supported by this version", "topic", topic, "property", name, "err", err)
 		}
