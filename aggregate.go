@@ -9,7 +9,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/table/aggregate"
-	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
@@ -44,7 +43,7 @@ type AggregateConfig[K any] struct {
 	// [ErrMissingHistory]. Remove it after the build, so that a later loss stops the aggregate.
 	AllowMissingHistory bool
 	// AllowChangedFunctions keeps the rows of this Version although the functions, Expires or the type V have changed. The change
-	// then applies only to later records, and V must still decode the stored rows.
+	// then applies only to later records, and V must still decode every non-zero member of the stored rows.
 	AllowChangedFunctions bool
 }
 
@@ -81,8 +80,8 @@ func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK,
 	if err := cmp.Or(keys.validate(), values.validate()); err != nil {
 		return nil, err
 	}
-	if values.shape == keyshape.JSON {
-		if lossy := hiddenFromJSON[V](true); lossy != nil {
+	if values.json != nil {
+		if lossy := values.json.PartlyUnexported(); lossy != nil {
 			return nil, &ConfigError{Property: "values", Value: lossy.String(),
 				Rule: `must have no unexported field, which JSON would reset at each commit: export it, or tag it json:"-"`}
 		}
@@ -99,7 +98,7 @@ func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK,
 		Name: name, Version: cmp.Or(cfg.Version, 1), Source: source.topic.entry, KeyShape: keys.shape,
 		Interval: cmp.Or(cfg.Interval, 100*time.Millisecond), AllowMissingHistory: cfg.AllowMissingHistory, AllowChangedFunctions: cfg.AllowChangedFunctions,
 		Folder: &aggregate.Functions[TypedRecord[SK, SV], K, V]{Decode: decode, Skip: skip, Rows: rows, Fold: fold, Expires: cfg.Expires,
-			EncodeKey: keys.Encode, EncodeValue: values.Encode, DecodeValue: values.Decode},
+			EncodeKey: keys.Encode, EncodeValue: values.Encode, DecodeValue: values.decodeToRewrite},
 	})
 	if err != nil {
 		return nil, err

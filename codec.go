@@ -1,12 +1,11 @@
 package leat
 
 import (
-	"encoding"
-	"encoding/json"
 	"fmt"
 	"reflect"
 	"time"
 
+	"github.com/leatlog/leat/internal/table/jsoncodec"
 	"github.com/leatlog/leat/internal/table/keyshape"
 )
 
@@ -19,9 +18,10 @@ import (
 type Codec[T any] struct {
 	encode func(T) ([]byte, error)
 	decode func([]byte) (T, error)
-	tuple  tuple  // set by TupleCodec
-	shape  string // see package keyshape; "" for BytesCodec and custom codecs
-	err    error  // why the codec is invalid
+	tuple  tuple               // set by TupleCodec
+	json   *jsoncodec.Codec[T] // set by JSONCodec
+	shape  string              // see package keyshape; "" for BytesCodec and custom codecs
+	err    error               // why the codec is invalid
 }
 
 // NewCodec returns a codec that calls two functions, which must be safe for concurrent use. decode
@@ -35,79 +35,25 @@ func NewCodec[T any](encode func(T) ([]byte, error), decode func([]byte) (T, err
 	return Codec[T]{encode: encode, decode: decode}
 }
 
-// JSONCodec returns a codec that uses [encoding/json]. It preserves neither order nor prefixes, so a range of its
-// keys or index values rejects Prefix, From, To and Reverse.
+// JSONCodec returns a codec that stores what [encoding/json] does, but returns an error where that would drop or alter data.
+// It preserves neither order nor prefixes, so a range of its keys or index values rejects Prefix, From, To and Reverse.
 //
-// The codec is invalid if T is or contains a struct that has no exported fields and does not encode itself,
-// because its value would be stored as {}.
+// The codec is invalid if JSON would omit data of T: a struct without exported fields that does not encode itself, two fields
+// with one JSON name, or a field beside an embedded type, such as [time.Time], whose marshaler the struct inherits. Encode
+// rejects such a type in an interface. Encode and Decode reject invalid UTF-8; store such data as a []byte.
+//
+// A number in an interface decodes as a float64. An integer of 2^53 or more in magnitude decodes as an int64, or else as a
+// uint64, or else as an [encoding/json.Number].
+//
+// Decode ignores members that T lacks, but a transaction cannot write such a row back; see [TypedTable.PutTx].
 func JSONCodec[T any]() Codec[T] {
-	c := NewCodec(
-		func(v T) ([]byte, error) { return json.Marshal(v) },
-		func(b []byte) (v T, err error) {
-			err = json.Unmarshal(b, &v)
-			return v, err
-		})
-	c.shape = keyshape.JSON
-	if hidden := hiddenFromJSON[T](false); hidden != nil {
-		c.err = &ConfigError{Property: "JSONCodec", Value: reflect.TypeFor[T]().String(), Rule: fmt.Sprintf("would store %v as {}, because it has no "+
-			"exported fields: export them, implement json.Marshaler, or use a pointer if only that implements it", hidden)}
+	json := jsoncodec.New[T]()
+	c := NewCodec(json.Encode, json.Decode)
+	c.shape, c.json = keyshape.JSON, json
+	if err := json.Omission(); err != nil {
+		c.err = &ConfigError{Property: "JSONCodec", Value: reflect.TypeFor[T]().String(), Rule: err.Error()}
 	}
 	return c
-}
-
-// jsonUse is a type at one place in a value. encoding/json calls the methods of its pointer only if it is addressable.
-type jsonUse struct {
-	reflect.Type
-	addressable bool
-}
-
-// hiddenFromJSON returns a struct within T whose data encoding/json would drop entirely, or nil. With partly, one unexported
-// field is enough, unless it is tagged "-".
-func hiddenFromJSON[T any](partly bool) reflect.Type {
-	return jsonUse{Type: reflect.TypeFor[T]()}.hiddenStruct(make(map[jsonUse]bool), partly)
-}
-
-func (t jsonUse) hiddenStruct(seen map[jsonUse]bool, partly bool) reflect.Type {
-	methods := t.Type
-	if t.addressable {
-		methods = reflect.PointerTo(t.Type)
-	}
-	if seen[t] || methods.Implements(reflect.TypeFor[json.Marshaler]()) || methods.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
-		return nil
-	}
-	seen[t] = true
-	switch t.Kind() {
-	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
-		addressable := t.Kind() != reflect.Map && (t.Kind() != reflect.Array || t.addressable)
-		return jsonUse{t.Elem(), addressable}.hiddenStruct(seen, partly)
-	case reflect.Struct:
-		stored := t.Size() == 0
-		for _, f := range reflect.VisibleFields(t.Type) {
-			inner := f.Type
-			if inner.Kind() == reflect.Pointer {
-				inner = inner.Elem()
-			}
-			inlined := f.Anonymous && inner.Kind() == reflect.Struct
-			tag := f.Tag.Get("json")
-			if partly && !inlined && !f.IsExported() && tag != "-" && f.Type.Size() > 0 {
-				return t.Type
-			}
-			if inlined && tag == "" || !inlined && !f.IsExported() {
-				continue
-			}
-			stored = true
-			if tag == "-" || len(f.Index) > 1 { // whether a promoted field is encoded depends on the fields above it
-				continue
-			}
-			if hidden := (jsonUse{f.Type, t.addressable}).hiddenStruct(seen, partly); hidden != nil {
-				return hidden
-			}
-		}
-		if !stored {
-			return t.Type
-		}
-	}
-	return nil
 }
 
 // StringCodec returns a codec that stores the bytes of a string, like Kafka's StringSerializer. The
@@ -186,6 +132,44 @@ func (c Codec[T]) Decode(b []byte) (zero T, err error) {
 		return zero, err
 	}
 	return v, nil
+}
+
+// decodeWhole decodes b if c can tell that it ignores no member of b.
+func (c Codec[T]) decodeWhole(b []byte) (v T, ok bool) {
+	if c.json == nil {
+		return v, false
+	}
+	return c.json.DecodeWhole(b)
+}
+
+// mayIgnoreMembers reports whether b may be JSON of which c decodes only a part. A codec from NewCodec may wrap JSON.
+func (c Codec[T]) mayIgnoreMembers(b []byte) bool {
+	return (c.json != nil || c.shape == "") && jsoncodec.MayHaveMembers(b)
+}
+
+// checkWriteBack returns an error if replacing stored by next would erase a member that c ignores.
+func (c Codec[T]) checkWriteBack(stored, next []byte) error {
+	return jsoncodec.CheckWriteBack(stored, next, c.Decode, c.Encode)
+}
+
+// decodeToRewrite is Decode for a row that is certain to be written back.
+func (c Codec[T]) decodeToRewrite(b []byte) (T, error) {
+	v, whole := c.decodeWhole(b)
+	if whole {
+		return v, nil
+	}
+	if err := c.checkWriteBack(b, nil); err != nil {
+		return v, fmt.Errorf("the row %w", err)
+	}
+	return c.Decode(b)
+}
+
+// keyShape returns the shape that a topic stores for keys of c, or "".
+func (c Codec[T]) keyShape() string {
+	if c.json != nil {
+		return keyshape.JSONOf(c.json.KeyType())
+	}
+	return c.shape
 }
 
 func (c Codec[T]) validate() error {

@@ -25,6 +25,7 @@ import (
 // [tables guide]: https://github.com/leatlog/leat/blob/main/docs/how-to/tables.md#find-rows-by-what-they-contain
 type Index[K, V, I any] struct {
 	inner  *index.Index
+	table  *TypedTable[K, V]
 	topic  string
 	name   string
 	values Codec[I]
@@ -67,14 +68,14 @@ func NewIndex[K, V, I any](t *TypedTable[K, V], name string, values Codec[I], fn
 	}
 	topic := t.table.topic
 	inner := topic.log.indexes.Declare(t.table.rows, name, values.shape+"/"+t.topic.keys.shape, rowDecoder[K, V]{t.topic}, derive, invalid)
-	return &Index[K, V, I]{inner, topic.entry.Name, name, values, t.topic.keys}
+	return &Index[K, V, I]{inner, t, topic.entry.Name, name, values, t.topic.keys}
 }
 
 // rowDecoder implements index.Decoder. Its rows are of the type *TypedRecord[K, V].
 type rowDecoder[K, V any] struct{ topic *TypedTopic[K, V] }
 
 func (d rowDecoder[K, V]) Decode(r engine.Record) (any, error) {
-	row, err := d.topic.Decode(Record(r))
+	row, err := d.topic.checkScannedKey(d.topic.Decode(Record(r)))
 	return &row, err
 }
 
@@ -197,14 +198,23 @@ func (r IndexRange[K, V, I]) Scan(ctx context.Context) iter.Seq2[IndexRow[K, V],
 	return r.index.rows(r.inner.Scan(ctx))
 }
 
-// ScanTx is Scan for the rows as a transaction sees them when the iteration starts, including its writes so far. If the loop
-// stops at a [*DecodeError], the transaction fails.
+// ScanTx is Scan for the rows as a transaction sees them when the iteration starts, including its writes so far. Outside a
+// View, a [*DecodeError] fails the transaction like any other error.
 //
 // The transaction then depends on the whole table, so no row can enter the range before it commits. After a write to any row,
 // [Log.Update] runs the function again, while other Update calls on the table wait. A [Producer] does not wait. If it keeps writing
 // to the table, Update ends with a [*ContentionError] when its context does.
 func (r IndexRange[K, V, I]) ScanTx(tx *Tx) iter.Seq2[IndexRow[K, V], error] {
-	return r.index.rows(r.inner.ScanTx(&tx.inner))
+	return func(yield func(IndexRow[K, V], error) bool) {
+		for row, err := range r.index.rows(r.inner.ScanTx(&tx.inner)) {
+			if err == nil {
+				r.index.table.guard(tx, &row.Record)
+			}
+			if !yield(row, tx.read(err)) {
+				return
+			}
+		}
+	}
 }
 
 func (x *Index[K, V, I]) rows(matches iter.Seq2[index.Match, error]) iter.Seq2[IndexRow[K, V], error] {

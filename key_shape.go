@@ -21,7 +21,7 @@ func (c TopicConfig) withKeyShape(shape string) TopicConfig {
 	return c
 }
 
-// adoptKeyShape makes shape that of a table's keys, or returns a *ConfigError if the table has an incompatible one. It only
+// adoptKeyShape makes shape that of a topic's keys, or returns a *ConfigError if the topic has an incompatible one. It only
 // logs a failure to store the shape. shape is "" for a codec without one, and replace is TopicConfig.ReplaceKeyShape.
 func (l *Log) adoptKeyShape(ctx context.Context, t *Topic, shape, replace string) error {
 	stored := t.entry.Given().KeyShape()
@@ -66,8 +66,8 @@ func nextKeyShape(stored, shape, replace string) (string, error) {
 	case keyshape.Compatible(stored, shape):
 		return shape, nil // with the current names, so that a later reordering of them is detected
 	}
-	return "", &ConfigError{Property: keyShapeField, Value: shape, Rule: fmt.Sprintf("must have the table's key shape %q, or the codec would miss "+
-		"or misread the rows: copy the rows to a new table, or set TopicConfig.ReplaceKeyShape to the table's shape if no row has such a key", stored)}
+	return "", &ConfigError{Property: keyShapeField, Value: shape, Rule: fmt.Sprintf("must have the stored key shape %q, or the codec would miss "+
+		"or misread the records: copy them to a new topic or table, or set TopicConfig.ReplaceKeyShape to the stored shape if no record has such a key", stored)}
 }
 
 // alterBriefly alters a topic, but leaves the caller at least half of its time.

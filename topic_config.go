@@ -181,8 +181,8 @@ type TopicConfig struct {
 	// retention or TTL then deletes data, and a zero RowTTL removes a table's TTL. Other calls ignore the field, and it is not stored.
 	AlterExisting bool `json:"alter_existing,omitempty"`
 
-	// ReplaceKeyShape lets [OpenTable] change the key shape of a table whose stored shape is exactly this text, which
-	// OpenTable's error shows. It converts no rows, so use it if the stored shape is wrong or the table is empty. A later
+	// ReplaceKeyShape lets [OpenTable] and [OpenTopic] change a stored key shape that is exactly this text, which
+	// their error shows. It converts no rows, so use it if the stored shape is wrong or the table is empty. A later
 	// change of the key is an error again, so the field can stay set. Other calls ignore it, and it is not stored.
 	ReplaceKeyShape string `json:"replace_key_shape,omitempty"`
 

@@ -14,8 +14,9 @@ import (
 // Tx is a transaction, passed to the function of [Log.Update], [Log.Process] or [Log.View]. After
 // that function returns, its methods return [ErrTxDone].
 //
-// If a write is rejected, or any method fails because the context has ended or the Log is closing, the
-// transaction fails and stores nothing, even if the function ignores the error.
+// If any call on a Tx fails, the Update or Process fails and stores nothing, even if the function ignores the error. That
+// includes reads, scans, expectations, and the methods of typed tables, typed topics and indexes that take the Tx. Only in
+// a View may the function continue after a failed read.
 //
 // A Tx is not safe for concurrent use; concurrent calls return [ErrConcurrentTx].
 type Tx struct{ inner update.Tx }
@@ -30,7 +31,26 @@ func allocateTx() (*update.Tx, any) {
 func publicTx(tx *update.Tx) *Tx { return tx.Handle().(*Tx) }
 
 // wrote returns the result of a write. Every write passes it, so that an error fails the transaction.
-func (tx *Tx) wrote(err error) error { return tx.inner.FailWrite(public(err)) }
+func (tx *Tx) wrote(err error) error { return tx.inner.FailCall(public(err)) }
+
+// read is wrote for every other call. A View stores nothing that could rest on a failed read, so it continues.
+func (tx *Tx) read(err error) error {
+	if tx.inner.ReadOnly() {
+		return public(err)
+	}
+	return tx.wrote(err)
+}
+
+// readEach passes the errors of a scan to tx.read.
+func readEach[T any](tx *Tx, rows iter.Seq2[T, error]) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		for row, err := range rows {
+			if !yield(row, tx.read(err)) {
+				return
+			}
+		}
+	}
+}
 
 // Context returns a context for the calls that the transaction function makes, such as a request to
 // another service. It has the values and deadline of the context passed to [Log.Update] or
@@ -94,13 +114,13 @@ func (tx *Tx) GetMany(t *Table, keys ...[]byte) (values [][]byte, found []bool, 
 	for _, r := range rows {
 		values = append(values, r.Value)
 	}
-	return values, found, err
+	return values, found, tx.read(err)
 }
 
 // getRow is GetRecord for a caller that does not need the offset.
 func (tx *Tx) getRow(t *Table, key []byte) (Record, bool, error) {
 	r, ok, err := tx.inner.GetRow(t.inner(), key, false)
-	return Record(r), ok, public(err)
+	return Record(r), ok, tx.read(err)
 }
 
 // GetRecord is like [Tx.Get], but returns the row's record, with its offset, timestamp and headers.
@@ -111,7 +131,7 @@ func (tx *Tx) getRow(t *Table, key []byte) (Record, bool, error) {
 // and runs the function again. For a row that consecutive records write, Get is therefore faster.
 func (tx *Tx) GetRecord(t *Table, key []byte) (r Record, ok bool, err error) {
 	row, ok, err := tx.inner.GetRecord(t.inner(), key)
-	return Record(row), ok, public(err)
+	return Record(row), ok, tx.read(err)
 }
 
 // Scan iterates over the rows in a key range, in the range's order, as Get sees them when iteration
@@ -130,7 +150,7 @@ func (tx *Tx) GetRecord(t *Table, key []byte) (r Record, ok bool, err error) {
 func (tx *Tx) Scan(t *Table, keys KeyRange) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		for r, err := range tx.inner.Scan(t.inner(), keys.internal()) {
-			if !yield(Record(r), public(err)) {
+			if !yield(Record(r), tx.read(err)) {
 				return
 			}
 		}
@@ -164,17 +184,16 @@ func (tx *Tx) Delete(t *Table, key []byte) error {
 // that there is no row. The offset comes from an earlier read, such as [Table.Get], or from
 // [Log.UpdateWithMetadata].
 //
-// Return the error from the transaction function: [Log.Update] then stores nothing, and returns it
-// without a retry. If the row changes between ExpectRow and the commit, the function runs again, and
-// ExpectRow then fails.
+// After that error, [Log.Update] stores nothing, and does not retry. If the row changes between ExpectRow and the
+// commit, the function runs again, and ExpectRow then fails.
 //
 // ExpectRow must precede the transaction's own writes to the row. In [Log.Process] it behaves like
 // [Tx.GetRecord].
 func (tx *Tx) ExpectRow(t *Table, key []byte, offset Offset) error {
 	if err := checkExpected(offset); err != nil {
-		return err
+		return tx.read(err)
 	}
-	return public(tx.inner.ExpectRow(t.inner(), key, offset))
+	return tx.read(tx.inner.ExpectRow(t.inner(), key, offset))
 }
 
 // ExpectPartition returns a [*ConflictError] unless the last committed record of a partition has the
@@ -182,7 +201,7 @@ func (tx *Tx) ExpectRow(t *Table, key []byte, offset Offset) error {
 // records and the transaction's own records do not count. [Tx.Produce] chooses a record's partition with
 // [KeyPartitioner].
 //
-// Return the error from the transaction function: [Log.Update] then stores nothing, and does not retry.
+// After that error, [Log.Update] stores nothing, and does not retry.
 // Of several transactions that expect the same offset and append, only one commits. The commit waits for
 // open Kafka transactions in the partition.
 //
@@ -196,9 +215,9 @@ func (tx *Tx) ExpectRow(t *Table, key []byte, offset Offset) error {
 // and Process commits that transaction and runs the function again.
 func (tx *Tx) ExpectPartition(tp TopicPartition, offset Offset) error {
 	if err := checkExpected(offset); err != nil {
-		return err
+		return tx.read(err)
 	}
-	return public(tx.inner.ExpectPartition(base.TopicPartition(tp), offset))
+	return tx.read(tx.inner.ExpectPartition(base.TopicPartition(tp), offset))
 }
 
 func checkExpected(offset Offset) error {

@@ -140,13 +140,23 @@ func (r TypedRange[K, V]) Page(ctx context.Context, n int) ([]TableRow[K, V], er
 
 // Scan iterates over the rows; see [Table.Scan]. After a [*DecodeError], the loop may continue with
 // the next row. Any other error ends the iteration.
+//
+// Each key leads back to its row. A JSON key that [JSONCodec] would encode differently, as when another client has written
+// it with spaces, is therefore a DecodeError.
 func (r TypedRange[K, V]) Scan(ctx context.Context) iter.Seq2[TypedRecord[K, V], error] {
-	return decodeEach(r.err, r.table.table.Scan(ctx, r.selected()), r.table.topic.Decode)
+	return decodeEach(r.err, r.table.table.Scan(ctx, r.selected()), r.decoder(nil))
 }
 
-// ScanTx is Scan in a transaction; see [Tx.Scan].
+// ScanTx is Scan in a transaction; see [Tx.Scan]. Outside a View, a [*DecodeError] fails the transaction like any other error.
 func (r TypedRange[K, V]) ScanTx(tx *Tx) iter.Seq2[TypedRecord[K, V], error] {
-	return decodeEach(r.err, tx.Scan(r.table.table, r.selected()), r.table.topic.Decode)
+	return readEach(tx, decodeEach(r.err, tx.Scan(r.table.table, r.selected()), r.decoder(tx)))
+}
+
+// decoder returns the function that decodes the rows of a scan. tx is nil outside a transaction.
+func (r TypedRange[K, V]) decoder(tx *Tx) func(Record) (TypedRecord[K, V], error) {
+	return func(row Record) (TypedRecord[K, V], error) {
+		return r.table.topic.checkScannedKey(r.table.decode(tx, row))
+	}
 }
 
 // Changes yields the rows, then [ChangeReady], and then each change; see [Table.Changes]. After a

@@ -3,7 +3,6 @@ package leat
 import (
 	"cmp"
 	"context"
-	"errors"
 	"iter"
 	"time"
 )
@@ -23,16 +22,15 @@ type TypedTable[K, V any] struct {
 // Compact. It returns a [*ConfigError] if the topic exists and is not a table.
 //
 // A table stores the shape of its key codec, such as int64 or (User string, At time). OpenTable returns a
-// [*ConfigError] for a codec with another shape, unless cfg.ReplaceKeyShape allows the change. Fields may be renamed, but
-// not reordered. The table rejects a row whose key cannot have the shape, with [ErrInvalidRecord].
+// [*ConfigError] for a codec with another shape, unless cfg.ReplaceKeyShape allows the change. The fields of a tuple may be renamed, but
+// not reordered; those of a JSON key must keep their JSON names and their order. The table rejects a row whose key cannot have
+// the shape, with [ErrInvalidRecord].
+//
 // A codec from [NewCodec] has no shape, and opens any table. A table without a shape adopts that of keys;
 // if the Log cannot store it within 2 s, OpenTable logs a warning and succeeds.
 func OpenTable[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig) (*TypedTable[K, V], error) {
 	cfg.Table, cfg.CleanupPolicy = true, cmp.Or(cfg.CleanupPolicy, Compact)
-	topic, err := openTopic(ctx, l, name, keys, values, cfg.withKeyShape(keys.shape))
-	if errors.Is(err, ErrInvalidConfig) { // the server of a dialed Log may be too old for shapes; any other error recurs
-		topic, err = openTopic(ctx, l, name, keys, values, cfg)
-	}
+	topic, err := openTopic(ctx, l, name, keys, values, cfg, keys.keyShape())
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +38,7 @@ func OpenTable[K, V any](ctx context.Context, l *Log, name string, keys Codec[K]
 	if err != nil {
 		return nil, err
 	}
-	if err := l.adoptKeyShape(ctx, topic.topic, keys.shape, cfg.ReplaceKeyShape); err != nil {
+	if err := l.adoptKeyShape(ctx, topic.topic, keys.keyShape(), cfg.ReplaceKeyShape); err != nil {
 		return nil, err
 	}
 	if err := l.declare(ctx, topic.topic, cfg); err != nil {
@@ -69,24 +67,26 @@ func (t *TypedTable[K, V]) Get(ctx context.Context, key K) (value V, ok bool, er
 
 // GetTx is Get in a transaction; see [Tx.Get].
 func (t *TypedTable[K, V]) GetTx(tx *Tx, key K) (value V, ok bool, err error) {
-	r, ok, err := t.get(key, func(k []byte) (Record, bool, error) { return tx.getRow(t.table, k) })
-	return r.Value, ok, err
+	r, ok, err := t.get(tx, t.table.scannerTx(tx), key, func(k []byte) (Record, bool, error) { return tx.getRow(t.table, k) })
+	return r.Value, ok, tx.read(err)
 }
 
 // GetMany is Get for several keys; see [Table.GetMany]. values[i] is the value for keys[i] if found[i] is true.
 func (t *TypedTable[K, V]) GetMany(ctx context.Context, keys ...K) (values []V, found []bool, err error) {
-	return t.getMany(keys, func(k [][]byte) ([]Record, []bool, error) { return t.table.GetMany(ctx, k...) })
+	return t.getMany(nil, t.table.scanner(ctx), keys, func(k [][]byte) ([]Record, []bool, error) { return t.table.GetMany(ctx, k...) })
 }
 
 // GetManyTx is GetMany in a transaction; see [Tx.GetMany].
 func (t *TypedTable[K, V]) GetManyTx(tx *Tx, keys ...K) (values []V, found []bool, err error) {
-	return t.getMany(keys, func(k [][]byte) ([]Record, []bool, error) { return withFound(tx.inner.GetRows(t.table.rows, k)) })
+	read := func(k [][]byte) ([]Record, []bool, error) { return withFound(tx.inner.GetRows(t.table.rows, k)) }
+	values, found, err = t.getMany(tx, t.table.scannerTx(tx), keys, read)
+	return values, found, tx.read(err)
 }
 
-func (t *TypedTable[K, V]) getMany(keys []K, read func([][]byte) ([]Record, []bool, error)) (values []V, found []bool, err error) {
+func (t *TypedTable[K, V]) getMany(tx *Tx, scan rowScanner, keys []K, read func([][]byte) ([]Record, []bool, error)) (values []V, found []bool, err error) {
 	encoded := make([][]byte, len(keys))
 	for i, key := range keys {
-		encoded[i], err = t.encodeKey(key)
+		encoded[i], err = t.rowKey(key, scan)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -100,7 +100,7 @@ func (t *TypedTable[K, V]) getMany(keys []K, read func([][]byte) ([]Record, []bo
 		if !found[i] {
 			continue
 		}
-		r, err := t.topic.Decode(row)
+		r, err := t.decode(tx, row)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -112,17 +112,18 @@ func (t *TypedTable[K, V]) getMany(keys []K, read func([][]byte) ([]Record, []bo
 // GetRecord is like Get, but also returns the row's offset, timestamp and headers. Without a row, the
 // offset is [NoOffset].
 func (t *TypedTable[K, V]) GetRecord(ctx context.Context, key K) (r TypedRecord[K, V], ok bool, err error) {
-	return t.get(key, func(k []byte) (Record, bool, error) { return t.table.Get(ctx, k) })
+	return t.get(nil, t.table.scanner(ctx), key, func(k []byte) (Record, bool, error) { return t.table.Get(ctx, k) })
 }
 
 // GetRecordTx is GetRecord in a transaction; see [Tx.GetRecord].
 func (t *TypedTable[K, V]) GetRecordTx(tx *Tx, key K) (r TypedRecord[K, V], ok bool, err error) {
-	return t.get(key, func(k []byte) (Record, bool, error) { return tx.GetRecord(t.table, k) })
+	r, ok, err = t.get(tx, t.table.scannerTx(tx), key, func(k []byte) (Record, bool, error) { return tx.GetRecord(t.table, k) })
+	return r, ok, tx.read(err)
 }
 
-func (t *TypedTable[K, V]) get(key K, read func([]byte) (Record, bool, error)) (r TypedRecord[K, V], ok bool, err error) {
+func (t *TypedTable[K, V]) get(tx *Tx, scan rowScanner, key K, read func([]byte) (Record, bool, error)) (r TypedRecord[K, V], ok bool, err error) {
 	r.Offset = NoOffset
-	k, err := t.encodeKey(key)
+	k, err := t.rowKey(key, scan)
 	if err != nil {
 		return r, false, err
 	}
@@ -130,7 +131,7 @@ func (t *TypedTable[K, V]) get(key K, read func([]byte) (Record, bool, error)) (
 	if err != nil || !ok {
 		return r, false, err
 	}
-	r, err = t.topic.Decode(row)
+	r, err = t.decode(tx, row)
 	return r, err == nil, err
 }
 
@@ -140,11 +141,13 @@ func (t *TypedTable[K, V]) encodeKey(key K) ([]byte, error) {
 	return nonNil(k), err
 }
 
-// encodeRow is TypedTopic.Encode with the key of encodeKey.
-func (t *TypedTable[K, V]) encodeRow(key K, value V) (Record, error) {
-	r, err := t.topic.Encode(key, value)
-	r.Key = nonNil(r.Key)
-	return r, err
+// encodeRow is TypedTopic.Encode with the key of rowKey.
+func (t *TypedTable[K, V]) encodeRow(key K, value V, scan rowScanner) (Record, error) {
+	k, err := t.rowKey(key, scan)
+	if err != nil {
+		return Record{}, err
+	}
+	return t.topic.encodeValue(k, value)
 }
 
 // Put sets the value for key in a transaction of its own; see [Log.Update].
@@ -154,12 +157,15 @@ func (t *TypedTable[K, V]) Put(ctx context.Context, key K, value V) error {
 
 // PutAll sets the value for each key of a sequence, in batches. Like [TypedTopic.ProduceAll], it is not atomic.
 func (t *TypedTable[K, V]) PutAll(ctx context.Context, rows iter.Seq2[K, V]) error {
-	return t.topic.produceAll(ctx, rows, t.encodeRow)
+	return t.topic.produceAll(ctx, rows, func(key K, value V) (Record, error) { return t.encodeRow(key, value, t.table.scanner(ctx)) })
 }
 
 // PutTx sets the value for key; see [Tx.Put]. A nil value does not delete the row.
+//
+// If the transaction has decoded the row, and the row is JSON with a non-zero member that the codec ignores, every write of
+// that row returns [ErrInvalidRecord], because it would erase the member. Deleting the row is allowed.
 func (t *TypedTable[K, V]) PutTx(tx *Tx, key K, value V) error {
-	r, err := t.encodeRow(key, value)
+	r, err := t.encodeRow(key, value, t.table.scannerTx(tx))
 	if err != nil {
 		return tx.wrote(err)
 	}
@@ -168,7 +174,7 @@ func (t *TypedTable[K, V]) PutTx(tx *Tx, key K, value V) error {
 
 // PutWithTTLTx is like PutTx, but the row expires after ttl; see [Tx.PutWithTTL].
 func (t *TypedTable[K, V]) PutWithTTLTx(tx *Tx, key K, value V, ttl time.Duration) error {
-	r, err := t.encodeRow(key, value)
+	r, err := t.encodeRow(key, value, t.table.scannerTx(tx))
 	if err != nil {
 		return tx.wrote(err)
 	}
@@ -186,15 +192,22 @@ func (t *TypedTable[K, V]) DeleteTx(tx *Tx, key K) error {
 	if err != nil {
 		return tx.wrote(err)
 	}
-	return tx.Delete(t.table, k)
+	stored, err := t.spellings(k, t.table.scannerTx(tx))
+	if len(stored) == 0 && err == nil {
+		return tx.Delete(t.table, k)
+	}
+	for _, spelling := range stored {
+		err = cmp.Or(err, tx.Delete(t.table, spelling))
+	}
+	return err
 }
 
 // ExpectRowTx returns a [*ConflictError] unless the row for key has the given offset, or is missing
 // if offset is [NoOffset]; see [Tx.ExpectRow].
 func (t *TypedTable[K, V]) ExpectRowTx(tx *Tx, key K, offset Offset) error {
-	k, err := t.encodeKey(key)
+	k, err := t.rowKey(key, t.table.scannerTx(tx))
 	if err != nil {
-		return err
+		return tx.read(err)
 	}
 	return tx.ExpectRow(t.table, k, offset)
 }

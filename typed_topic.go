@@ -25,8 +25,8 @@ type TypedTopic[K, V any] struct {
 }
 
 // OpenTopic returns a typed topic, and creates the topic with cfg if it does not exist. Several goroutines
-// and nodes may open a topic at once. A new topic stores the shape of keys that are numbers, times or tuples, so that the
-// commands and the console can show them. Only a table checks it.
+// and nodes may open a topic at once. A new topic stores the shape of keys that are numbers, times, tuples or JSON. If the
+// topic has a shape, OpenTopic checks it as [OpenTable] does.
 //
 // An existing topic keeps its config, except for the fields that cfg.AlterExisting applies. Without AlterExisting, OpenTopic
 // returns a [*ConfigError] if cfg sets CleanupPolicy, Retention, RetentionBytes, DeleteRetention, MinCompactionLag or RowTTL to
@@ -36,13 +36,18 @@ type TypedTopic[K, V any] struct {
 // OpenTopic also returns a [*ConfigError] for an invalid codec, the errors of [Log.CreateTopic]
 // other than ErrTopicExists, and with AlterExisting those of [Log.AlterTopic].
 func OpenTopic[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig) (*TypedTopic[K, V], error) {
-	created := cfg
-	if shape, _ := keyshape.Parse(keys.shape); shape.Converts() {
-		created = cfg.withKeyShape(keys.shape)
+	shape := keys.keyShape()
+	if shape == keyshape.String { // what every tool assumes of a topic without a shape
+		shape = ""
 	}
-	t, err := openTopic(ctx, l, name, keys, values, created)
+	t, err := openTopic(ctx, l, name, keys, values, cfg, shape)
 	if err != nil {
 		return nil, err
+	}
+	if t.topic.entry.Given().KeyShape() != "" {
+		if err := l.adoptKeyShape(ctx, t.topic, keys.keyShape(), cfg.ReplaceKeyShape); err != nil {
+			return nil, err
+		}
 	}
 	if err := l.declare(ctx, t.topic, cfg); err != nil {
 		return nil, err
@@ -68,14 +73,17 @@ func (l *Log) declare(ctx context.Context, t *Topic, cfg TopicConfig) error {
 	return nil
 }
 
-// openTopic looks a topic up, or creates it.
-func openTopic[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig) (*TypedTopic[K, V], error) {
+// openTopic looks a topic up, or creates it with a key shape.
+func openTopic[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig, shape string) (*TypedTopic[K, V], error) {
 	if err := cmp.Or(keys.validate(), values.validate()); err != nil {
 		return nil, topicError(name, err)
 	}
 	t, err := l.Topic(ctx, name)
 	if errors.Is(err, ErrUnknownTopic) {
-		t, err = l.CreateTopic(ctx, name, cfg)
+		t, err = l.CreateTopic(ctx, name, cfg.withKeyShape(shape))
+	}
+	if errors.Is(err, ErrInvalidConfig) && keys.json != nil { // a server of 0.7.0 rejects the type of JSON keys; any other error recurs
+		t, err = l.CreateTopic(ctx, name, cfg.withKeyShape(keyshape.JSON))
 	}
 	if errors.Is(err, ErrTopicExists) { // created concurrently
 		t, err = l.Topic(ctx, name)
@@ -99,6 +107,11 @@ func (t *TypedTopic[K, V]) Encode(key K, value V) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
+	return t.encodeValue(k, value)
+}
+
+// encodeValue is Encode for an encoded key.
+func (t *TypedTopic[K, V]) encodeValue(k []byte, value V) (Record, error) {
 	v, err := t.values.Encode(value)
 	if err != nil {
 		return Record{}, t.encodeError("value", err)
@@ -129,6 +142,10 @@ func nonNil(b []byte) []byte {
 // Decode decodes a record, which may be from another topic, such as a dead letter. If it returns a
 // [*DecodeError], only the result's Record is set.
 func (t *TypedTopic[K, V]) Decode(r Record) (TypedRecord[K, V], error) {
+	return t.decodeWith(r, t.values.Decode)
+}
+
+func (t *TypedTopic[K, V]) decodeWith(r Record, decodeValue func([]byte) (V, error)) (TypedRecord[K, V], error) {
 	key, err := t.keys.Decode(r.Key)
 	if err != nil {
 		return TypedRecord[K, V]{Record: r}, newDecodeError(&r, "key", err)
@@ -136,7 +153,7 @@ func (t *TypedTopic[K, V]) Decode(r Record) (TypedRecord[K, V], error) {
 	if r.Value == nil {
 		return TypedRecord[K, V]{Record: r, Key: key, Tombstone: true}, nil
 	}
-	value, err := t.values.Decode(r.Value)
+	value, err := decodeValue(r.Value)
 	if err != nil {
 		return TypedRecord[K, V]{Record: r}, newDecodeError(&r, "value", err)
 	}

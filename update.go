@@ -16,7 +16,7 @@ import (
 // and fn runs again. So fn must be safe to run more than once. Calls that bypass tx are not part of
 // the transaction. If ctx ends after such conflicts, Update returns a [*ContentionError].
 //
-// If fn returns an error or panics, Update stores nothing and returns the error. A rejected write
+// If fn returns an error or panics, Update stores nothing and returns the error. A failed call on tx
 // fails the transaction too, even if fn ignores its error. After an error that
 // matches [ErrOutcomeUnknown], the transaction may have committed. After any other error it has not.
 //

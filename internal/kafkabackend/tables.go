@@ -29,7 +29,7 @@ func (b *backend) readPage(ctx context.Context, req *tableapi.Request, page *tab
 		return err
 	}
 	if req.Op == tableapi.Check {
-		page.SetKeyShape(topic.Given().KeyShape())
+		page.SetKeyShape(topic.Given().BareKeyShape())
 	}
 	t, err := b.o.Tables.Open(ctx, topic)
 	if err != nil {

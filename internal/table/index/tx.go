@@ -46,11 +46,14 @@ func (r Range) scanTx(tx *update.Tx, yield func(Match, error) bool) error {
 		if err != nil {
 			return err
 		}
-		if p.has(entry) && !yield(Match{p.row, entry}, p.invalid) {
-			if p.invalid != nil {
-				// The table has failed the query, and would fail every other. Process must not hold that against its record.
-				_ = rows.Fail(p.invalid) // the loop has the error already
-			}
+		if !p.has(entry) {
+			continue
+		}
+		if p.invalid != nil {
+			// The table has failed the query, and would fail every other. Process must not hold that against its record.
+			_ = rows.Fail(p.invalid) // the loop gets the error below
+		}
+		if !yield(Match{p.row, entry}, p.invalid) {
 			break
 		}
 	}

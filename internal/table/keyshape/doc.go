@@ -8,6 +8,9 @@
 //	float32, float64, time                FloatCodec and TimeCodec
 //	(User string, At time, ID [16]byte)   TupleCodec; a field can also be a number
 //
+// The full shape of JSON keys also has their type, as in json {User string, Day number}. Release 0.7.0 would reject that
+// shape after a rollback, so the type is stored apart, in leat.key.json.type.
+//
 // The text of a key is its fields, separated by commas:
 //
 //	ann,2026-01-31T12:00:00Z,-7

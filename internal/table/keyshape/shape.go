@@ -34,6 +34,18 @@ func Array(size int) string { return fmt.Sprintf("[%d]byte", size) }
 // Tuple returns the shape of a tuple. Each field is a name, a space and a type.
 func Tuple(fields []string) string { return "(" + strings.Join(fields, ", ") + ")" }
 
+// JSONOf returns the full shape of JSON keys of a type.
+func JSONOf(keyType string) string { return JSON + " " + keyType }
+
+// CutJSON splits a full shape into the shape that Parse accepts, and the type of JSON keys if it has one.
+func CutJSON(full string) (shape, keyType string) {
+	keyType, ok := strings.CutPrefix(full, JSON+" ")
+	if !ok {
+		return full, ""
+	}
+	return JSON, keyType
+}
+
 // Shape is a parsed shape. The zero Shape does not convert keys.
 type Shape struct {
 	text   string
@@ -121,7 +133,12 @@ func (s Shape) Converts() bool { return s.fields != nil }
 
 // Compatible reports whether a codec with one shape finds the rows of a codec with the other. The types must be the
 // same, and no name may have moved to another position. A shape that Parse rejects is compatible only with itself.
+//
+// a is the stored shape. If it is JSON of an unknown type, b may be JSON of any type.
 func Compatible(a, b string) bool {
+	if shape, _ := CutJSON(b); a == JSON {
+		return shape == JSON
+	}
 	x, _ := Parse(a)
 	y, _ := Parse(b)
 	switch {

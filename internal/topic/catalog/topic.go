@@ -41,7 +41,7 @@ func (c *Catalog) set(t *Topic, r *engine.Topic) {
 	}
 	s.config = c.Effective(own)
 	s.config.Partitions = len(r.Parts)
-	shape, _ := keyshape.Parse(s.given.KeyShape())
+	shape, _ := keyshape.Parse(s.given.BareKeyShape())
 	if shape.Restricts() {
 		s.keyShape = &shape
 	}

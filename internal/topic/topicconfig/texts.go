@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -113,19 +114,34 @@ func (c *Config) Written() map[string]string {
 	return set
 }
 
-// KeyShapeProperty holds the shape of a table's keys, in the syntax of package keyshape.
-const KeyShapeProperty = "leat.key.shape"
+// KeyShapeProperty holds the shape of a topic's keys, in the syntax of package keyshape. If that is keyshape.JSON,
+// JSONKeyTypeProperty may hold their type.
+const (
+	KeyShapeProperty    = "leat.key.shape"
+	JSONKeyTypeProperty = "leat.key.json.type"
+)
 
-// KeyShape returns the value of KeyShapeProperty, or "".
-func (c *Config) KeyShape() string { return c.Texts.all()[KeyShapeProperty] }
+// BareKeyShape returns the value of KeyShapeProperty, or "".
+func (c *Config) BareKeyShape() string { return c.Texts.all()[KeyShapeProperty] }
 
-// SetKeyShape sets KeyShapeProperty, or removes it if shape is "".
-func (c *Config) SetKeyShape(shape string) {
-	if shape == "" {
-		c.Texts = c.Texts.with(KeyShapeProperty, nil)
-		return
+// KeyShape returns the full shape, with the type of JSON keys.
+func (c *Config) KeyShape() string {
+	texts := c.Texts.all()
+	if texts[KeyShapeProperty] == keyshape.JSON && texts[JSONKeyTypeProperty] != "" {
+		return keyshape.JSONOf(texts[JSONKeyTypeProperty])
 	}
-	c.Texts = c.Texts.with(KeyShapeProperty, &shape)
+	return texts[KeyShapeProperty]
+}
+
+// SetKeyShape is the inverse of KeyShape. "" removes the shape.
+func (c *Config) SetKeyShape(full string) {
+	shape, keyType := keyshape.CutJSON(full)
+	for name, text := range map[string]string{KeyShapeProperty: shape, JSONKeyTypeProperty: keyType} {
+		c.Texts = c.Texts.with(name, nil)
+		if text != "" {
+			c.Texts = c.Texts.with(name, &text)
+		}
+	}
 }
 
 // CheckName returns a ConfigError unless name is a property with a field in Config.

@@ -39,7 +39,8 @@ type Tx struct {
 	failure        error // the first error that fail has recorded
 	scope          txScope
 	resumed        atomic.Pointer[chan struct{}] // see Suspend
-	rejected       atomic.Pointer[error]         // see FailWrite
+	rejected       atomic.Pointer[error]         // see FailCall
+	guards         rowGuards
 
 	expiry   txExpiry
 	expected struct { // see Expect
@@ -156,9 +157,9 @@ func (tx *Tx) fail(err error) error {
 	return err
 }
 
-// FailWrite returns the result of a write. After an error, Run fails even if the function returns nil. It is safe for
-// concurrent use.
-func (tx *Tx) FailWrite(err error) error {
+// FailCall returns the result of a call that the function has made. After an error, Run fails even if the function returns
+// nil. It is safe for concurrent use.
+func (tx *Tx) FailCall(err error) error {
 	if err != nil {
 		tx.rejected.CompareAndSwap(nil, new(err))
 	}

@@ -14,6 +14,11 @@ import (
 // Produce adds n records, or none after an error. They are passed one by one, so that the root package need not
 // copy a slice of its own type.
 func (tx *Tx) Produce(n int, record func(i int) *engine.Record) error {
+	for i := 0; i < n && tx.guards.used.Load(); i++ {
+		if err := tx.checkWriteBack(record(i)); err != nil {
+			return err
+		}
+	}
 	if err := tx.enterWrite(); err != nil {
 		return err
 	}

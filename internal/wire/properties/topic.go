@@ -46,6 +46,8 @@ var Topics = []Property{
 	used("leat.dedicated.shards", Int, "",
 		"The number of Raft groups dedicated to this topic's partitions, or -1 for none. It takes effect at "+
 			"topic creation."),
+	stored("leat.key.json.type", String, "", "",
+		"The type of the keys if leat.key.shape is json, such as {User string, Day number}. A program with another type cannot open the topic.").old(),
 	stored("leat.key.shape", String, "", "",
 		"The type of the keys, such as int64 or (User string, At time), by which leat's tools show and parse them. A table rejects other keys.").old(),
 	used("leat.partition.shards", List, "",

@@ -176,6 +176,22 @@ func TestRowMustSurviveJSON(t *testing.T) {
 	})
 }
 
+func TestRowKeepsMembersThatItsTypeLacks(t *testing.T) {
+	standalone(t, func(s *site) {
+		s.add(50)
+		old := s.open(config{})
+		s.exact(old, 1)
+		require.NoError(s, old.Close())
+		type renamed struct{ Records int64 }
+		a, err := leat.OpenAggregate(s.ctx, s.events, "totals", leat.TupleCodec[key](), leat.JSONCodec[renamed](), rowsOf,
+			func(key, *renamed, record) error { return nil }, config{AllowChangedFunctions: true})
+		require.NoError(s, err)
+		s.add(50)
+		_, err = a.Sync(s.ctx)
+		require.ErrorContains(s, err, `has the member "Count"`)
+	})
+}
+
 // A fold that needs earlier records gives no sample, and so is not mistaken for a changed one.
 func TestFoldMayRejectARecordWithoutItsPredecessors(t *testing.T) {
 	standalone(t, func(s *site) {

@@ -140,7 +140,7 @@ func (m *model) doc() doc {
 	m.version++
 	d := doc{Version: m.version}
 	for range m.rng.IntN(4) {
-		d.Tags = append(d.Tags, m.word())
+		d.Tags = append(d.Tags, strings.ToValidUTF8(m.word(), "\ufffd"))
 	}
 	return d
 }
@@ -253,7 +253,12 @@ func (m *model) query() {
 		return cmp.Or(queryErr, scanErr)
 	}
 	if inUpdate {
-		require.NoError(m.t, m.reader.Update(m.t.Context(), fn))
+		err := m.reader.Update(m.t.Context(), fn)
+		if want.undecodable {
+			require.ErrorAs(m.t, err, new(*leat.DecodeError))
+		} else {
+			require.NoError(m.t, err)
+		}
 	} else {
 		require.NoError(m.t, m.reader.View(m.t.Context(), fn))
 	}

@@ -241,8 +241,8 @@ func TestExpiredRowCountsAsAbsentForExpectRow(t *testing.T) {
 		synctest.Wait()
 		put(t, l, table, "k=1")
 		clock.ms.Store(1000)
+		require.ErrorIs(t, l.Update(t.Context(), func(tx *leat.Tx) error { return tx.ExpectRow(table, []byte("k"), 0) }), leat.ErrConflict)
 		stored, err := l.UpdateWithMetadata(t.Context(), func(tx *leat.Tx) error {
-			require.ErrorIs(t, tx.ExpectRow(table, []byte("k"), 0), leat.ErrConflict)
 			require.NoError(t, tx.ExpectRow(table, []byte("k"), leat.NoOffset))
 			return tx.Put(table, []byte("k"), []byte("2"))
 		})

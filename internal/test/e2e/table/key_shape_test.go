@@ -72,6 +72,59 @@ func TestKeyShapeRejectsChange(t *testing.T) {
 	})
 }
 
+func openJSON[K any](t *testing.T, l *leat.Log) error {
+	return openKeys(t, l, leat.JSONCodec[K](), leat.TopicConfig{})
+}
+
+func TestKeyShapeRejectsChangedJSON(t *testing.T) {
+	type tagged struct {
+		Origin string `json:"From"`
+		To     string
+	}
+	type optional struct {
+		From string `json:",omitempty"`
+		To   string
+	}
+	onNodes(t, func(t *testing.T, nodes []*leat.Log) {
+		l := nodes[len(nodes)-1]
+		require.NoError(t, openJSON[route](t, nodes[0]))
+		require.NoError(t, l.AlterTopic(t.Context(), "t", func(c *leat.TopicConfig) { c.SegmentAge = time.Hour }))
+		const stored = "json {From string, To string}"
+		for name, err := range map[string]error{
+			"added":      openJSON[struct{ From, To, Via string }](t, l),
+			"removed":    openJSON[struct{ From string }](t, l),
+			"renamed":    openJSON[struct{ A, B string }](t, l),
+			"moved":      openJSON[swappedRoute](t, l),
+			"other type": openJSON[struct{ From, To int }](t, l),
+			"option":     openJSON[optional](t, l),
+			"no struct":  openJSON[string](t, l),
+			"tuple":      openTuple[route](t, l),
+		} {
+			require.ErrorAs(t, err, new(*leat.ConfigError), name)
+			require.ErrorContains(t, err, stored, name)
+		}
+		require.NoError(t, openJSON[*tagged](t, l), "the bytes are the same")
+		require.NoError(t, openKeys(t, l, leat.JSONCodec[swappedRoute](), leat.TopicConfig{ReplaceKeyShape: stored}))
+		require.Error(t, openJSON[route](t, l))
+	})
+}
+
+func TestKeyShapeOfTopicIsChecked(t *testing.T) {
+	onNodes(t, func(t *testing.T, nodes []*leat.Log) {
+		ctx, l, values := t.Context(), nodes[len(nodes)-1], leat.StringCodec()
+		var none leat.TopicConfig
+		require.NoError(t, fixture.OnlyError(leat.OpenTopic(ctx, nodes[0], "t", leat.IntCodec[int64](), values, none)))
+		require.ErrorContains(t, fixture.OnlyError(leat.OpenTopic(ctx, l, "t", leat.IntCodec[uint64](), values, none)), "key shape")
+		require.ErrorContains(t, fixture.OnlyError(leat.OpenTopic(ctx, l, "t", leat.StringCodec(), values, none)), "key shape")
+		require.NoError(t, fixture.OnlyError(leat.OpenTopic(ctx, l, "t", leat.BytesCodec(), values, none)))
+		require.NoError(t, fixture.OnlyError(leat.OpenTopic(ctx, l, "t", leat.IntCodec[uint64](), values, leat.TopicConfig{ReplaceKeyShape: "int64"})))
+		require.Error(t, fixture.OnlyError(leat.OpenTopic(ctx, l, "t", leat.IntCodec[int64](), values, none)))
+
+		require.NoError(t, fixture.OnlyError(leat.OpenTopic(ctx, l, "json", leat.JSONCodec[route](), values, none)))
+		require.ErrorContains(t, fixture.OnlyError(leat.OpenTopic(ctx, l, "json", leat.JSONCodec[swappedRoute](), values, none)), "key shape")
+	})
+}
+
 func TestKeyShapeAdoptedByOneOfConcurrentCalls(t *testing.T) {
 	onNodes(t, func(t *testing.T, nodes []*leat.Log) {
 		createWithoutShape(t, nodes[0])

@@ -4,8 +4,6 @@ import (
 	"context"
 	"iter"
 	"math"
-	"math/big"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
@@ -51,6 +50,118 @@ func TestIgnoredWriteErrorFailsTransaction(t *testing.T) {
 			require.ErrorIs(t, err, rejected, name)
 		}
 		require.Empty(t, fixture.CommittedValues(t, l, "t"))
+	})
+}
+
+func TestIgnoredReadErrorFailsTransaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, l := t.Context(), fixture.New(t)
+		table := openNumbers(t, l)
+		putRaw(t, l, "bad", "{")
+		index := leat.NewIndex(table, "value", leat.FloatCodec[float64](), func(_ string, n float64) []float64 { return []float64{n} })
+		floats, err := leat.OpenTable(ctx, l, "floats", leat.FloatCodec[float64](), leat.StringCodec(), leat.TopicConfig{})
+		require.NoError(t, err)
+		fixture.CreateTopic(t, l, "in", leat.TopicConfig{})
+		fixture.Produce(t, l, "in", 0, "x")
+		for name, read := range map[string]func(*leat.Tx) error{
+			"Get":                func(tx *leat.Tx) error { return lastError(tx.Get(nil, nil)) },
+			"GetMany":            func(tx *leat.Tx) error { return lastError(tx.GetMany(nil, nil)) },
+			"GetRecord":          func(tx *leat.Tx) error { return lastError(tx.GetRecord(nil, nil)) },
+			"Scan":               func(tx *leat.Tx) error { return scanPastErrors(tx.Scan(nil, leat.KeyRange{})) },
+			"ExpectRow":          func(tx *leat.Tx) error { return tx.ExpectRow(table.Untyped(), []byte("bad"), leat.NoOffset) },
+			"ExpectRow offset":   func(tx *leat.Tx) error { return tx.ExpectRow(table.Untyped(), []byte("bad"), -2) },
+			"ExpectRowTx key":    func(tx *leat.Tx) error { return floats.ExpectRowTx(tx, math.NaN(), 0) },
+			"GetTx":              func(tx *leat.Tx) error { return lastError(table.GetTx(tx, "bad")) },
+			"GetTx key":          func(tx *leat.Tx) error { return lastError(floats.GetTx(tx, math.NaN())) },
+			"GetManyTx":          func(tx *leat.Tx) error { return lastError(table.GetManyTx(tx, "a", "bad")) },
+			"GetRecordTx":        func(tx *leat.Tx) error { return lastError(table.GetRecordTx(tx, "bad")) },
+			"ScanTx":             func(tx *leat.Tx) error { return scanPastErrors(table.All().ScanTx(tx)) },
+			"ScanTx bound":       func(tx *leat.Tx) error { return scanPastErrors(table.Prefix(1).ScanTx(tx)) },
+			"index ScanTx":       func(tx *leat.Tx) error { return scanPastErrors(index.All().ScanTx(tx)) },
+			"index ScanTx bound": func(tx *leat.Tx) error { return scanPastErrors(index.All().After("?").ScanTx(tx)) },
+			"ExpectPartition":    func(tx *leat.Tx) error { return tx.ExpectPartition(leat.TopicPartition{Topic: "in"}, 7) },
+			"Ack":                func(tx *leat.Tx) error { return tx.Ack(new(leat.Job)) },
+		} {
+			var failed error
+			fn := func(tx *leat.Tx) error {
+				failed = read(tx)
+				return floats.PutTx(tx, 1, "written")
+			}
+			err := l.Update(ctx, fn)
+			require.Error(t, failed, name)
+			require.EqualError(t, err, failed.Error(), name)
+
+			err = l.Process(ctx, "g", []string{"in"}, func(tx *leat.Tx, _ leat.Record) error { return fn(tx) })
+			require.ErrorContains(t, err, failed.Error(), name)
+		}
+		require.Empty(t, fixture.CommittedValues(t, l, "floats"))
+
+		require.NoError(t, l.View(ctx, func(tx *leat.Tx) error {
+			require.Error(t, scanPastErrors(table.All().ScanTx(tx)))
+			return nil
+		}))
+	})
+}
+
+func lastError[A, B any](_ A, _ B, err error) error { return err }
+
+// scanPastErrors runs a scan to its end, and returns its last error.
+func scanPastErrors[T any](rows iter.Seq2[T, error]) (last error) {
+	for _, err := range rows {
+		if err != nil {
+			last = err
+		}
+	}
+	return last
+}
+
+func TestGrownTopicIsCompactedOnlyWhileEmpty(t *testing.T) {
+	withTableFixtures(t, func(t *testing.T, x *tableFixture) {
+		setPolicy := func(n int, policy leat.CleanupPolicy) error {
+			return x.node(n).AlterTopic(x.ctx, "t", func(c *leat.TopicConfig) { c.CleanupPolicy = policy })
+		}
+		x.createTopic(leat.TopicConfig{})
+		require.NoError(t, x.node(0).AddPartitions(x.ctx, "t", 2))
+		producer, err := x.node(0).NewProducer()
+		require.NoError(t, err)
+		stored, err := producer.ProduceSync(x.ctx, leat.Record{Topic: "t", Key: []byte("a"), Value: []byte("v")})
+		require.NoError(t, err)
+		require.NoError(t, producer.Close())
+		require.NoError(t, setPolicy(0, leat.Compact), "it grew while it was empty")
+
+		require.NoError(t, setPolicy(0, leat.Delete))
+		require.NoError(t, x.node(0).AddPartitions(x.ctx, "t", 3))
+		require.NoError(t, setPolicy(0, leat.Delete), "which keeps the mark")
+		x.restart(0)
+		for n := range 3 {
+			err := setPolicy(n, leat.Compact)
+			require.ErrorAs(t, err, new(*leat.ConfigError))
+			require.ErrorContains(t, err, "copy it to a new compacted topic")
+		}
+		replace := kmsg.NewPtrAlterConfigsRequest()
+		replace.Resources = []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t",
+			Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "cleanup.policy", Value: new("compact,delete")}}}}
+		resp, err := replace.RequestWith(x.ctx, x.transactional())
+		require.NoError(t, err)
+		require.Equal(t, kerr.InvalidConfig.Code, resp.Resources[0].ErrorCode)
+
+		p, err := fixture.Topic(t, x.node(0), "t").Partition(stored[0].Partition)
+		require.NoError(t, err)
+		require.NoError(t, p.DeleteRecords(x.ctx, stored[0].Offset+1))
+		require.NoError(t, setPolicy(0, leat.Compact), "it is empty again")
+	})
+}
+
+func TestGrownTopicDoesNotInheritCompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		l := fixture.Open(t, leat.Config{Dir: dir})
+		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
+		fixture.Produce(t, l, "t", 0, "x")
+		require.NoError(t, l.AddPartitions(t.Context(), "t", 2))
+		require.NoError(t, l.Close())
+		l = fixture.Open(t, leat.Config{Dir: dir, TopicDefaults: leat.TopicConfig{CleanupPolicy: leat.Compact}})
+		require.Equal(t, leat.Delete, fixture.Topic(t, l, "t").Config().CleanupPolicy)
 	})
 }
 
@@ -124,40 +235,6 @@ func TestTableWithoutTTLRejectsExpiresAt(t *testing.T) {
 		require.ErrorIs(t, sent.FirstErr(), kerr.InvalidRecord)
 	})
 }
-
-func TestJSONCodecRejectsStructWithoutExportedFields(t *testing.T) {
-	type hidden struct{ _ int }
-	type node struct {
-		sync.Mutex
-		Next    *node
-		Skipped hidden `json:"-"`
-	}
-	type embedded struct{ Name string }
-	for name, err := range map[string]error{
-		"struct":                   jsonError[hidden](),
-		"pointer":                  jsonError[*hidden](),
-		"slice":                    jsonError[[]hidden](),
-		"map":                      jsonError[map[string][2]*hidden](),
-		"field":                    jsonError[struct{ Total hidden }](),
-		"embedded":                 jsonError[struct{ hidden }](),
-		"method of a pointer only": jsonError[big.Int](),
-	} {
-		require.ErrorIs(t, err, leat.ErrInvalidConfig, name)
-	}
-	for name, err := range map[string]error{
-		"set":                 jsonError[map[string]struct{}](),
-		"encodes itself":      jsonError[time.Time](),
-		"method of a pointer": jsonError[*big.Int](),
-		"addressable":         jsonError[[]big.Int](),
-		"recursive":           jsonError[*node](),
-		"promoted field":      jsonError[struct{ embedded }](),
-		"interface":           jsonError[any](),
-	} {
-		require.NoError(t, err, name)
-	}
-}
-
-func jsonError[T any]() error { return fixture.OnlyError(leat.JSONCodec[T]().Encode(*new(T))) }
 
 func TestIndexRejectsCursorOfAnotherIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

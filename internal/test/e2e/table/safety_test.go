@@ -336,7 +336,6 @@ func TestTopicWithMisplacedKeyCannotBecomeTable(t *testing.T) {
 			write(topic, 0, key, key)
 			require.NoError(t, l.AlterTopic(ctx, topic, func(c *leat.TopicConfig) { c.CleanupPolicy = leat.Delete }))
 			require.NoError(t, l.AddPartitions(ctx, topic, 2))
-			require.NoError(t, l.AlterTopic(ctx, topic, func(c *leat.TopicConfig) { c.CleanupPolicy = leat.Compact }))
 			return func() { write(topic, 0, key, nil) }
 		},
 		"open-transaction": func(topic string) func() {
@@ -349,7 +348,9 @@ func TestTopicWithMisplacedKeyCannotBecomeTable(t *testing.T) {
 	} {
 		topic := fixture.CreateTopic(t, l, name, leat.TopicConfig{CleanupPolicy: leat.Compact})
 		repair := misplace(name)
-		convert := func() error { return l.AlterTopic(ctx, name, func(c *leat.TopicConfig) { c.Table = true }) }
+		convert := func() error {
+			return l.AlterTopic(ctx, name, func(c *leat.TopicConfig) { c.Table, c.CleanupPolicy = true, leat.Compact })
+		}
 		err := convert()
 		require.ErrorIs(t, err, leat.ErrInvalidConfig, name)
 		require.ErrorContains(t, err, "murmur2", name)
