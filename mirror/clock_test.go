@@ -268,7 +268,7 @@ func TestMissingDeletionsCountByTheSourceClock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, false, func(t *testing.T, w *world) {
 				w.source.shiftClock(tc.before)
-				w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact})
+				w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact, DeleteRetention: time.Minute})
 				w.source.put("a", "0")
 				m := w.start()
 				m.flush()
@@ -280,14 +280,17 @@ func TestMissingDeletionsCountByTheSourceClock(t *testing.T) {
 					m.stop()
 				}
 				w.source.write(leat.Record{Topic: "in", Key: []byte("a")})
-				w.source.put("a", "1")
 				w.source.put("b", "1")
 				w.source.compact()
+				time.Sleep(2 * time.Minute)
+				w.source.compact()
+				// Only the shift of the clock makes the mirror late for this retention.
+				w.source.alter("in", func(c *leat.TopicConfig) { c.DeleteRetention = day })
+				w.editState(func(s *mirrorstate.State) { s.Kept = day.Milliseconds() })
 				w.source.cfg.Clock.(*fakeclock.Shifted).Shift(tc.meanwhile)
 				m = w.start()
-				m.flush()
-				require.Equal(t, []string{"0", "1", "1"}, w.target.copies(0), "the tombstone is gone")
-				assert.Equal(t, tc.missing, m.partition(0).DeletionsMissing)
+				m.flushMissing(tc.missing)
+				require.Equal(t, []string{"0", "1"}, w.target.copies(0), "the tombstone is gone")
 			})
 		})
 	}

@@ -117,6 +117,9 @@ func deletionConfigs(sources []*topic, defaults *topic) map[string]string {
 	for _, key := range []string{deleteRetention, minCompactionLag, maxCompactionLag} {
 		greatest(key, all...)
 	}
+	if t.configs[deleteRetention] == defaults.configs[deleteRetention] {
+		delete(t.configs, deleteRetention) // leat keeps tombstones for slow readers only if nobody has chosen their retention
+	}
 	if sources[0].isTable() {
 		t.configs[leatTable] = "true"
 		if !slices.ContainsFunc(sources, func(s *topic) bool { return cmp.Or(s.configs[rowTTL], "0") == "0" }) {

@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
 var (
@@ -18,6 +20,8 @@ var (
 	// partition is paused until the target's limit is raised. Otherwise the records are copied already, and
 	// [Config.DeleteAfter] deletes nothing until the mirror's group is reset. See also [Config.IgnoreTargetRetention].
 	ErrTargetRetention = errors.New("target retention is too short")
+	// ErrDeletionsMissing is the error of [PartitionStatus.DeletionsMissing]. The partition is still copied.
+	ErrDeletionsMissing = errors.New("target may keep keys that the source has deleted")
 	// ErrNameInUse means that a mirror with another source or target has the same name, as on devices that were cloned
 	// from one image. The partition is not copied.
 	ErrNameInUse = errors.New("mirror name is in use")
@@ -45,6 +49,12 @@ func (e *RecordError) Error() string {
 
 // Unwrap returns the cause.
 func (e *RecordError) Unwrap() error { return e.Err }
+
+// deletionsMissingError returns ErrDeletionsMissing for a source partition.
+func deletionsMissingError(mirror string, tp base.TopicPartition, target string) error {
+	return fmt.Errorf("%w: topic %q partition %d was compacted, recreated or restored before it was copied; "+
+		"delete the target topic %q, and reset group %q to the earliest offset", ErrDeletionsMissing, tp.Topic, tp.Partition, target, mirrorstate.SourcePrefix+mirror)
+}
 
 // checkpointError means that the target has rejected the checkpoint of one of its topics.
 type checkpointError struct {

@@ -429,9 +429,8 @@ func TestCompactionOvertakesMirror(t *testing.T) {
 		time.Sleep(11 * time.Minute)
 		compact()
 		m = w.start()
-		m.flush()
+		m.flushMissing(true)
 		assert.Equal(t, []string{"1", "2", "3"}, w.target.copies(0), "the tombstone is gone")
-		assert.True(t, m.partition(0).DeletionsMissing)
 		assert.True(t, w.committed().DeletionsMissing)
 		assert.Contains(t, w.logs.String(), "deletions may be missing")
 	})
@@ -567,9 +566,8 @@ func TestDeletionsCountFromTheFirstStartAfterAReset(t *testing.T) {
 		}
 		w.target.link.refuse(false)
 		m = w.start()
-		m.flush()
+		m.flushMissing(true)
 		assert.Equal(t, []string{"1", "2"}, w.target.copies(0), "the tombstone is gone")
-		assert.True(t, m.partition(0).DeletionsMissing)
 	})
 }
 
@@ -696,8 +694,7 @@ func TestRaisedDeleteRetentionHidesNoMissingDeletion(t *testing.T) {
 				}
 				raise()
 				m = w.start()
-				m.flush()
-				assert.Equal(t, isLate, m.partition(0).DeletionsMissing)
+				m.flushMissing(isLate)
 			})
 		})
 	}

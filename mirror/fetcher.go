@@ -51,6 +51,8 @@ type chunk struct {
 	data   *kmsg.FetchResponseTopicPartition
 	reader *reader
 	failed error // if not nil, data and reader are nil
+	// lacksTombstones reports that compaction may have removed a tombstone from the chunk, if it has a gap.
+	lacksTombstones bool
 }
 
 func (c *chunk) isVoid() bool { return c.generation != c.cursor.generation }

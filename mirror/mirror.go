@@ -95,7 +95,8 @@ func (m *Mirror) connected(ctx context.Context, f func(ctx, open context.Context
 // If ctx ends first, the error matches ctx's and includes the mirror's current one. Flush also returns once an attempt
 // has failed in a way that retries do not fix: with a [*RecordError], [ErrTargetChanged], [ErrNameInUse], a missing
 // source topic, or a failed authentication or authorization. While [Config.DeleteAfter] keeps records whose copies
-// the target has deleted, Flush waits as usual, and then returns [ErrTargetRetention].
+// the target has deleted, Flush waits as usual, and then returns [ErrTargetRetention]. It likewise returns
+// [ErrDeletionsMissing] while a partition has that error.
 func (m *Mirror) Flush(ctx context.Context) error {
 	f := m.tracker.beginFlush()
 	for {

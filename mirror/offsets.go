@@ -51,6 +51,15 @@ func (c *cluster) offsetsAt(ctx context.Context, leaders iter.Seq2[base.TopicPar
 	return adminclient.ListOffsets(ctx, c.admin.Client, leaders, timestamp, false)
 }
 
+// deletions returns what the leader of a partition has removed, or nil if it does not tell.
+func (c *cluster) deletions(ctx context.Context, t *topic, partition int32) (*wire.Deletions, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.link.requestTimeout())
+	defer cancel()
+	leader := map[base.TopicPartition]int32{t.partition(partition): t.leaders[partition]}
+	listed := adminclient.ListDeletions(ctx, c.admin.Client, maps.All(leader)).Of(t.name, partition)
+	return listed.Deletions, c.partitionError(t, partition, listed.Err)
+}
+
 // commit is a committed offset.
 type commit struct {
 	offset   int64 // -1 for none

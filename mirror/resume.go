@@ -231,6 +231,17 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends adminclient.Off
 		}
 	}
 
+	recordsFrom := r.start
+	if chosen.Next < r.start { // the deleted offsets may have had only transaction markers
+		deleted, err := c.source.deletions(ctx, r.route.source, r.Partition)
+		if err != nil {
+			return err
+		}
+		if deleted != nil {
+			recordsFrom = min(r.start, deleted.RecordsFrom)
+		}
+	}
+
 	var unsettled *tally
 	c.tracker.updatePartition(r.TopicPartition, func(p *partitionView) { unsettled, p.unsettled = p.unsettled, nil })
 	if unsettled != nil && chosen.Compare(unsettled.reached) == 0 && chosen.Compare(s.Checkpoint) > 0 {
@@ -260,10 +271,11 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends adminclient.Off
 	if (discarded || isFirst && r.route.recreated) && r.route.source.isCompacted() {
 		s.DeletionsMissing = true // the target keeps keys that the source no longer has
 	}
-	if lostFrom < r.start {
+	if lostFrom < recordsFrom {
 		logger.Error("mirror: records were deleted from the source before they were copied", "from", lostFrom, "to", r.start)
-		s.Lost, s.LostAt, chosen.Next = s.Lost+r.start-lostFrom, mirrorstate.Now(), max(chosen.Next, r.start)
+		s.Lost, s.LostAt = s.Lost+r.start-lostFrom, mirrorstate.Now()
 	}
+	chosen.Next = max(chosen.Next, r.start)
 	if target := r.route.target; chosen.Read == 0 {
 		end := ends.Of(target.name, r.Partition%target.partitions()).At
 		if chosen.Epoch > 0 && !discarded { // a translated group must not pass what the target's producers have written since

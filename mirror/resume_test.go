@@ -165,9 +165,8 @@ func TestSourceRestoredAndCompacted(t *testing.T) {
 				w.source.compact()
 			})
 		})
-		resumed.flush()
+		resumed.flushMissing(w.exactlyOnce || resumed == m)
 		assert.Equal(t, numbers(0, 5), w.target.copies(0))
-		assert.Equal(t, w.exactlyOnce || resumed == m, resumed.partition(0).DeletionsMissing)
 	})
 }
 
@@ -539,13 +538,12 @@ func TestRecreatedTableIsReported(t *testing.T) {
 			fill()
 			require.NoError(t, fixture.Partition(t, w.source.Log, "in", 0).DeleteRecords(t.Context(), 1))
 		})
-		m.flush()
+		m.flushMissing(m == first || w.exactlyOnce)
 		if m != first && !w.exactlyOnce { // the only checkpoint was deleted with the topic
 			assert.Contains(t, w.logs.String(), "no checkpoint; starting at the log start")
 			return
 		}
 		assert.EqualValues(t, 1, m.partition(0).Lost)
-		assert.True(t, m.partition(0).DeletionsMissing)
 	})
 }
 

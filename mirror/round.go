@@ -138,6 +138,9 @@ func (c *copier) take(ctx context.Context, ch *chunk, end int64) (ended bool, er
 	var target echoReader
 	if from.next == ch.from {
 		c.noteFetch(ch)
+		if err := c.checkTombstones(ctx, ch); err != nil {
+			return true, err
+		}
 	}
 	defer c.noteGap(ch)
 	for r.hasSpace(&c.window) && (end == 0 || from.next < end) {
@@ -263,11 +266,26 @@ func (c *copier) noteFetch(ch *chunk) {
 	})
 }
 
+// checkTombstones sets ch.lacksTombstones. Tombstones can have expired if the mirror has been behind for long enough. A
+// source of leat usually keeps them for the mirror even then, and tells whether it has.
+func (c *copier) checkTombstones(ctx context.Context, ch *chunk) error {
+	cur := ch.cursor
+	behind := int64(cur.route.sourceNow(c.wall) - cur.state.Synced)
+	if !cur.route.source.isCompacted() || behind <= cur.tombstoneMillis() || cur.state.DeletionsMissing || ch.end == ch.from {
+		return nil
+	}
+	deleted, err := c.source.deletions(ctx, cur.route.source, cur.Partition)
+	if err != nil {
+		return err
+	}
+	ch.lacksTombstones = deleted == nil || ch.from < deleted.TombstonesFrom
+	return nil
+}
+
 // noteGap reports records that compaction has removed, if tombstones can be among them.
 func (c *copier) noteGap(ch *chunk) {
-	cur, source := ch.cursor, ch.cursor.route.source
-	behind := int64(cur.route.sourceNow(c.wall) - cur.state.Synced)
-	if ch.reader.gap && source.isCompacted() && behind > cur.tombstoneMillis() && !cur.state.DeletionsMissing {
+	cur := ch.cursor
+	if ch.reader.gap && ch.lacksTombstones && !cur.state.DeletionsMissing {
 		cur.state.DeletionsMissing = true
 		c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) { p.state.DeletionsMissing = true })
 		c.cfg.Logger.Error("mirror: deletions may be missing from the target, because the mirror was behind for longer than delete.retention.ms",

@@ -58,7 +58,7 @@ type PartitionStatus struct {
 	// DeletionsMissing reports that a compacted source may have removed tombstones before they were copied, or was
 	// recreated or restored, so the target may have keys that the source lacks. A reset of the group clears it.
 	DeletionsMissing bool
-	// Err is why the partition is not being copied or DeleteAfter fails, or nil.
+	// Err is why the partition is not being copied or DeleteAfter fails, or [ErrDeletionsMissing], or nil.
 	Err error
 }
 

@@ -244,6 +244,9 @@ func (t *tracker) status() Status {
 		for n, p := range v.partitions {
 			one := PartitionStatus{Topic: name, Partition: int32(n), Offset: -1, Lag: -1, Err: t.errorLocked(v, p),
 				LastCopy: p.state.Copied.Time(), Lost: p.state.Lost + v.overtaken(p), DeletionsMissing: p.state.DeletionsMissing}
+			if one.Err == nil && one.DeletionsMissing {
+				one.Err = deletionsMissingError(t.name, base.TopicPartition{Topic: name, Partition: one.Partition}, v.target)
+			}
 			if p.known || t.role == Stopped && p.state.Source != "" {
 				one.Offset = leat.Offset(p.state.Next)
 			}
@@ -295,7 +298,7 @@ func (t *tracker) check(f *flush) (changed <-chan struct{}, err error) {
 	if t.ended != nil {
 		return nil, t.ended
 	}
-	var held error
+	var lasting error // the result, once all records are copied
 	done, listed := true, t.listed > f.began
 	faults := t.shared[:len(t.shared):len(t.shared)]
 	for _, name := range t.names {
@@ -312,8 +315,11 @@ func (t *tracker) check(f *flush) (changed <-chan struct{}, err error) {
 			if end, ok := f.ends[tp]; !p.listedAt.IsZero() && (!ok || p.end < end) { // a restored source can be shorter
 				f.ends[tp] = p.end
 			}
-			if p.state.Held && held == nil {
-				held = heldError(t.name, v.target)
+			if p.state.Held && lasting == nil {
+				lasting = heldError(t.name, v.target)
+			}
+			if p.state.DeletionsMissing && lasting == nil {
+				lasting = deletionsMissingError(t.name, tp, v.target)
 			}
 			fits := p.resumed && v.isCurrent(p) && !p.listedAt.IsZero() && (t.role != Active || p.verified > t.redialed)
 			if end, ok := f.ends[tp]; !ok || !fits || p.saved.Epoch != p.state.Epoch || p.saved.Next < end {
@@ -322,7 +328,7 @@ func (t *tracker) check(f *flush) (changed <-chan struct{}, err error) {
 		}
 	}
 	if done {
-		return nil, held
+		return nil, lasting
 	}
 	for _, fault := range faults {
 		if fault.at > f.began && needsOperator(fault.err) {

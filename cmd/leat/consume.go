@@ -136,6 +136,8 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 	p := &recordPrinter{config: c, shapes: decoder.shapes, out: bufio.NewWriterSize(a.Stdout, 64<<10), bar: a.progress(total, "records", a.Stdout), isRead: watchReader(a.Stdout),
 		budget: newDecodeBudget(c.batchBytesMax), timeout: a.client.timeout, stopped: a.dir.stopped != nil, waits: a.waits}
 	defer p.bar.end()
+	p.needed = make(neededTombstones)
+	ctx = kgo.PreCommitFnContext(ctx, p.needed.addMetadata)
 	life, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
 	client, err := a.consumeClient(ctx, c, begin, p, kgo.WithContext(life))
@@ -186,10 +188,8 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 			return nil, err
 		}
 	}
-	if c.group != "" {
-		if err := checkNoGap(within, client, c.group, c.topics); err != nil {
-			return nil, err
-		}
+	if err := p.needed.checkNoGap(within, client, c.group, begin, chosen); err != nil {
+		return nil, err
 	}
 	opts = append(append(opts, p.budget.options()...),
 		kgo.KeepControlRecords(), // they advance the read position
@@ -237,22 +237,6 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 	return a.connect(ctx, opts...)
 }
 
-// checkNoGap returns an error if records were deleted before a group read them.
-func checkNoGap(ctx context.Context, client *kgo.Client, group string, topics []string) error {
-	commits, err := committed(ctx, client, group)
-	if err != nil || len(commits) == 0 {
-		return err
-	}
-	starts, err := kadm.NewClient(client).ListStartOffsets(ctx, topics...)
-	for _, o := range commits.Sorted() {
-		if start, ok := starts.Lookup(o.Topic, o.Partition); ok && 0 <= o.At && o.At < start.Offset {
-			gap := fmt.Errorf("topic %q partition %d: offsets [%d, %d) were deleted before group %q read them", o.Topic, o.Partition, o.At, start.Offset, group)
-			return cli.Hintf(gap, `to skip them, run "leat group reset"`)
-		}
-	}
-	return err
-}
-
 // choosePartitions returns the chosen partitions of each topic, or all if chosen is empty. A
 // missing partition is an error.
 func choosePartitions(ctx context.Context, adm *kadm.Client, topics []string, chosen []int32) (map[string][]int32, error) {
@@ -295,6 +279,7 @@ type recordPrinter struct {
 	isRead func() bool
 
 	left    spans // offsets to read before exiting; nil means follow forever
+	needed  neededTombstones
 	printed int64
 }
 

@@ -301,6 +301,8 @@ func (p *recordPrinter) nextRecord(ctx context.Context, client *kgo.Client, topi
 			return sp.from, errUnreadable
 		case got.Err != nil && !errors.Is(got.Err, errBatchDeferred):
 			return sp.from, nil
+		case got.Err == nil && next < got.LogStartOffset: // the broker has passed deleted transaction markers
+			next = got.LogStartOffset
 		case next == sp.from && behindTransaction:
 			return sp.from, errOpenTransaction
 		case next == sp.from:

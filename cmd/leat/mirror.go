@@ -230,6 +230,9 @@ func (a *app) mirrorToEnd(ctx context.Context, m *mirror.Mirror, bar *mirrorProg
 	stop()
 	all.Wait()
 	s := m.Status()
+	if errors.Is(err, mirror.ErrDeletionsMissing) { // it is reported below, after the result
+		err = nil
+	}
 	if err = cmp.Or(runErr, err); err != nil {
 		return explainMirror(err, s.Name)
 	}

@@ -32,8 +32,11 @@ const anyLeader = -2
 type Listed struct {
 	Err      error // why the offset is unknown
 	At, Time int64 // At is -1 without an error if no record is at or after the requested time
+	// Deletions is set only by ListDeletions, and only for a broker of leat.
+	Deletions *wire.Deletions
 
 	partition, leader int32
+	asksDeletions     bool
 	count             *recordCount // what CountLags asks for, or nil
 }
 
@@ -105,6 +108,7 @@ func (o Offsets) add(req *kmsg.ListOffsetsRequest, result kmsg.Response, err err
 				if asked := req.Topics[0].Partitions[0].Timestamp; l.Err == nil && l.At < 0 && (asked == Latest || asked == Earliest) {
 					l.Err = kerr.OffsetNotAvailable
 				}
+				l.Deletions = wire.DeletionsOf(p)
 				if l.count != nil {
 					l.count.records = wire.Count(p, l.count.records)
 				}
@@ -128,6 +132,18 @@ const listedAtOnce = 1000
 func ListOffsets(ctx context.Context, client *kgo.Client, leaders iter.Seq2[base.TopicPartition, int32], time int64, committed bool) Offsets {
 	out := newOffsets(leaders)
 	out.list(ctx, client, time, committed)
+	return out
+}
+
+// ListDeletions is ListOffsets for Earliest, with [Listed.Deletions].
+func ListDeletions(ctx context.Context, client *kgo.Client, leaders iter.Seq2[base.TopicPartition, int32]) Offsets {
+	out := newOffsets(leaders)
+	for _, list := range out {
+		for i := range list {
+			list[i].asksDeletions = true
+		}
+	}
+	out.list(ctx, client, Earliest, false)
 	return out
 }
 
@@ -222,6 +238,9 @@ func (o Offsets) requests(time int64, committed bool, wanted func(*Listed) bool)
 				rp.Partition, rp.Timestamp = l.partition, time
 				if l.count != nil {
 					wire.AskCount(&rp, l.count.from, l.count.to)
+				}
+				if l.asksDeletions {
+					wire.AskDeletions(&rp)
 				}
 				rt.Partitions = append(rt.Partitions, rp)
 				partitions++

@@ -169,6 +169,8 @@
 // Kafka writes a null tag 0 of keys 5 and 8 as the byte 0; leat omits the tag. The state of key 8
 // is 1 (stable), 2 (unrevoked) or 3 (unreleased); Kafka's 0, 1 and 2 are read too.
 //
+// Tag 10001 of key 1 is specific to leat. It has the topic's partition count at the group's first commit, as an int32.
+//
 // Tag 10000 is specific to leat, and Kafka skips it. In key 1 it says who committed the offset: 1
 // (a Kafka client), 2 (the Go API) or 3 (a transaction of the Go API). In key 3 it holds the time the
 // last member left, in Unix milliseconds, from which offsets.retention.minutes counts. Key 0 and the other versions of

@@ -487,6 +487,11 @@ func (m *model) check(t *rapid.T) {
 	require.NoError(t, err)
 	have := map[base.TopicPartition]int64{}
 	for _, o := range got {
+		if o.CommittedAt.IsZero() { // the partition was added after the group's first commit
+			require.Zero(t, o.Offset)
+			require.NotZero(t, o.Partition)
+			continue
+		}
 		have[base.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = int64(o.Offset)
 	}
 	m.expire(d, have)

@@ -21,6 +21,9 @@ type offsetValue struct {
 	commitMs    int64        // commit time in Unix milliseconds
 	topicID     TopicID      // zero if unknown
 	source      offsetSource // stored only with a topic id, which every commit has
+	// firstPartitions is the topic's partition count at the group's first commit for it, or 0 if that is unknown. It is
+	// stored like source.
+	firstPartitions int32
 
 	by    *committer  // nil if unknown or in-process. Not durable.
 	local bool        // committed by an in-process caller. Not durable.
@@ -57,12 +60,20 @@ func (r *offsetRecord) kv() KV {
 		if v.source != sourceUnknown {
 			tags++
 		}
+		if v.firstPartitions > 0 {
+			tags++
+		}
 		e.Uvarint(tags)
 		e.Uvarint(0)
 		e.Uvarint(16)
 		e.UUID(v.topicID)
 		if v.source != sourceUnknown {
 			e.Tag16(tagOffsetSource, int16(v.source))
+		}
+		if v.firstPartitions > 0 {
+			e.Uvarint(tagFirstPartitions)
+			e.Uvarint(4)
+			e.Int32(v.firstPartitions)
 		}
 	}
 	return KV{Key: k, Value: e}
@@ -95,6 +106,8 @@ func getOffsetValue(d *eventloop.Decoder) *offsetValue {
 				v.topicID = field.UUID()
 			case tagOffsetSource:
 				v.source = offsetSource(field.Int16())
+			case tagFirstPartitions:
+				v.firstPartitions = field.Int32()
 			}
 		})
 	}

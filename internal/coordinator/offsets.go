@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -220,6 +221,7 @@ func (t *tx) offsetRecords(req *CommitRequest, by *committer) ([]PartitionResult
 	results := make([]PartitionResult, len(offsets))
 	records := make([]*offsetRecord, 0, len(offsets))
 	size := 0
+	counts := sync.OnceValue(g.firstPartitions)
 	for i, o := range offsets {
 		topic, err := t.checkOffset(group, req.Member, by, &o)
 		results[i] = PartitionResult{Topic: o.Topic, ID: topic.ID, Partition: o.Partition, Err: err}
@@ -238,8 +240,9 @@ func (t *tx) offsetRecords(req *CommitRequest, by *committer) ([]PartitionResult
 		source := g.sourceAfter(req, k)
 		r := &offsetRecord{group, o.Topic, o.Partition, &offsetValue{offset: int64(o.Offset), leaderEpoch: int32(o.LeaderEpoch),
 			metadata: o.Metadata, commitMs: t.nowMs(), topicID: topic.ID, source: source, by: by, local: by == nil, order: req.order()}}
+		r.value.firstPartitions = g.firstPartitionsAfter(k, topic, counts)
 		records = append(records, r)
-		size += len(group) + len(o.Topic) + len(o.Metadata) + 65 + recordOverheadBytes
+		size += len(group) + len(o.Topic) + len(o.Metadata) + 72 + recordOverheadBytes
 	}
 	if size > t.opts.MaxBatchBytes {
 		return nil, nil, &RequestError{"Offsets", fmt.Sprintf("at most %d bytes encoded, got %d: commit them in several requests",
@@ -318,7 +321,7 @@ type CommittedOffset struct {
 	// LeaderEpoch is -1 if unknown.
 	LeaderEpoch base.LeaderEpoch
 	Metadata    string
-	// CommittedAt is the commit time, or zero if no offset is committed.
+	// CommittedAt is the commit time, or zero if the group has not committed the offset.
 	CommittedAt time.Time
 	// Err is nil or an *OffsetError wrapping ErrUnstableOffset, in which case there is no offset.
 	// Retry; an in-process caller can wait for a signal from Watch first.
@@ -327,7 +330,8 @@ type CommittedOffset struct {
 
 // FetchOffsets returns durable committed offsets, in request order or, if the request selects all,
 // ordered by topic and partition. A group that does not exist has no offsets. Offsets of a deleted
-// topic are not returned, even if the topic was recreated. FetchOffsets fails with a *MemberError
+// topic are not returned, even if the topic was recreated. A partition that was added after the group's first commit
+// for its topic has offset 0 until the group commits another. FetchOffsets fails with a *MemberError
 // wrapping ErrUnknownMember or ErrStaleMemberEpoch.
 func (c *Coordinator) FetchOffsets(ctx context.Context, req FetchRequest) ([]CommittedOffset, error) {
 	if err := checkOffsetsGroupID(req.Group); err != nil {
@@ -347,15 +351,18 @@ func (t *tx) fetch(req *FetchRequest) ([]CommittedOffset, error) {
 		g.announced = false
 	}
 	out := []CommittedOffset{}
-	add := func(k base.TopicPartition, id TopicID, v *offsetValue) {
-		o := CommittedOffset{Topic: k.Topic, ID: id, Partition: k.Partition, Offset: base.NoOffset, LeaderEpoch: -1}
-		if req.RequireStable && g.unstable(k, id) {
+	counts := sync.OnceValue(g.firstPartitions)
+	add := func(k base.TopicPartition, topic Topic, v *offsetValue) {
+		o := CommittedOffset{Topic: k.Topic, ID: topic.ID, Partition: k.Partition, Offset: base.NoOffset, LeaderEpoch: -1}
+		if req.RequireStable && g.unstable(k, topic.ID) {
 			g.awaited = true
 			o.Err = &OffsetError{Group: req.Group, Topic: k.Topic, Partition: k.Partition, Err: ErrUnstableOffset,
 				Detail: "retry after the transaction ends"}
 		} else if v != nil {
 			o.Offset, o.LeaderEpoch, o.Metadata = base.Offset(v.offset), base.LeaderEpoch(v.leaderEpoch), v.metadata
 			o.CommittedAt = time.UnixMilli(v.commitMs)
+		} else if isAdded(counts(), topic, k.Partition) {
+			o.Offset = 0
 		}
 		out = append(out, o)
 	}
@@ -363,11 +370,14 @@ func (t *tx) fetch(req *FetchRequest) ([]CommittedOffset, error) {
 		if g == nil {
 			return out, nil
 		}
-		all := g.sortedOffsets()
+		all := t.withAdded(g.sortedOffsets(), counts())
 		out = slices.Grow(out, len(all))
 		for _, k := range all {
-			if topic, ok := t.opts.Topics.Topic(k.Topic); ok && g.offsets[k] != nil && g.offsets[k].of(topic.ID) {
-				add(k, topic.ID, g.offsets[k])
+			topic, ok := t.opts.Topics.Topic(k.Topic)
+			if v := g.offsets[k]; ok && v != nil && v.of(topic.ID) {
+				add(k, topic, v)
+			} else if isAdded(counts(), topic, k.Partition) {
+				add(k, topic, nil)
 			}
 		}
 		return out, nil
@@ -375,7 +385,7 @@ func (t *tx) fetch(req *FetchRequest) ([]CommittedOffset, error) {
 	for _, tp := range req.Partitions {
 		topic, ok := t.opts.Topics.Topic(tp.Topic)
 		if tp.ID != (TopicID{}) && tp.ID != topic.ID {
-			ok, topic.ID = false, tp.ID
+			ok, topic = false, Topic{ID: tp.ID}
 		}
 		for _, p := range tp.Partitions {
 			k := base.TopicPartition{Topic: tp.Topic, Partition: p}
@@ -386,7 +396,7 @@ func (t *tx) fetch(req *FetchRequest) ([]CommittedOffset, error) {
 					v = nil
 				}
 			}
-			add(k, topic.ID, v)
+			add(k, topic, v)
 		}
 	}
 	return out, nil

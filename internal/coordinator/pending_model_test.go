@@ -161,6 +161,8 @@ func (m *model) checkPending(t *rapid.T) {
 		want := int64(base.NoOffset)
 		if committed, any := m.offsets[k]; any {
 			want = committed
+		} else if o.Partition > 0 && o.Offset == 0 && o.CommittedAt.IsZero() {
+			continue // it was added after the group's first commit
 		}
 		require.Equal(t, want, int64(o.Offset), fmt.Sprint(k))
 	}

@@ -97,7 +97,8 @@ func (f *fetcher) readHole(one *fetched, capacity int) {
 func (f *fetcher) hasBacklog() bool {
 	for i := range f.parts {
 		one := &f.parts[i]
-		next, end := one.from, one.fetch.HighWatermark
+		next := max(one.from, one.fetch.LogStart) // a read passes deleted transaction markers
+		end := one.fetch.HighWatermark
 		if one.fetch.Committed {
 			end = one.fetch.LastStable
 		}

@@ -85,9 +85,33 @@ func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kms
 		if err == nil {
 			err = countRecords(one.at.Replica, &req.Topics[one.topic].Partitions[one.partition], req.IsolationLevel, o)
 		}
+		if err == nil && wire.AskedDeletions(&req.Topics[one.topic].Partitions[one.partition]) {
+			setDeletions(c.server.backend.Topic(req.Topics[one.topic].Topic), one.at.Replica, o)
+		}
 		o.ErrorCode = int16(c.code(err))
 	}
 	return resp
+}
+
+// deletingReplica is a Replica with these methods of the store's Partition.
+type deletingReplica interface {
+	RecordsFrom() base.Offset
+	TombstonesFrom() base.Offset
+	CompactedTo() base.Offset
+}
+
+// setDeletions responds to wire.AskDeletions. t is nil if the topic has just been deleted.
+func setDeletions(t Topic, replica kafkatype.Replica, o *kmsg.ListOffsetsResponseTopicPartition) {
+	r, ok := replica.(deletingReplica)
+	if !ok || t == nil {
+		return
+	}
+	d := wire.Deletions{RecordsFrom: int64(r.RecordsFrom())}
+	if t.Rules().Limits.RequireKeys { // as exactly the compacted topics do
+		d.TombstonesFrom = int64(r.TombstonesFrom())
+		d.CompactedTo = max(int64(r.CompactedTo()), d.TombstonesFrom)
+	}
+	wire.SetDeletions(o, d)
 }
 
 // listUnopened serves the earliest or latest offset of an unopened partition, or a timestamp lookup
@@ -95,6 +119,9 @@ func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kms
 // and timestamp searches, which query them all.
 func listUnopened(t Topic, p *kmsg.ListOffsetsRequestTopicPartition, isolation int8, o *kmsg.ListOffsetsResponseTopicPartition) bool {
 	if p.Timestamp < 0 && p.Timestamp != offsetEarliest && (p.Timestamp != offsetLatest || isolation == isolationCommitted) {
+		return false
+	}
+	if wire.AskedDeletions(p) {
 		return false
 	}
 	r, ok := t.Resting(p.Partition)

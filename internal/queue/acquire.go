@@ -66,6 +66,7 @@ const (
 // three starves another.
 func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
 	q.refused = 0
+	q.missedTombstone = false
 	if !q.exists || q.config.Paused {
 		return dst
 	}
@@ -121,14 +122,21 @@ func (a *acquisition) readLog(more func() bool) {
 		end = q.orderedEnd(end)
 	}
 	for q.cursor < end && more() {
+		q.beginPass(start)
+		read := q.cursor // the offset after the last record that was offered
 		next, err := q.log.Read(q.cursor, func(r *Record) bool {
-			if r.Offset >= end || !more() || !a.fits(r.Size()) {
+			if q.missesTombstone(read, r.Offset) || r.Offset >= end || !more() || !a.fits(r.Size()) {
 				return false
 			}
 			a.offerNew(r)
+			read = r.Offset + 1
 			return true
 		})
 		q.fail(err)
+		if q.missesTombstone(read, next) {
+			q.missedTombstone = true
+			next = read
+		}
 		if err != nil || next <= q.cursor {
 			break
 		}

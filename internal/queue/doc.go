@@ -88,6 +88,7 @@
 //	11                      summary of those: sequence, count, the position of their rebuild
 //	12 | offset             mark: kind, due time
 //	13                      recent actions: pairs of ID and state, or of ID and the JSON of a Selected
+//	14                      the offset from which the queue needs the tombstones of a compacted topic
 //
 // Versions up to 27ad065 ignore the keys from 10 on.
 //

@@ -46,6 +46,9 @@ type Queue struct {
 	marks    unreadMarks
 	canceled map[base.Offset]bool // the items with markCanceled
 
+	tombstonesFrom  base.Offset // the first offset whose tombstone the queue needs; see beginPass
+	missedTombstone bool        // see MissedTombstone
+
 	nextSource int         // the source of records that is next
 	refused    int         // see Refused
 	seenEnd    base.Offset // the end of the log at seenAt; see orderedEnd
@@ -86,6 +89,7 @@ func Load(s Storage, log Log, c Config, now Time) (*Queue, error) {
 	q.scan(makeKey(kindReceipt), q.loadHold)
 	q.scan(makeKey(kindMark), q.loadMark)
 	q.loadRetries()
+	q.loadTombstonesFrom()
 	if q.err != nil {
 		return nil, q.failure()
 	}
@@ -178,6 +182,7 @@ func (q *Queue) Reset(epoch int64, start base.Offset) error {
 	q.locks, q.acquired, q.ready, q.cleared = nil, 0, nil, true
 	q.changes, q.lines, q.lockedKeys, q.postponed, q.sweep = changes{}, nil, nil, nil, nil
 	q.retries, q.marks, q.canceled = retryIndex{}, unreadMarks{low: Never}, nil
+	q.tombstonesFrom = noTombstonesFrom
 	q.resetLists()
 	return nil
 }

@@ -75,6 +75,8 @@ func (l *memoryLog) add(key []byte, due int64) {
 	l.records = append(l.records, r)
 }
 
+func (*memoryLog) Compaction() (_, _ base.Offset, compacts bool) { return 0, 0, false }
+
 func (l *memoryLog) Bounds() (start, end base.Offset) { return l.start, base.Offset(len(l.records)) }
 
 func (l *memoryLog) Read(from base.Offset, fn func(*Record) bool) (base.Offset, error) {

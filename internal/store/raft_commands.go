@@ -297,6 +297,13 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 		if err := x.addStored(p, &app.PartitionState, app.LogStart); err != nil {
 			return err
 		}
+		markers, err := p.markersBelow(to)
+		if err != nil {
+			return err
+		}
+		if err := p.storeDeletedMarkers(a.b, markers); err != nil {
+			return err
+		}
 	}
 	// Likewise, the index lacks the batches that this Apply has appended, and the trim may remove those too.
 	for i := range a.batches {

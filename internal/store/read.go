@@ -20,7 +20,7 @@ import (
 // Unless f.Raw is set, a reader gets no record of an Update that has not committed. Without f.Committed, the
 // batches of aborted Updates are left out, and a result without batches has a high watermark that skips no open Update.
 //
-// If from is outside [LogStart, HighWatermark], it returns an *OffsetOutOfRangeError. For a corrupt
+// If from is outside [RecordsFrom, HighWatermark], it returns an *OffsetOutOfRangeError. For a corrupt
 // batch it returns a *CorruptBatchError along with the preceding batches. It never waits for remote storage:
 // see ErrDownloading and ErrRemote.
 //
@@ -49,6 +49,7 @@ func (p *Partition) read(f *storetype.Fetch, from base.Offset, maxBytes int) (er
 	} else if !f.Raw {
 		f.End = p.readableBelow(f.HighWatermark, false)
 	}
+	from = p.pastDeletedMarkers(from)
 	if from < f.LogStart || from > f.HighWatermark {
 		return p.outOfRange(from)
 	}

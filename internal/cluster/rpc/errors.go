@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
@@ -24,6 +25,7 @@ var wireErrors = map[string]error{
 	"held":            queue.ErrHeld,
 	"producer-epoch":  storetype.ErrInvalidProducerEpoch,
 	"corrupt":         storetype.ErrCorrupt,
+	"out-of-range":    engine.ErrOffsetOutOfRange,
 	"group-not-found": coordinator.ErrGroupNotFound,
 	"group-max-size":  coordinator.ErrGroupMaxSize,
 	"non-empty-group": coordinator.ErrNonEmptyGroup,

@@ -79,7 +79,7 @@ func (r *reader) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error 
 		r.askLocked(from)
 		return got.Err
 	}
-	if from < f.LogStart { // the records were deleted after their fetch
+	if from < f.LogStart && hasRecordsIn(got, from, f.LogStart) { // they were deleted after their fetch
 		return &storetype.OffsetOutOfRangeError{Offset: from, LogStart: f.LogStart, HighWatermark: r.HighWatermark()}
 	}
 	f.Aborted, f.HighWatermark, f.LastStable = got.Aborted, got.Next, got.Next
@@ -93,6 +93,16 @@ func (r *reader) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error 
 		f.Batches, f.Bytes = append(f.Batches, b), f.Bytes+len(b)
 	}
 	return nil
+}
+
+// hasRecordsIn reports whether a result has a batch in [from, to) that is neither a transaction marker nor aborted.
+func hasRecordsIn(got *protocol.Fetched, from, to base.Offset) bool {
+	f := storetype.Fetch{Aborted: got.Aborted}
+	return slices.ContainsFunc(got.Batches, func(b protocol.Batch) bool {
+		h, err := recordbatch.ParseHeader(b)
+		overlaps := h.NextOffset() > from && h.BaseOffset < to
+		return err != nil || (overlaps && !h.IsControl() && !f.IsAborted(&h))
+	})
 }
 
 func (r *reader) Unstable() (first base.Offset, open bool) {

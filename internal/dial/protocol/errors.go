@@ -42,6 +42,7 @@ var sentinels = map[string]error{
 	"not-ready": engine.ErrNotReady, "read-only": engine.ErrReadOnly, "foreign": engine.ErrForeignDirectory,
 	"not-enough-replicas": engine.ErrNotEnoughReplicas, "invalid-config": engine.ErrInvalidConfig,
 	"invalid-name": engine.ErrInvalidName, "invalid-record": engine.ErrInvalidRecord, "too-large": produce.ErrRecordTooLarge,
+	"out-of-range": engine.ErrOffsetOutOfRange,
 
 	"row-changed": storetype.ErrRowChanged, "no-rows": storetype.ErrNoRows, "view-old": storetype.ErrRowViewOld,
 	"failed": storetype.ErrFailed, "corrupt": storetype.ErrCorrupt, "disk-full": storetype.ErrDiskFull, "bucket": storetype.ErrRemote,

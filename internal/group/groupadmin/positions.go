@@ -3,10 +3,13 @@ package groupadmin
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
 // Positions calls found with the offset from which each consumer group reads each of its partitions: the committed
@@ -17,7 +20,7 @@ func (a *Admin) Positions(ctx context.Context, found func(base.TopicPartition, b
 		return err
 	}
 	for _, g := range groups {
-		if g.Protocol == coordinator.ProtocolShare {
+		if !readsAtOffsets(g) {
 			continue
 		}
 		d, err := a.Describe(ctx, g.Group)
@@ -43,6 +46,37 @@ func (a *Admin) Positions(ctx context.Context, found func(base.TopicPartition, b
 		}
 	}
 	return nil
+}
+
+// EachOffset calls found with the committed offsets of all consumer groups, in order. Unlike List, it changes no group.
+func (a *Admin) EachOffset(ctx context.Context, found func(group string, tp base.TopicPartition, at base.Offset)) error {
+	c, err := a.Groups.Service(ctx, false)
+	if c == nil {
+		return err
+	}
+	groups, err := c.ListGroups(ctx, coordinator.ListFilter{})
+	if err != nil {
+		return err
+	}
+	for _, g := range groups {
+		if !readsAtOffsets(g) {
+			continue
+		}
+		committed, _, err := coordhost.FetchCommitted(ctx, c, coordinator.FetchRequest{Group: g.Group}, nil)
+		if err != nil {
+			return err
+		}
+		for _, tp := range sortedKeys(committed) {
+			found(g.Group, tp, committed[tp].Offset)
+		}
+	}
+	return nil
+}
+
+// readsAtOffsets reports whether a group's offsets are the positions of readers. A queue has none, and those of a
+// mirror on its target only carry checkpoints.
+func readsAtOffsets(g coordinator.GroupListing) bool {
+	return g.Protocol != coordinator.ProtocolShare && !strings.HasPrefix(g.Group, mirrorstate.TargetPrefix)
 }
 
 func (a *Admin) partitionsOf(topics []string) (all []base.TopicPartition) {

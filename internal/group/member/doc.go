@@ -18,5 +18,6 @@
 // needs none of the tombstones that compaction has already seen. Until the group has passed them, the metadata of its
 // commits says where they end (start.go).
 //
-// A partition that is created after a member joined is read from its first record, even with StartAt(Latest).
+// A partition that is created after a member joined, or after the group's first commit for its topic, is read from its
+// first record, even with StartAt(Latest).
 package member

@@ -172,6 +172,7 @@ func Join(ctx context.Context, env Env, group string, topics []string, opts Opti
 func newMember(env Env, coord engine.Groups, group string, topics []string, opts Options) *Member {
 	reading := env.Env
 	reading.Logger, opts.Consumer.Group = env.Logger.With("group", group), group
+	opts.Consumer.NeedsTombstones = true
 	m := &Member{
 		env: env, coord: coord, opts: opts.withDefaults(), group: group, topics: slices.Clone(topics),
 		consumer: consume.New(reading, opts.Consumer),

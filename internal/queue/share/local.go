@@ -120,6 +120,8 @@ func (p *partition) acquire(r *sharetype.Request, res *sharetype.Result) {
 		p.acquired = len(res.Deliveries)
 		if p.acquired == 0 && errors.Is(err, storetype.ErrDownloading) {
 			res.Downloading = true // the partition wakes the waiting members later
+		} else if p.acquired == 0 && p.q.MissedTombstone() {
+			res.ReadErr = p.missedTombstone()
 		} else if p.acquired == 0 {
 			res.ReadErr = err
 		}

@@ -24,7 +24,7 @@ const (
 	recordBytes = int(unsafe.Sizeof(queue.Record{}))
 )
 
-// logReader implements queue.Log. It keeps two windows of decoded records, so that copying a released
+// logReader reads the records for a partitionLog. It keeps two windows of decoded records, so that copying a released
 // record does not evict the records at the cursor.
 type logReader struct {
 	ctx       context.Context // ends the wait for a download
@@ -41,8 +41,6 @@ type logReader struct {
 	deferErrors bool
 	deferred    error
 }
-
-var _ queue.Log = (*logReader)(nil)
 
 // window holds the deliverable records with offsets in [from, to). It owns their bytes, and is immutable until it is replaced.
 type window struct {

@@ -359,7 +359,7 @@ func (p *partition) begin(now queue.Time) (err error) {
 	}
 	loads := p.q == nil
 	if loads {
-		p.q, err = queue.Load(p.Backend, &p.log, p.config.Config, now)
+		p.q, err = queue.Load(p.Backend, partitionLog{&p.log, p}, p.config.Config, now)
 		if err != nil {
 			return err
 		}

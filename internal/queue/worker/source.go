@@ -284,7 +284,9 @@ func (s *source) run() {
 		if s.leaving && !queueadmin.IsGone(err) && !harmless {
 			w.closeErr = cmp.Or(w.closeErr, err)
 		}
-		if IsPermanent(err) {
+		missedTombstone := errors.Is(res.ReadErr, engine.ErrOffsetOutOfRange)
+		permanent := IsPermanent(err) || missedTombstone
+		if permanent {
 			w.stopLocked(err)
 		}
 		recovered := s.failing && err == nil
@@ -301,7 +303,7 @@ func (s *source) run() {
 		}
 		if recovered {
 			s.wakeLocked()
-		} else if s.failing && !s.leaving && !IsPermanent(err) {
+		} else if s.failing && !s.leaving && !permanent {
 			s.pauseLocked(err)
 		}
 	}

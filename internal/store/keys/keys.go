@@ -76,6 +76,10 @@ func Tiered(p base.PartitionID) []byte { return append(Partition(KindProducers, 
 // Tombstones, and only a salvage reads it.
 func StateCopy(p base.PartitionID) []byte { return append(Partition(KindProducers, p), 4) }
 
+// DeletedMarkers returns the key of the offsets before the log start offset that had only transaction markers. It is
+// deleted like Tombstones.
+func DeletedMarkers(p base.PartitionID) []byte { return append(Partition(KindProducers, p), 5) }
+
 // PutEntry writes the key that Entry returns into k.
 func PutEntry(k []byte, kind byte, p base.PartitionID, o base.Offset) {
 	_ = k[EntryLen-1]

@@ -161,10 +161,10 @@ func (c *Consumer) add(tps []base.TopicPartition, start Start) error {
 		return p, err
 	}) {
 		p, err := lookup()
-		if err == nil {
-			_, err = c.Assign(p.part, p.at)
-		}
 		if err != nil {
+			return err
+		}
+		if _, err := c.assign(p.part, p.at, start.Anew); err != nil {
 			return err
 		}
 	}
@@ -174,6 +174,11 @@ func (c *Consumer) add(tps []base.TopicPartition, start Start) error {
 // Assign starts reading a partition at the given non-negative offset and wakes a blocked Poll. If
 // the partition is already assigned, its position is unchanged.
 func (c *Consumer) Assign(part *catalog.Partition, at base.Offset) (*Cursor, error) {
+	return c.assign(part, at, false)
+}
+
+// assign is Assign with Start.Anew.
+func (c *Consumer) assign(part *catalog.Partition, at base.Offset, anew bool) (*Cursor, error) {
 	if at < 0 {
 		if err := part.Topic.Err(); err != nil {
 			return nil, err
@@ -185,7 +190,10 @@ func (c *Consumer) Assign(part *catalog.Partition, at base.Offset) (*Cursor, err
 	if c.closed {
 		return nil, engine.ErrClosed
 	}
-	p, _, err := c.assignLocked(part, at)
+	p, added, err := c.assignLocked(part, at)
+	if added && anew {
+		p.StartAnew()
+	}
 	return p, err
 }
 
@@ -204,7 +212,7 @@ func (c *Consumer) assignLocked(part *catalog.Partition, at base.Offset) (_ *Cur
 	}
 	p := &Cursor{part: part, r: r, tp: tp}
 	p.position.Store(int64(at))
-	p.NeedsTombstonesFrom.Store(Unchecked)
+	p.startAt(at, false)
 	c.assigned[tp] = p
 	c.rotation = append(c.rotation, p)
 	c.watchLocked(tp.Topic)
@@ -382,6 +390,7 @@ func (c *Consumer) Seek(tp base.TopicPartition, o base.Offset) error {
 		return negativeOffset(tp, ps[0].r, o)
 	}
 	ps[0].seek(o)
+	ps[0].startAt(o, false)
 	ps[0].AtLogStart.Store(false)
 	ps[0].failure = nil
 	c.wakeUp()
@@ -427,6 +436,7 @@ func (c *Consumer) SeekTo(ctx context.Context, tps []base.TopicPartition, start 
 	for i, p := range ps {
 		if c.assigned[p.tp] == p { // not removed meanwhile
 			p.seek(targets[i])
+			p.startAt(targets[i], start.Anew)
 			p.failure = nil
 		}
 	}

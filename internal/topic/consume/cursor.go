@@ -1,13 +1,11 @@
 package consume
 
 import (
-	"math"
 	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
@@ -28,15 +26,14 @@ type Cursor struct {
 
 	// AtLogStart makes the position follow the log start offset until the first read. Set it before that read.
 	AtLogStart atomic.Bool
-	// NeedsTombstonesFrom makes a read fail if it would miss a tombstone at or above that offset. It starts as Unchecked.
+	// NeedsTombstonesFrom is the first offset at which Options.NeedsTombstones applies.
 	NeedsTombstonesFrom atomic.Int64
+	anew                atomic.Bool // see StartAnew
+	missedTombstone     atomic.Bool // a read has failed for that reason, and the cursor has not been moved since
 }
 
 // offsetRange is the offsets in [from, to).
 type offsetRange struct{ from, to base.Offset }
-
-// Unchecked is above all tombstones.
-const Unchecked = math.MaxInt64
 
 // Unassigned is the position of a partition that is no longer assigned. No decoded record matches it.
 const Unassigned = -1
@@ -78,17 +75,4 @@ func (p *Cursor) noteEmpty(from, to base.Offset) {
 		from = last.from
 	}
 	p.empty.Store(&offsetRange{from, to})
-}
-
-// WaiveTombstones makes reads ignore the removal of the tombstones that the partition has now.
-func (p *Cursor) WaiveTombstones() {
-	p.NeedsTombstonesFrom.Store(max(p.NeedsTombstonesFrom.Load(), int64(p.r.HighWatermark())))
-}
-
-// missesTombstone reports whether a read from an offset may have skipped a tombstone that the cursor needs. A replica
-// of an earlier version cannot tell, and is not checked.
-func (p *Cursor) missesTombstone(f *storetype.Fetch, at base.Offset) bool {
-	intactFrom := p.r.TombstonesFrom()
-	needed := max(at, base.Offset(p.NeedsTombstonesFrom.Load()))
-	return needed < intactFrom && intactFrom != Unchecked && engine.HasGap(f, at)
 }

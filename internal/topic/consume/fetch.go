@@ -178,10 +178,8 @@ func (c *Consumer) readLocked(p *Cursor, at base.Offset) (moved bool, err error)
 	if c.opts.RejectGaps && engine.HasGap(&pc.fetch, at) {
 		return false, &GapError{p.tp, at}
 	}
-	if p.missesTombstone(&pc.fetch, at) {
-		return false, fmt.Errorf("%w: topic %q partition %d: compaction may have removed a tombstone after offset %d before group %q read it; "+
-			"rebuild the group's state from the earliest offset, or skip the deletion with WithResetPolicy(ResetEarliest)",
-			engine.ErrOffsetOutOfRange, p.tp.Topic, p.tp.Partition, at, c.opts.Group)
+	if err := c.checkTombstones(p, &pc.fetch, at); err != nil {
+		return false, err
 	}
 	if len(pc.fetch.Batches) > 0 {
 		p.AtLogStart.Store(false)

@@ -56,6 +56,8 @@ type Options struct {
 	MaxPollRecords int
 	MaxPollBytes   int
 	FetchBytes     int
+	// NeedsTombstones makes a read fail rather than pass a tombstone that compaction has removed, unless Reset is set.
+	NeedsTombstones bool
 	// BeforeWait, if not nil, is called before a poll blocks. If it returns an error, the poll fails with it.
 	BeforeWait func(ctx context.Context) error
 	// BeforeRun, if not nil, is called with consecutive records of a partition, before an iteration yields the first of them.

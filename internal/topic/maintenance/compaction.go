@@ -63,8 +63,9 @@ func (m *Manager) CompactLocal(ctx context.Context, id engine.TopicID, numbers [
 	if _, err := toCompact(t); err != nil {
 		return res, err
 	}
+	scope := compactionScope{groups: m.groupPositions(ctx)}
 	for _, p := range m.stored(partitions) {
-		one, err := m.compactNow(ctx, p, compactionScope{})
+		one, err := m.compactNow(ctx, p, scope)
 		res.Add(one)
 		if err != nil && !t.Deleted() && !m.o.Engine.Stores(p.At) {
 			continue // the replica has moved off this node
@@ -138,6 +139,8 @@ type compactionScope struct {
 	segmentFrom  base.Offset // except for its records below this offset
 	onlyResumes  bool        // see store.CompactOptions.OnlyResume
 	unlimited    bool        // by CompactionBytesPerSecond
+	// groups is nil for an erasure, which removes expired tombstones whether or not their readers have passed them.
+	groups groupPositions
 }
 
 // inBackground is the scope of background compaction. After an interrupted pass, a further one may not be due.
@@ -185,6 +188,7 @@ func (m *Manager) compact(ctx context.Context, p *catalog.Partition, lane *compa
 	}
 	began := m.o.Clock.Now()
 	o := m.compactOptions(s, scope)
+	o.KeepFrom = m.keptTombstones(ctx, p, r.Revisit(), scope.groups)
 	var stopped error // the topic was deleted or is no longer compacted
 	o.Pace = func(ctx context.Context, s store.CompactStats) error {
 		if bytes := account(s); !scope.unlimited {

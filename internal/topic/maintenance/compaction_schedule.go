@@ -149,6 +149,8 @@ func (m *Manager) compactEach(ctx context.Context, due []compactionCandidate) {
 		}
 		return cmp.Compare(b.ratio, a.ratio)
 	})
+	scope := inBackground()
+	scope.groups = m.groupPositions(ctx)
 	for _, c := range due {
 		_, err := m.inLane(ctx, c.p, c.lane, func(ctx context.Context) error {
 			// The partition may have been compacted or moved while it waited.
@@ -158,7 +160,7 @@ func (m *Manager) compactEach(ctx context.Context, due []compactionCandidate) {
 			if _, ok := m.compactable(c.p, c.delay); !ok {
 				return nil
 			}
-			if _, err := m.compact(ctx, c.p, c.lane, inBackground()); err == nil {
+			if _, err := m.compact(ctx, c.p, c.lane, scope); err == nil {
 				compactionOf(c.p).failed.Store(nil)
 			} else if ctx.Err() == nil {
 				m.compactionFailed(c.p, err)

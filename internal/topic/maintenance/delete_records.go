@@ -39,6 +39,7 @@ func (m *Manager) deleteRecords(ctx context.Context, p *catalog.Partition, befor
 		return p.MapError(err)
 	}
 	if trim.To > trim.From {
+		m.gaps.checked.Store(false)
 		m.o.OnRemoved(p.Name(), trim.From, trim.To)
 	}
 	groups, err := m.o.ShareGroups(ctx, p.At)

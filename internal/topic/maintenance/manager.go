@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -47,6 +48,7 @@ type Options struct {
 	// ShareGroups is engine.Queues.ShareGroups.
 	ShareGroups func(ctx context.Context, p engine.Partition) ([]storetype.ShareGroup, error)
 	Queues      Queues
+	Groups      Groups
 	// LoadGroups loads a partition of __consumer_offsets into its coordinator. If ctx ends, it continues in the background.
 	LoadGroups func(ctx context.Context, partition int32) error
 	// ExpireOffsets deletes the expired offsets in a partition of __consumer_offsets.
@@ -68,6 +70,12 @@ type Options struct {
 type Policy interface {
 	Retains() bool
 	Compacts() bool
+}
+
+// Groups is the part of *groupadmin.Admin that tells where consumer groups read.
+type Groups interface {
+	Positions(ctx context.Context, found func(base.TopicPartition, base.Offset)) error
+	EachOffset(ctx context.Context, found func(group string, tp base.TopicPartition, at base.Offset)) error
 }
 
 // Queues is what maintenance needs from the queues that read a partition.
@@ -97,6 +105,7 @@ type Manager struct {
 	sweeping   atomic.Bool   // set during Store.Sweep
 	ttlChanges ttlChanges
 	backlog    *backlog
+	gaps       gaps
 }
 
 // New returns a Manager that works only on demand until Start is called.
@@ -124,6 +133,7 @@ func (m *Manager) Start() {
 			m.o.Queues.Resume(ctx)
 			m.loadGroups(ctx)
 			m.retainAll(ctx)
+			m.renewGaps(ctx)
 		})
 		m.o.Calls.Go(func() { m.expireOffsets(ctx, expire) })
 	}
@@ -149,8 +159,10 @@ func (m *Manager) Report(job Job, finished bool) {
 	}
 }
 
-// Alerts describes the jobs that are overdue.
-func (m *Manager) Alerts() []string { return append(m.backlog.alerts(), m.unlimitedAlerts()...) }
+// Alerts describes the jobs that are overdue, and the groups whose next records were deleted.
+func (m *Manager) Alerts() []string {
+	return slices.Concat(m.backlog.alerts(), m.unlimitedAlerts(), m.gapAlerts())
+}
 
 func (m *Manager) scrub(ctx context.Context, atOnce bool) {
 	m.o.Labels.Set(goroutine.Scrub)

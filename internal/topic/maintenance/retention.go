@@ -32,6 +32,7 @@ func (m *Manager) Retain(ctx context.Context, t *catalog.Topic) (engine.Retained
 		return engine.Retained{}, nil
 	}
 	r, err := m.o.Engine.Retain(ctx, t.ID)
+	m.gaps.checked.Store(false)
 	return r, t.MapError(err)
 }
 
@@ -261,6 +262,7 @@ func (m *Manager) retainPartition(p *catalog.Partition, rule *retentionRule) (st
 	if trim.To > trim.From {
 		m.o.Logger.Debug("retention advanced the log start offset", "topic", p.Topic.Name, "partition", p.Number,
 			"from", trim.From, "to", trim.To, "records", trim.Records, "bytes", trim.Bytes)
+		m.gaps.checked.Store(false)
 		m.o.OnRemoved(p.Name(), trim.From, trim.To)
 	}
 	return trim, m.o.Queues.Expired(m.o.Calls.Context(), p, queues, trim.From, trim.To)

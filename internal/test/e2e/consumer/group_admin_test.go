@@ -89,8 +89,8 @@ func TestGroupAdmin(t *testing.T) {
 	require.Equal(t, 1, l.Metrics().GroupMembers)
 	require.NoError(t, g.Close())
 	require.Zero(t, l.Metrics().GroupMembers)
-	// The only commit is the explicit one. It rewound the marks, so Close had nothing to commit.
-	require.Equal(t, leat.GroupMetrics{CommittedOffsets: 1, PartitionsAssigned: 2, PartitionsRevoked: 2}, l.Metrics().Groups)
+	// The explicit commit rewound the marks, so Close committed only the start offset of the other partition.
+	require.Equal(t, leat.GroupMetrics{CommittedOffsets: 2, PartitionsAssigned: 2, PartitionsRevoked: 2}, l.Metrics().Groups)
 
 	at, err := l.ResetGroupOffsets(ctx, "g", leat.AtOffset(99))
 	require.NoError(t, err)

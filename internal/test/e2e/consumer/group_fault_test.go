@@ -112,7 +112,7 @@ func TestOffsetsAreCompacted(t *testing.T) {
 	l = fixture.Open(t, leat.Config{Dir: dir})
 	committed, err := l.GroupOffsets(t.Context(), "g")
 	require.NoError(t, err)
-	require.Equal(t, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t", Partition: 1}: {Offset: 200}}, committed)
+	require.Equal(t, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {LeaderEpoch: -1}, {Topic: "t", Partition: 1}: {Offset: 200}}, committed)
 }
 
 // If the member is lost during Close, Close reports the uncommitted marks, and each partition gets

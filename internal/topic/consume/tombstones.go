@@ -1,0 +1,65 @@
+package consume
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
+)
+
+// A reader that resumes has read values whose tombstones lie ahead, and needs them all. A reader that starts anew needs
+// none of those that compaction has already seen, because they have no older value left that it could read.
+
+// StartAnew makes the next read accept the tombstones that are missing by then.
+func (p *Cursor) StartAnew() { p.anew.Store(true) }
+
+// startAt prepares a cursor that the program has moved. A reader at the log start offset starts anew. So does one that has
+// been told of a missing tombstone, since the move is the program's answer.
+func (p *Cursor) startAt(at base.Offset, anew bool) {
+	told := p.missedTombstone.Swap(false)
+	p.anew.Store(anew || told || at <= p.r.LogStart())
+}
+
+// checkTombstones returns an error if a read from an offset may have skipped a tombstone that the cursor needs.
+func (c *Consumer) checkTombstones(p *Cursor, f *storetype.Fetch, at base.Offset) error {
+	if !c.opts.NeedsTombstones || c.opts.Reset != ResetNone {
+		return nil
+	}
+	if len(f.Batches) == 0 && !engine.HasGap(f, at) {
+		return nil // the reader has no data yet
+	}
+	anew := p.anew.Swap(false)
+	if !p.part.Topic.Config().CleanupPolicy.Compacts() {
+		return nil
+	}
+	intactFrom := p.r.TombstonesFrom()
+	if intactFrom == math.MaxInt64 { // another node is asked only about a read that has a gap
+		intactFrom = 0
+	}
+	if anew {
+		p.NeedsTombstonesFrom.Store(int64(max(p.compactedTo(), intactFrom)))
+	}
+	needed := max(at, base.Offset(p.NeedsTombstonesFrom.Load()))
+	if needed >= intactFrom || !engine.HasGap(f, at) {
+		return nil
+	}
+	p.missedTombstone.Store(true)
+	reader := "the consumer"
+	if c.opts.Group != "" {
+		reader = fmt.Sprintf("group %q", c.opts.Group)
+	}
+	return fmt.Errorf("%w: topic %q partition %d: compaction may have removed a tombstone after offset %d before %s read it; "+
+		"rebuild its state from the earliest offset, or skip the deletion with WithResetPolicy(ResetEarliest)",
+		engine.ErrOffsetOutOfRange, p.tp.Topic, p.tp.Partition, at, reader)
+}
+
+// compactedTo returns the offset below which compaction has seen every record. Only a local replica tells that offset, so
+// the end stands in for it otherwise.
+func (p *Cursor) compactedTo() base.Offset {
+	if local := p.part.At.Opened(); local != nil {
+		return local.CompactedTo()
+	}
+	return p.r.HighWatermark()
+}

@@ -1,0 +1,65 @@
+package mirror_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/mirror"
+)
+
+// flushMissing is flush for a mirror that may have missed deletions, which it then reports as an error.
+func (m *running) flushMissing(missing bool) {
+	m.t.Helper()
+	var want error
+	if missing {
+		want = mirror.ErrDeletionsMissing
+	}
+	require.ErrorIs(m.t, m.tryFlush(5*time.Minute), want)
+	require.ErrorIs(m.t, m.Status().Err(), want)
+	require.Equal(m.t, missing, m.partition(0).DeletionsMissing)
+}
+
+func TestSourceKeepsTombstoneForStoppedMirror(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact})
+		w.source.put("a", "1")
+		m := w.start()
+		m.flush()
+		m.stop()
+		w.source.put("a", "overwritten")
+		w.source.write(leat.Record{Topic: "in", Key: []byte("a")})
+		w.source.put("b", "2")
+		w.source.compact()
+		time.Sleep(26 * time.Hour)
+		w.source.compact()
+		w.start().flushMissing(false)
+		assert.Equal(t, []string{"1", "", "2"}, w.target.copies(0))
+	})
+}
+
+func TestDeletedMarkerIsNotLost(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, "1")
+		m := w.start()
+		m.flush()
+		m.stop()
+		client := w.source.client(kgo.TransactionalID("x"))
+		require.NoError(t, client.BeginTransaction())
+		require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "in"}).FirstErr())
+		require.NoError(t, client.EndTransaction(t.Context(), kgo.TryAbort))
+		time.Sleep(time.Second)
+		require.NoError(t, fixture.Partition(t, w.source.Log, "in", 0).DeleteRecords(t.Context(), 3))
+		w.source.add(0, "2")
+		m = w.start()
+		m.flush()
+		assert.Equal(t, []string{"1", "2"}, w.target.copies(0))
+		assert.Zero(t, m.partition(0).Lost)
+	})
+}
