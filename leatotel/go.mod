@@ -3,7 +3,7 @@ module github.com/leatlog/leat/leatotel
 go 1.27.0
 
 require (
-	github.com/leatlog/leat v0.0.0-20270105105103-cfe00570564b
+	github.com/leatlog/leat v0.0.0-20270108213242-cf791ddd2d3a
 	github.com/prometheus/client_golang v1.25.0
 	github.com/stretchr/testify v1.12.1
 	go.opentelemetry.io/contrib/bridges/prometheus v0.73.0

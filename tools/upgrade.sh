@@ -9,7 +9,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-old=${1:-cfe0057} new=${2:-}
+old=${1:-cf791dd} new=${2:-}
 records=${RECORDS:-24000} rate=${RATE:-200}
 
 work=$(mktemp -d)

@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.3
-	github.com/leatlog/leat v0.0.0-20270105105103-cfe00570564b
+	github.com/leatlog/leat v0.0.0-20270108213242-cf791ddd2d3a
 	github.com/sony/gobreaker v1.0.0
 	github.com/stretchr/testify v1.12.1
 	go.uber.org/goleak v1.3.0

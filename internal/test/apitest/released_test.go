@@ -16,10 +16,7 @@ import (
 )
 
 // broken lists the names of the last release that have been changed or removed since. The changelog has an upgrade step for each.
-var broken = []string{
-	"leat.JobSelection.Overwrite", "leat.JobTotals.Skipped", "leat.Table.Range", "leat.Table.Watch", "leat.Tx.Range", "leat.ClusterInfo.Troubles",
-	"leat.Recovery.Gone", "leat.Recovery.Anew", "leat.Recovery.Several", "leat.Recovery.Left",
-}
+var broken = []string{}
 
 func TestReleasedAPIIsKept(t *testing.T) {
 	now := readListing(t, listing) // TestAPI checks that it is current
