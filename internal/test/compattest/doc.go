@@ -29,7 +29,8 @@
 // testdata/dbcaf15/killed also have a stored policy, a correction of the clock and an interrupted erasure.
 //
 // testdata/cfe0057/killed has encrypted directories, salvaged ones, and Logs with and without a chosen retention; see
-// choices_test.go.
+// choices_test.go. testdata/cf791dd/killed has aggregates, ordered codecs, cursors and a stored requirement of authentication;
+// see aggregates_test.go.
 //
 // To add a release, check out its commit, run
 //
