@@ -94,16 +94,18 @@ func TestHandshakeWithNewerBuilds(t *testing.T) {
 	b := startTransport(t, TransportConfig{NodeID: 2, ClusterID: "c"})
 	const rest = "03" + "000000d2" + "0000000000000007" + "0163" + "03683a31" // calls, 210, node 7, "c", "h:1"
 	own := newHello(purposeCalls, Peer{Node: 7, ClusterID: "c", Addr: "h:1"})
-	if got := hex.EncodeToString(own.append(nil)); got != "0003"+rest {
+	if got := hex.EncodeToString(own.append(nil)); got != "0003"+rest+"0004" {
 		t.Errorf("the hello is %s", got)
 	}
 	for _, tt := range []struct{ what, hello, want string }{
-		{"this version", "0003" + rest, "00" + "0003" + "00" + "0000000000000002" + "0163"},
-		{"release 0.6.0", "0002" + rest + "0003", "00" + "0003" + "00" + "0000000000000002" + "0163"},
-		{"up to a later one", "0002" + rest + "0005", "00" + "0003" + "00" + "0000000000000002" + "0163"},
-		{"from an earlier one on, and fields that are not known", "0001" + rest + "0005" + "ffff", "00" + "0003" + "00" + "0000000000000002" + "0163"},
-		{"later ones only", "0004" + rest + "0005",
-			"01" + "0000" + "43" + hex.EncodeToString([]byte("this node speaks versions 3 to 3 of the nodes' protocol, not 4 to 5")) + "0000000000000002" + "0163"},
+		{"this release", "0003" + rest + "0004", "00" + "0004" + "00" + "0000000000000002" + "0163"},
+		{"release 0.7.0", "0003" + rest, "00" + "0003" + "00" + "0000000000000002" + "0163"},
+		{"release 0.6.0", "0002" + rest + "0003",
+			"01" + "0003" + "22" + hex.EncodeToString([]byte("node 7 runs a release before 0.7.0")) + "0000000000000002" + "0163"},
+		{"up to a later one", "0003" + rest + "0005", "00" + "0004" + "00" + "0000000000000002" + "0163"},
+		{"fields that are not known", "0003" + rest + "0005" + "ffff", "00" + "0004" + "00" + "0000000000000002" + "0163"},
+		{"later ones only", "0005" + rest + "0006",
+			"01" + "0000" + "43" + hex.EncodeToString([]byte("this node speaks versions 3 to 4 of the nodes' protocol, not 5 to 6")) + "0000000000000002" + "0163"},
 	} {
 		c, err := net.Dial("tcp", b.Addr())
 		if err != nil {

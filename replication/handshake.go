@@ -27,9 +27,12 @@ import (
 // version that both support.
 type versions struct{ oldest, newest uint16 }
 
-// supportedVersions gains a version whenever the protocol after the handshake changes, and keeps
-// the versions of all builds from which a rolling upgrade is supported.
-var supportedVersions = versions{oldest: 3, newest: 3}
+// supportedVersions are the versions of the previous release and of this one. Every release has its own version, even
+// if the frames stay the same, because the calls between nodes change too.
+var supportedVersions = versions{oldest: 3, newest: 4}
+
+// PreviousRelease is the oldest release whose nodes can run beside this build.
+const PreviousRelease = "0.7.0"
 
 // common returns the newest version in both ranges, or 0 if there is none.
 func (v versions) common(other versions) uint16 {

@@ -164,6 +164,13 @@ func (t *Transport) finishHandshake(c *conn, p purpose) error {
 func (t *Transport) admit(h *hello) *RefusedError {
 	self := t.self()
 	switch {
+	case h.versions.oldest < supportedVersions.oldest:
+		// Release 0.6.0 shares version 3 with its successor, but lacks some of its calls. Only its hello, which also
+		// offers version 2, tells the two apart.
+		if f := t.cfg.OnOld; f != nil {
+			f(h.peer.Node)
+		}
+		return &RefusedError{Reason: RefusedVersion, Detail: fmt.Sprintf("node %d runs a release before %s", h.peer.Node, PreviousRelease)}
 	case supportedVersions.common(h.versions) == 0:
 		return &RefusedError{Reason: RefusedVersion,
 			Detail: fmt.Sprintf("this node speaks versions %v of the nodes' protocol, not %v", supportedVersions, h.versions)}

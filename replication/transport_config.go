@@ -54,6 +54,9 @@ type TransportConfig struct {
 	// OnOther, if not nil, is called with the id of another cluster when a node of that cluster
 	// connects to this node or refuses its connection. It must not block.
 	OnOther func(clusterID string)
+	// OnOld, if not nil, is called for each connection that is refused because its node runs a release before
+	// PreviousRelease. It must not block.
+	OnOld func(base.NodeID)
 	// OnEarly, if not nil, is called when a node of this cluster connects before this node has
 	// started replication. It must not block.
 	OnEarly func(Peer)

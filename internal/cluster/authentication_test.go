@@ -19,7 +19,6 @@ func TestNodeThatStartsBeforeTheFirstDeclarationFollowsIt(t *testing.T) {
 		c, ctx := newCluster(t, 3), kafkatest.Context(t)
 		require.NoError(t, access.NewBook(c.at(1)).MakeSecret(ctx))
 		c.Restart(2)
-		require.Equal(t, access.AuthNone, access.Declaration(c.at(2).ConfigSet(), 2, "").Mode, "release 0.6.0 waits for it")
 		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()[1]), kgo.Dialer(c.Dial))
 		require.NoError(t, err)
 		defer client.Close()

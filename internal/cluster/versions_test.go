@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/cluster/clustertest"
 	"github.com/leatlog/leat/internal/cluster/core"
-	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/raftmeta"
@@ -81,10 +80,6 @@ func TestControllerRaisesTheVersionOnceNoNodeIsOld(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		n := c.Nodes[0]
 		require.False(t, n.Core.HasVersion(raftmeta.MetadataVersionBaseline))
-
-		controller := c.Nodes[n.Core.Leaders.Get(raftmeta.MetadataShard).Node-1]
-		_, err := controller.Parts.Controller.ServeHeartbeat(t.Context(), health.HeartbeatRequest{Node: 9, Epoch: n.Core.Machine.Image().Broker(9).Epoch})
-		require.ErrorContains(t, err, "node 9 runs a release before 0.6.0")
 
 		require.NoError(t, register(t, n, raftmeta.MetadataVersionBaseline))
 		time.Sleep(time.Second)

@@ -21,8 +21,7 @@ type Partition interface {
 	LeaderBounds(ctx context.Context) (low, end base.Offset, err error)
 	// StableEnd returns the leader's last stable offset, the limit of read_committed reads.
 	StableEnd(ctx context.Context) (base.Offset, error)
-	// CountRecords is store.Partition.CountRecords on a replica that has reached to. If that replica is on a node of an
-	// earlier version, each offset counts as a record.
+	// CountRecords is store.Partition.CountRecords on a replica that has reached to.
 	CountRecords(ctx context.Context, from, to base.Offset, committed bool) (int64, error)
 	OffsetForTime(ctx context.Context, ms int64) (base.Offset, time.Time, error)
 	Trim(ctx context.Context, to base.Offset) (storetype.TrimStats, error)

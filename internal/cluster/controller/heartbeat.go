@@ -27,9 +27,6 @@ func (ctl *Controller) ServeHeartbeat(ctx context.Context, req health.HeartbeatR
 	if b == nil || b.Epoch != req.Epoch {
 		return health.HeartbeatReply{}, fmt.Errorf("node %d is not registered with epoch %d", req.Node, req.Epoch)
 	}
-	if err := core.CheckRelease(b.ID, b.MaxVersion); err != nil {
-		return health.HeartbeatReply{}, err // the node stays fenced
-	}
 	for _, l := range req.Led {
 		if l.Node == req.Node {
 			ctl.core.Hear(l)

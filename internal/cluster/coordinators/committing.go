@@ -2,7 +2,6 @@ package coordinators
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -17,7 +16,7 @@ import (
 )
 
 // Committing returns the producer ids of the transactions that are committed, but may still lack markers. It asks all
-// coordinators, because a producer id does not reveal its own. Coordinators of version 0.6.0 and earlier name none.
+// coordinators, because a producer id does not reveal its own.
 func (tc *Transactions) Committing(ctx context.Context) (producers []int64, err error) {
 	if tc.core.Topic(engine.TransactionsTopic) == nil { // the local metadata may be stale
 		if err := tc.core.CatchUp(ctx); err != nil {
@@ -52,11 +51,7 @@ func (tc *Transactions) committingAt(ctx context.Context, node base.NodeID, led 
 	if node == tc.core.Self {
 		return tc.serveCommitting(ctx, numbers)
 	}
-	producers, err := rpc.Ask[[]int64](ctx, tc.core.Transport, tc.core.RaftAddr(node), rpc.KindCommitting, numbers)
-	if remote, ok := errors.AsType[*replication.RemoteError](err); ok && remote.Code == 0 { // the node does not know the call
-		return nil, nil
-	}
-	return producers, err
+	return rpc.Ask[[]int64](ctx, tc.core.Transport, tc.core.RaftAddr(node), rpc.KindCommitting, numbers)
 }
 
 func (tc *Transactions) serveCommitting(ctx context.Context, numbers []int32) ([]int64, error) {

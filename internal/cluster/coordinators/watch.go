@@ -10,8 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 )
 
-// remotePollInterval is how often a member polls a remote coordinator, in case a call of rpc.KindWake is lost. Release 0.6.0
-// makes no such calls.
+// remotePollInterval is how often a member polls a remote coordinator, in case a call of rpc.KindWake is lost.
 const remotePollInterval = time.Second
 
 // Watch implements engine.Groups. It watches the local coordinator, to which a remote one passes its signals.

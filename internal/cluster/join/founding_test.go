@@ -17,17 +17,16 @@ import (
 
 func TestNodeOfAnOldReleaseIsRefused(t *testing.T) {
 	t.Parallel()
-	const remedy = "node 2 runs a release before 0.6.0, which cannot run beside this one; upgrade it to 0.6.0 first"
+	const remedy = "node 2 runs a release before 0.7.0, which cannot run beside this one; upgrade it to 0.7.0 first"
 	j := New(core.New(nil, local.Machine{Clock: base.SystemClock{}}, core.Config{NodeID: 1}))
 	var log strings.Builder
 	j.core.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	for range 2 {
-		_, err := j.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataV10})
-		require.ErrorContains(t, err, remedy)
+		j.logOldNode(2)
+		j.logOldNode(3)
 	}
 	require.Equal(t, 1, strings.Count(log.String(), remedy))
-	_, err := j.serveHello(t.Context(), helloRequest{Node: 2, MaxVersion: raftmeta.MetadataV11})
-	require.NoError(t, err)
+	require.Equal(t, 1, strings.Count(log.String(), "node 3 runs"))
 
 	down, current := helloResult{err: io.EOF}, helloResult{reply: helloReply{Node: 3, MaxVersion: raftmeta.MetadataV11}}
 	require.NoError(t, checkReleases([]helloResult{down, current}))

@@ -76,8 +76,8 @@ type helloReply struct {
 	Outdated bool `json:"outdated,omitempty"`
 	// Nodes is the cluster size last known to the responding node, or 0 if unknown.
 	Nodes int `json:"nodes,omitempty"`
-	// Locations lists the nodes that have moved. Release 0.6.0 requires that it is not nil.
-	Locations identity.Locations `json:"locations"`
+	// Locations lists the nodes that have moved.
+	Locations identity.Locations `json:"locations,omitempty"`
 	// Peers are the responding node's last known peers, and Gone the nodes that it knows to be
 	// removed. The sender may have missed either change.
 	Peers []knownPeer   `json:"peers,omitempty"`
@@ -131,13 +131,15 @@ func (j *Joiner) hello() helloRequest {
 		Moving: j.locations.needsAll() && !j.locations.claimed.Load()}
 }
 
-func (j *Joiner) serveHello(ctx context.Context, req helloRequest) (helloReply, error) {
-	if err := core.CheckRelease(req.Node, req.MaxVersion); err != nil {
-		if j.refused.Swap(uint64(req.Node)) != uint64(req.Node) { // it keeps asking
-			j.core.Logger.Warn("refusing a node of an old release", "peer", req.Node, "err", err)
-		}
-		return helloReply{}, err
+// logOldNode warns about a node that the transport has refused. Such a node keeps connecting, and is logged once.
+func (j *Joiner) logOldNode(node base.NodeID) {
+	bit := uint64(1) << (node % 64)
+	if j.refused.Or(bit)&bit == 0 {
+		j.core.Logger.Warn("refusing a node of an old release", "peer", node, "err", core.OldReleaseError(node))
 	}
+}
+
+func (j *Joiner) serveHello(ctx context.Context, req helloRequest) (helloReply, error) {
 	if req.Holds {
 		j.otherHolder.Store(uint64(req.Node))
 	}

@@ -40,7 +40,7 @@ type Joiner struct {
 	founding     *founding     // standalone state to bootstrap from, or nil
 	foundsLatest bool          // this process has formed a cluster whose seeds all support the latest metadata version
 	otherHolder  atomic.Uint64 // another node with standalone topics
-	refused      atomic.Uint64 // the last node that was logged as too old
+	refused      atomic.Uint64 // a bit for each node that was logged as too old
 	outdated     atomic.Bool   // the directory is stale and about to be replaced
 	recovering   atomic.Bool   // the metadata has yet to forget the lost nodes
 	removed      atomic.Bool   // the node was removed from the cluster
@@ -118,6 +118,7 @@ func (j *Joiner) Listen(onLost func(base.NodeID)) error {
 		ClusterID: j.identity.WireID(j.identity.ClusterID),
 		OnLost:    onLost,
 		OnOther:   j.onOtherCluster,
+		OnOld:     j.logOldNode,
 		OnEarly:   func(p replication.Peer) { j.NoteContact(p.Node, p.Addr) },
 		NodeAt:    j.nodeAt,
 		Resolve:   j.locations.resolve,

@@ -97,8 +97,7 @@ func (ds *Declarations) declare(ctx context.Context, own access.Authentication, 
 	stored := declaration(ds.core.Machine.Image(), own.Node, own.Listener)
 	own.Epoch = raftmeta.RaftIndex(ds.core.Epoch())
 	due := stored.Epoch < own.Epoch && (withdraw || own.Mode.Strength() >= stored.Mode.Strength())
-	// In a cluster with a secret, a node of release 0.6.0 waits until every live node has declared at least AuthNone, or responds.
-	matters := own.Mode != access.AuthNone || stored.Mode != "" || access.Secret(ds.core.Configs) != ""
+	matters := own.Mode != access.AuthNone || stored.Mode != ""
 	if !due || !matters {
 		return nil
 	}

@@ -30,7 +30,7 @@ type rowsRequest struct {
 	pageRequest
 	// Decided makes the leader wait for the decided commits in the first range.
 	Decided bool `json:"decided,omitempty"`
-	// Also has further ranges. Release 0.6.0 ignores them.
+	// Also has further ranges.
 	Also []pageRequest `json:"also,omitempty"`
 }
 
@@ -46,9 +46,7 @@ type pageRequest struct {
 type rowsReply struct {
 	wirePage
 	Newest base.Offset `json:"newest"`
-	// Reverse confirms descending order. Release 0.6.0 requires it.
-	Reverse bool       `json:"reverse,omitempty"`
-	Also    []wirePage `json:"also,omitempty"`
+	Also   []wirePage  `json:"also,omitempty"`
 }
 
 // wirePage is one page of rows. Next is where the rest of the range starts, or ends in reverse order. It is null at the end.
@@ -152,7 +150,6 @@ func (tb *Tables) page(ctx context.Context, p *core.Partition, req rowsRequest) 
 	if err != nil {
 		return page, err
 	}
-	page.Reverse = req.Reverse
 	bytes := 0
 	page.wirePage, err = readPage(v, stored, req.pageRequest, &bytes)
 	for i := 0; err == nil && i < len(req.Also) && bytes < rowsPageBytes; i++ {

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -167,9 +166,7 @@ func (c *Client) applyTopics(r *protocol.EventsReply) {
 	m := &c.meta
 	if r.Server != nil {
 		c.server.Store(r.Server)
-		defaults := topicconfig.FromSettings("", r.Server.TopicDefaults, c.o.Logger)
-		defaults.Retention = cmp.Or(defaults.Retention, topicconfig.KafkaRetention) // a server of 0.6.0 omits its default
-		c.o.Catalog.SetDefaults(defaults)
+		c.o.Catalog.SetDefaults(topicconfig.FromSettings("", r.Server.TopicDefaults, c.o.Logger))
 	}
 	for _, id := range r.Deleted {
 		if t := m.topics[id]; t != nil {

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 	"time"
 
@@ -97,11 +96,7 @@ func (p *partition) StableEnd(ctx context.Context) (base.Offset, error) {
 }
 
 func (p *partition) CountRecords(ctx context.Context, from, to base.Offset, committed bool) (int64, error) {
-	n, err := callAt(ctx, p, protocol.CountRecords, protocol.CountRequest{From: from, To: to, Committed: committed})
-	if errors.Is(err, errors.ErrUnsupported) { // a server of release 0.6.0
-		return int64(to - from), nil
-	}
-	return n, err
+	return callAt(ctx, p, protocol.CountRecords, protocol.CountRequest{From: from, To: to, Committed: committed})
 }
 
 func (p *partition) OffsetForTime(ctx context.Context, ms int64) (base.Offset, time.Time, error) {

@@ -21,7 +21,6 @@ type rows struct {
 	ctx     context.Context
 	current bool
 	stale   bool          // for StaleRows
-	singly  bool          // the server does not support protocol.ReadMany
 	attempt int           // of a read-only transaction; otherwise 0
 	view    *session.Call // keeps the server's view, or is nil
 	epoch   uint64        // of the attempt's first read, or 0
@@ -126,14 +125,10 @@ func (v *rows) read(in engine.Partition, requests []protocol.ReadRequest) ([]pro
 	for {
 		view := cmp.Or(v.view, &session.Call{})
 		first.View = view.ID
-		many := len(requests) > 1 && !v.singly
-		call, replies, err := v.send(view.Epoch, requests, many)
+		call, replies, err := v.send(view.Epoch, requests)
 		switch {
 		case session.Ended(err):
 			v.view, v.torn = nil, v.epoch != 0
-			continue
-		case many && errors.Is(err, errors.ErrUnsupported):
-			v.singly = true
 			continue
 		case err == nil:
 			call.Reply = nil // the call lives as long as the view
@@ -146,9 +141,9 @@ func (v *rows) read(in engine.Partition, requests []protocol.ReadRequest) ([]pro
 	}
 }
 
-// send makes the call for all requests or, unless many is set, for the first.
-func (v *rows) send(epoch uint64, requests []protocol.ReadRequest, many bool) (_ *session.Call, replies []protocol.ReadReply, _ error) {
-	if many {
+// send makes the call for the requests.
+func (v *rows) send(epoch uint64, requests []protocol.ReadRequest) (_ *session.Call, replies []protocol.ReadReply, _ error) {
+	if len(requests) > 1 {
 		p, err := start(v.ctx, v.c, protocol.ReadMany, epoch, protocol.ReadManyRequest{Reads: requests, Stale: v.stale})
 		if err == nil {
 			replies, err = p.wait(v.ctx)

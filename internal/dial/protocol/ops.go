@@ -86,7 +86,7 @@ const (
 	Fetch    Op[FetchRequest, []Fetched] = 29 | Polling
 	// Verify reports whether a partition has lost records that the client has seen in an earlier session.
 	Verify Op[At[History], bool] = 19 | Repeatable | Urgent
-	// CountRecords is not supported by release 0.6.0.
+	// CountRecords returns the number of records in a range of offsets.
 	CountRecords Op[At[CountRequest], int64] = 18 | Query
 )
 
@@ -104,7 +104,6 @@ const (
 	GetStale  Op[At[[]byte], *storetype.Row] = 35 | Query | Reads
 	ReadStale Op[ReadRequest, ReadReply]     = 36 | Query | Reads
 	// ReadMany makes reads in order, until one fails or the reply is large. Only an error of the first read is reported.
-	// It is not supported by release 0.6.0.
 	ReadMany Op[ReadManyRequest, []ReadReply] = 37 | Query | Reads
 )
 

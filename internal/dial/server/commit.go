@@ -200,7 +200,7 @@ func (c *call) addWrites(tx *transaction, q *protocol.CommitRequest) error {
 }
 
 // isByAggregate reports whether a commit has the fence of an aggregate's writer, which reads only its position. A Log rejects
-// the program's own writes to an aggregate, unless it is of release 0.6.0 or has outdated metadata.
+// the program's own writes to an aggregate, unless it has outdated metadata.
 func (c *call) isByAggregate(q *protocol.CommitRequest) bool {
 	if len(q.Rows) != 1 {
 		return false

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
@@ -13,9 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/consume"
 )
-
-// unsignaledWait limits a wait for a commit, because a server of release 0.6.0 signals none.
-const unsignaledWait = 10 * time.Second
 
 // WaitProcessed waits until a group has committed past the records of some topics that were acknowledged before the call.
 func (a *Admin) WaitProcessed(ctx context.Context, admin *catalog.Admin, env consume.Env, group string, topics []string) (err error) {
@@ -90,7 +86,6 @@ func (w *commitWait) pass(ctx context.Context, p *catalog.Partition, end base.Of
 		for err == nil && w.committed[p.Name()].Offset <= next {
 			select {
 			case <-w.commits:
-			case <-time.After(unsignaledWait):
 			case <-p.Topic.Changed():
 			case <-ctx.Done():
 				return fmt.Errorf("leat: group %q has not processed topic %q partition %d offset %d: %w", w.group, p.Topic.Name, p.Number, next, ctx.Err())

@@ -51,7 +51,7 @@ func TestOnlyTheAggregateWrites(t *testing.T) {
 	})
 }
 
-// The dialed Log has a view of the table from before the mark, like a Log of release 0.6.0.
+// The dialed Log has a view of the table from before the mark.
 func TestServerRejectsWritesOfAnOutdatedLog(t *testing.T) {
 	standalone(t, func(s *site) {
 		dialed := leattest.Dial(s.T, s.log, quiet)
