@@ -124,9 +124,23 @@ func (l listener) LeaderUpdated(i raftio.LeaderInfo) {
 	if l.n.replicas[base.ShardID(i.ShardID)] == base.ReplicaID(i.ReplicaID) {
 		l.n.notifiedLeaders[base.ShardID(i.ShardID)] = i
 	}
+	if changed := l.n.leaderChanges[base.ShardID(i.ShardID)]; changed != nil {
+		close(changed)
+		delete(l.n.leaderChanges, base.ShardID(i.ShardID))
+	}
 	l.n.mu.Unlock()
 	l.n.followers.termChanged(i.ShardID, i.Term)
 	if f := l.n.cfg.OnLeaderChange; f != nil {
 		f(base.ShardID(i.ShardID), base.ReplicaID(i.LeaderID), i.Term)
 	}
+}
+
+// nextLeaderChange returns a channel that is closed when the local replica of a shard gets another leader or term.
+func (n *Node) nextLeaderChange(id base.ShardID) <-chan struct{} {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.leaderChanges[id] == nil {
+		n.leaderChanges[id] = make(chan struct{})
+	}
+	return n.leaderChanges[id]
 }

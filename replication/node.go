@@ -57,8 +57,10 @@ type Node struct {
 	// notifiedLeaders holds the last OnLeaderChange event of each running shard. dragonboat
 	// announces a leader slightly before GetLeaderID returns it.
 	notifiedLeaders map[base.ShardID]raftio.LeaderInfo
-	closing         bool
-	closed          chan struct{} // closed when Close has finished
+	// leaderChanges holds the results of nextLeaderChange. LeaderUpdated closes and removes them.
+	leaderChanges map[base.ShardID]chan struct{}
+	closing       bool
+	closed        chan struct{} // closed when Close has finished
 }
 
 // Open opens a Node. It starts no shards, not even after a restart; start each with StartData or
@@ -89,6 +91,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		shards:          make(map[base.ShardID]*Shard),
 		replicas:        make(map[base.ShardID]base.ReplicaID),
 		notifiedLeaders: make(map[base.ShardID]raftio.LeaderInfo),
+		leaderChanges:   make(map[base.ShardID]chan struct{}),
 		closed:          make(chan struct{}),
 	}
 	early := &express{node: n, queues: make(map[string]chan pb.Message)}

@@ -183,6 +183,7 @@ func (n *Node) StopShard(id base.ShardID) error {
 	delete(n.shards, id)
 	delete(n.replicas, id)
 	delete(n.notifiedLeaders, id)
+	delete(n.leaderChanges, id)
 	n.mu.Unlock()
 	return nil
 }

@@ -17,6 +17,8 @@ type pending struct {
 	// batch is set for a proposal that retries can join. It outlasts ProposeTimeout while its term does.
 	batch batchKey
 	began time.Time
+	// lost, if not nil, is closed when Raft may have forgotten the request without a result.
+	lost <-chan struct{}
 
 	mu      sync.Mutex
 	waiting bool                     // a goroutine is receiving from state's channel, which delivers one result
@@ -43,6 +45,9 @@ func (p *pending) wait(ctx context.Context) error {
 	for !p.receive(ctx) {
 		if err := n.fault.err(); err != nil {
 			return err
+		}
+		if p.isLost() && !p.poll() {
+			return &NotLeaderError{Shard: p.shard.id}
 		}
 		if ctx.Err() != nil && !p.poll() { // prefer an available result to the timeout
 			if p.batch != (batchKey{}) && time.Since(p.began) >= n.cfg.ProposeTimeout {
@@ -81,11 +86,21 @@ func (p *pending) receive(ctx context.Context) bool {
 		p.settleLocked(r.GetResult(), p.shard.outcome(r))
 		return true
 	case <-left:
+	case <-p.lost:
 	case <-ctx.Done():
 	case <-p.shard.node.fault.failed:
 	}
 	p.mu.Lock()
 	return p.state == nil
+}
+
+func (p *pending) isLost() bool {
+	select {
+	case <-p.lost:
+		return true
+	default:
+		return false
+	}
 }
 
 func (p *pending) stopWaitingLocked() {

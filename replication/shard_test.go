@@ -3,13 +3,17 @@ package replication
 import (
 	"context"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/sim/faultnet"
 )
 
 // If the transfer target is lost just as it is asked to lead, proposals must not stay blocked for a
@@ -67,6 +71,31 @@ func TestReadIndexDoesNotWaitForTick(t *testing.T) {
 			}
 		}
 		require.Less(t, time.Since(began), testTick)
+	})
+}
+
+func TestReadIndexSurvivesLeadershipTransfer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newDataCluster(t, 3, nil)
+		c.createPartition(1)
+		c.requireEqual()
+		c.net.SlowAll(faultnet.Conditions{Latency: testTick / 20})
+		from := c.dataLeader()
+		to := c.nodes[int(from.id)%3]
+		var readers sync.WaitGroup
+		defer readers.Wait()
+		var transferred atomic.Bool
+		defer transferred.Store(true)
+		for _, m := range c.nodes {
+			readers.Go(func() {
+				for !transferred.Load() {
+					began := time.Now()
+					assert.NoError(t, m.data.ReadIndex(t.Context()))
+					assert.Less(t, time.Since(began), m.data.node.pacer.electionTimeout(), "node %d", m.id)
+				}
+			})
+		}
+		require.NoError(t, from.data.Transfer(t.Context(), base.ReplicaID(to.id), nil))
 	})
 }
 
