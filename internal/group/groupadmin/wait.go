@@ -88,9 +88,11 @@ func (w *commitWait) pass(ctx context.Context, p *catalog.Partition, end base.Of
 			case <-w.commits:
 			case <-p.Topic.Changed():
 			case <-ctx.Done():
-				return fmt.Errorf("leat: group %q has not processed topic %q partition %d offset %d: %w", w.group, p.Topic.Name, p.Number, next, ctx.Err())
 			}
-			err = errors.Join(p.Topic.Err(), w.fetch(ctx))
+			err = errors.Join(p.Topic.Err(), w.fetch(ctx), ctx.Err())
+		}
+		if err != nil && ctx.Err() != nil { // it may have ended during the fetch
+			return fmt.Errorf("leat: group %q has not processed topic %q partition %d offset %d: %w", w.group, p.Topic.Name, p.Number, next, ctx.Err())
 		}
 		if err != nil {
 			return err
