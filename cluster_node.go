@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -63,13 +64,8 @@ func (l *Log) openNode(ctx context.Context, m local.Machine) (err error) {
 	if err := l.policy.Declare(ctx, n); err != nil {
 		return errors.Join(err, n.Close())
 	}
-	if err := l.initListener(ctx, n, ""); err != nil {
+	if err := l.initListeners(ctx, n); err != nil {
 		return errors.Join(err, n.Close())
-	}
-	for _, listener := range cfg.Listeners {
-		if err := l.initListener(ctx, n, listener.Name); err != nil {
-			return errors.Join(fmt.Errorf("listener %q: %w", listener.Name, err), n.Close())
-		}
 	}
 	l.serveListener = func(ctx context.Context, name string, ln net.Listener) error {
 		return l.serveNodeListener(ctx, n, name, ln)
@@ -77,43 +73,67 @@ func (l *Log) openNode(ctx context.Context, m local.Machine) (err error) {
 	return n.ServeClients()
 }
 
-// initListener prepares a client listener; "" is the one at ClientAddr. It stores the initial admin
-// user and declares the listener's authentication to the cluster.
-func (l *Log) initListener(ctx context.Context, n *cluster.Node, name string) error {
-	opts, err := l.cfg.Cluster.listenerOptions(name)
-	if err != nil {
-		return err
-	}
-	o := kafkaOptions(kafka.Options{}, opts)
-	if o.Access != nil && o.NoAuthentication {
-		return &ConfigError{Property: "Cluster.Kafka", Value: "WithKafkaNoAuthentication", Rule: "must not be combined with WithKafkaAccess"}
-	}
-	if o.Access != nil && l.accessCache.Secret() == "" {
-		if err := n.Core.AwaitFounders(ctx); err != nil {
+// initListeners declares the authentication of the node's client listeners, and checks that each can enforce the cluster's.
+func (l *Log) initListeners(ctx context.Context, n *cluster.Node) error {
+	named := func(name string, err error) error {
+		if name == "" {
 			return err
 		}
+		return fmt.Errorf("listener %q: %w", name, err)
 	}
-	if err := l.ensureAdmin(ctx, &o); err != nil {
-		return err
+	names := l.cfg.Cluster.listenerNames()
+	all := make([]*clientauth.Listener, len(names))
+	for i, name := range names {
+		var err error
+		all[i], err = l.declareNodeListener(ctx, n, name)
+		if err != nil {
+			return named(name, err)
+		}
 	}
-	auth, err := l.listenerAuthentication(n, name, o)
-	if err != nil {
-		return err
+	// A listener inherits from those that follow it too, so all have declared before any is checked.
+	for i, name := range names {
+		if err := all[i].Check(l.cfg.Cluster.kafkaOptions().NoAuthentication); err != nil {
+			return named(name, err)
+		}
 	}
-	if name == "" {
-		l.inheritsAuthentication = auth.Inherits
-	}
-	if err := auth.Declare(ctx, l.cfg.Cluster.kafkaOptions().NoAuthentication); err != nil {
-		return err
-	}
-	if n.Parts.Declarations.Required(name).Mode != access.AuthAccess {
+	l.inheritsAuthentication = all[0].Inherits
+	if n.Parts.Declarations.Required("").Mode != access.AuthAccess {
 		return nil
 	}
 	return l.accessCache.MakeSecret(ctx) // a backup has the requirement, but not the secret with which nodes meet it
 }
 
+// declareNodeListener stores a client listener's initial admin user, and declares its authentication to the cluster.
+func (l *Log) declareNodeListener(ctx context.Context, n *cluster.Node, name string) (*clientauth.Listener, error) {
+	opts, err := l.cfg.Cluster.listenerOptions(name)
+	if err != nil {
+		return nil, err
+	}
+	o := kafkaOptions(kafka.Options{}, opts)
+	if o.Access != nil && o.NoAuthentication {
+		return nil, &ConfigError{Property: "Cluster.Kafka", Value: "WithKafkaNoAuthentication", Rule: "must not be combined with WithKafkaAccess"}
+	}
+	if o.Access != nil && l.accessCache.Secret() == "" {
+		if err := n.Core.AwaitFounders(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if err := l.ensureAdmin(ctx, &o); err != nil {
+		return nil, err
+	}
+	auth, err := l.listenerAuthentication(n, name, o)
+	if err != nil {
+		return nil, err
+	}
+	return auth, auth.Declare(ctx)
+}
+
 func (l *Log) listenerAuthentication(n *cluster.Node, name string, o kafka.Options) (*clientauth.Listener, error) {
-	return clientauth.NewListener(clientauth.Options{Name: name, Kafka: o.Security(), Declarations: n.Parts.Declarations, Changed: n.ConfigsChanged, Logger: l.cfg.Logger})
+	var declarations clientauth.Declarations = n.Parts.Declarations
+	if o.NoAuthentication {
+		declarations = listen.Waived{Declarations: n.Parts.Declarations}
+	}
+	return clientauth.NewListener(clientauth.Options{Name: name, Kafka: o.Security(), Declarations: declarations, Changed: n.ConfigsChanged, Logger: l.cfg.Logger})
 }
 
 // serveNodeListener serves one of a node's client listeners.
@@ -147,6 +167,7 @@ func (c *Config) clusterConfig() core.Config {
 	return core.Config{NodeID: n.NodeID, RenewNodeID: n.RenewNodeID, ClusterID: n.ClusterID, RaftAddr: n.RaftAddr, ClientAddr: n.ClientAddr,
 		RaftListen: n.RaftListen, ClientListen: n.ClientListen, Listeners: n.clusterListeners(),
 		Seeds: n.Seeds, SeedsError: n.validateSeeds(), Join: n.Join, MovedFrom: n.MovedFrom, Rack: n.Rack, TLS: n.TLS, Insecure: n.Insecure,
+		NoAuthentication: n.kafkaOptions().NoAuthentication, Access: n.policies(),
 		ReplicationFactor: n.ReplicationFactor, ShardsPerFactor: n.ShardsPerFactor, HeartbeatInterval: n.HeartbeatInterval,
 		SessionTimeout: n.SessionTimeout, CloseTimeout: n.CloseTimeout, SnapshotBytesPerSecond: n.SnapshotBytesPerSecond,
 		ReplaceAfter: n.ReplaceAfter, DisableBalancing: n.DisableBalancing, GrowTo: c.growTo(),
@@ -179,6 +200,24 @@ func (c *ClusterConfig) clusterListeners() (all []core.Listener) {
 		all = append(all, core.Listener{Name: strings.ToLower(l.Name), Addr: l.Addr, Listen: cmp.Or(l.Listen, l.Addr)})
 	}
 	return all
+}
+
+// listenerNames returns the names of all client listeners. The first is "", for the listener at ClientAddr.
+func (c *ClusterConfig) listenerNames() []string {
+	names := []string{""}
+	for _, l := range c.clusterListeners() {
+		names = append(names, l.Name)
+	}
+	return names
+}
+
+// policies returns the access policies of the client listeners that have one.
+func (c *ClusterConfig) policies() []*access.Policy {
+	all := []*access.Policy{c.kafkaOptions().Access}
+	for _, l := range c.Listeners {
+		all = append(all, kafkaOptions(kafka.Options{}, l.Kafka).Access)
+	}
+	return slices.DeleteFunc(all, func(p *access.Policy) bool { return p == nil })
 }
 
 // listenerOptions returns the options of one of c.Listeners or, for the name "", of the listener at

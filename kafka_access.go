@@ -32,7 +32,8 @@ type KafkaAccess struct {
 	// SuperUsers are authorized for all operations (super.users).
 	SuperUsers []string
 	// Admin is the initial superuser, who can create the other users. It is stored with this
-	// password unless a user with that name already exists.
+	// password unless a user with that name already exists. A node also presents it to join a
+	// cluster on loopback that requires authentication and has no ClusterConfig.TLS.
 	Admin KafkaUser
 	// ResetAdmin also stores Admin's password if the user exists with another one, and disconnects the
 	// user's clients. It recovers a lost password, in a cluster for all nodes.
@@ -186,7 +187,7 @@ type KafkaDenial struct {
 // WithKafkaAccess enables authentication and authorization. The listener fails to start if no user
 // who can manage users and ACLs would be able to authenticate.
 //
-// In ClusterConfig.Kafka, or on any listener of a standalone Log, it secures the whole Log, its checkpoints and its backups:
+// On a listener in ClusterConfig, or on any listener of a standalone Log, it secures the whole Log, its checkpoints and its backups:
 // listeners without the option inherit these settings, even while running. Users, PlainUsers, Rules, Tokens, Login,
 // ScramKeys, Allow and mandatory client certificates cannot be inherited. ServeKafka or Open then
 // returns [ErrAuthenticationRequired], and a running node rejects all clients.
@@ -259,6 +260,7 @@ func (a *KafkaAccess) policy() (*access.Policy, error) {
 			return bad("Admin: %w", err)
 		}
 		p.Admin, p.AdminKeys = a.Admin.Name, keys
+		p.AdminPassword = a.Admin.Password
 		p.SuperUsers = append(p.SuperUsers, a.Admin.Name)
 	}
 	if a.ResetAdmin {

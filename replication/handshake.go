@@ -78,6 +78,8 @@ const (
 	RefusedNotReady RefusalReason = 4
 	// RefusedFailed means that the peer's storage has failed.
 	RefusedFailed RefusalReason = 5
+	// RefusedUser means that the peer is on loopback without TLS, and runs as another user.
+	RefusedUser RefusalReason = 6
 )
 
 func (r RefusalReason) String() string {
@@ -92,6 +94,8 @@ func (r RefusalReason) String() string {
 		return "not ready"
 	case RefusedFailed:
 		return "storage has failed"
+	case RefusedUser:
+		return "another user"
 	}
 	return fmt.Sprintf("reason %d", uint8(r))
 }

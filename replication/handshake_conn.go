@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"time"
 
 	"github.com/lni/dragonboat/v4/raftio"
+
+	"github.com/leatlog/leat/internal/access/localuser"
 )
 
 // dial connects to a peer and performs the handshake. The connection is tracked; the caller must
@@ -97,6 +100,10 @@ func (c *conn) clientHandshake(ctx context.Context, addr string, p purpose) erro
 	if err != nil {
 		return err
 	}
+	// Another user may have taken the port of a node that is down, and would be sent its records.
+	if err := c.checkUser(); err != nil {
+		return err
+	}
 	if !c.t.sameCluster(p, c.t.ClusterID(), c.peer.ClusterID) {
 		return fmt.Errorf("node %d belongs to cluster %q, but this node belongs to %q", c.peer.Node, c.peer.ClusterID, c.t.ClusterID())
 	}
@@ -125,7 +132,15 @@ func (c *conn) serverHandshake() (hello, error) {
 		return hello{}, err
 	}
 	c.peer, c.version = h.peer, supportedVersions.common(h.versions)
-	refused := c.t.admit(&h)
+	var refused *RefusedError
+	switch err := c.checkUser(); {
+	case errors.Is(err, net.ErrClosed): // the peer has given up
+		return hello{}, err
+	case err != nil:
+		refused = &RefusedError{Reason: RefusedUser, Detail: err.Error()}
+	default:
+		refused = c.t.admit(&h)
+	}
 	if _, err := io.WriteString(c.c, preamble); err != nil {
 		return hello{}, err
 	}
@@ -136,6 +151,15 @@ func (c *conn) serverHandshake() (hello, error) {
 		return hello{}, fmt.Errorf("rejected node %d at %s: %s: %s", h.peer.Node, h.peer.Addr, refused.Reason, refused.Detail)
 	}
 	return h, nil
+}
+
+// checkUser returns an error if only the loopback address protects this node, and another user is at the other end of c.
+func (c *conn) checkUser() error {
+	cfg := &c.t.cfg
+	if cfg.TLS != nil || cfg.AnyUser || !isLoopback(cfg.ListenAddr) {
+		return nil
+	}
+	return localuser.CheckConn(c.raw)
 }
 
 // finishHandshake marks c's handshake as complete. It fails if the transport was sealed during the
@@ -163,6 +187,9 @@ func (t *Transport) finishHandshake(c *conn, p purpose) error {
 // admit returns the reason to reject a peer's hello, or nil to accept it.
 func (t *Transport) admit(h *hello) *RefusedError {
 	self := t.self()
+	if f := t.cfg.OnMember; f != nil && self.ClusterID == "" && h.peer.ClusterID != "" {
+		f(h.peer)
+	}
 	switch {
 	case h.versions.oldest < supportedVersions.oldest:
 		// Release 0.6.0 shares version 3 with its successor, but lacks some of its calls. Only its hello, which also

@@ -36,6 +36,9 @@ type TransportConfig struct {
 	// Insecure allows plaintext on any address. Anyone who can reach the port can then read and
 	// modify all data.
 	Insecure bool
+	// AnyUser lets a node that listens on loopback without TLS connect with the processes of all users.
+	// By default, a peer must run as root or as this process's user, where the system can tell.
+	AnyUser bool
 	// MaxFrameBytes limits the size of a frame from a peer. The largest command that can be
 	// proposed is 1 KiB smaller. It must be from 4 MiB to 1 GiB and the same on all nodes. The
 	// default is 16 MiB.
@@ -60,6 +63,9 @@ type TransportConfig struct {
 	// OnEarly, if not nil, is called when a node of this cluster connects before this node has
 	// started replication. It must not block.
 	OnEarly func(Peer)
+	// OnMember, if not nil, is called when a node of any cluster connects while this node belongs to
+	// none. It must not block.
+	OnMember func(Peer)
 	// NodeAt returns the id of the node at a Raft address, or 0 if unknown. It is used to name
 	// unreachable nodes in logs. If it is nil, only nodes that were reached are named.
 	NodeAt func(addr string) base.NodeID

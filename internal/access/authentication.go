@@ -1,6 +1,7 @@
 package access
 
 import (
+	"iter"
 	"strconv"
 	"strings"
 
@@ -37,7 +38,7 @@ func (m AuthMode) Strength() int {
 type Authentication struct {
 	// Node is 0 in a standalone Log and in a backup, and stays 0 if that data becomes a cluster.
 	Node raftmeta.NodeID `json:"-"`
-	// Listener names an additional listener, and limits the declaration to a cluster's listeners of that name.
+	// Listener names the additional listener of a cluster node that has made the declaration.
 	Listener string   `json:"-"`
 	Mode     AuthMode `json:"mode"`
 	// Policy is what other listeners need to enforce the same AuthAccess; empty if they cannot.
@@ -77,17 +78,28 @@ func Declaration(set raftmeta.ConfigSet, node raftmeta.NodeID, listener string) 
 	return Authentication{Node: node, Listener: listener, Mode: AuthMode(configs["mode"]), Policy: configs["policy"], Epoch: raftmeta.RaftIndex(epoch)}
 }
 
+// Declarations returns the declarations of all listeners of a cluster.
+func Declarations(set raftmeta.ConfigSet) iter.Seq[Authentication] {
+	return func(yield func(Authentication) bool) {
+		for _, name := range set.Names(raftmeta.ResourceNodes) {
+			rest, ok := strings.CutPrefix(name, AuthenticationPrefix)
+			if !ok {
+				continue
+			}
+			id, listener, _ := strings.Cut(rest, "/")
+			node, _ := strconv.ParseUint(id, 10, 64) // written by AuthenticationResource
+			if !yield(Declaration(set, raftmeta.NodeID(node), listener)) {
+				return
+			}
+		}
+	}
+}
+
 // ClusterRequirement returns the strongest declaration of all listeners of a cluster.
 func ClusterRequirement(set raftmeta.ConfigSet) Authentication {
 	best := Authentication{Mode: AuthNone}
-	for _, name := range set.Names(raftmeta.ResourceNodes) {
-		rest, ok := strings.CutPrefix(name, AuthenticationPrefix)
-		if !ok {
-			continue
-		}
-		id, listener, _ := strings.Cut(rest, "/")
-		node, _ := strconv.ParseUint(id, 10, 64) // written by AuthenticationResource
-		if a := Declaration(set, raftmeta.NodeID(node), listener); a.Outranks(best) {
+	for a := range Declarations(set) {
+		if a.Outranks(best) {
 			best = a
 		}
 	}

@@ -19,6 +19,8 @@ type Policy struct {
 	// user already exists.
 	Admin     string
 	AdminKeys UserKeys
+	// AdminPassword is the password of AdminKeys. A node presents it to join a cluster that has no mTLS.
+	AdminPassword string
 	// KeepAdmin, if not nil, reports whether the keys of an existing Admin stay, or AdminKeys replace them.
 	KeepAdmin func(stored UserKeys) bool
 	// Anonymous admits unauthenticated clients as the Anonymous identity. Otherwise they are

@@ -305,6 +305,44 @@ func TestRunningMemberWarnsOfSeeds(t *testing.T) {
 	})
 }
 
+// A cluster has grown from a node that is its own only seed, and that node loses its disk.
+func TestLoneSeedRejoinsRunningCluster(t *testing.T) {
+	t.Parallel()
+	for name, down := range map[string]time.Duration{"at once": 0, "after a minute": time.Minute} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := &movingCluster{diskCluster: newDiskCluster(t, 1, func(cfg *leat.Config) { cfg.Cluster.ShardsPerFactor = 1 })}
+				require.NoError(t, c.start(2, 3))
+				time.Sleep(10 * time.Second) // the metadata gets three voters
+				c.write(1)
+				c.awaitInSync()
+				c.stop(1)
+				time.Sleep(down)
+
+				other, err := c.open(1, "node1", faultdisk.New(8), func(cfg *leat.Config) { cfg.Cluster.ClusterID = "another" })
+				require.NoError(t, err, "a ClusterID asks for a new cluster")
+				require.NoError(t, other.Close())
+
+				delete(c.disks, 1)
+				require.NoError(t, c.start(1))
+				c.checkServes(1)
+			})
+		})
+	}
+}
+
+// A node whose seeds include a lone seed waits for its cluster, although their seeds differ.
+func TestLoneSeedStartsBesideOtherSeeds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newDiskCluster(t, 0, func(cfg *leat.Config) {
+			cfg.Cluster.Join, cfg.Cluster.Seeds = false, map[uint64]string{1: "node1:7001", cfg.Cluster.NodeID: cfg.Cluster.RaftAddr}
+		})
+		require.NoError(t, c.start(1, 2))
+	})
+}
+
 // An empty directory has the id of node 3, which is down, and another address.
 func TestEmptyDirectoryTakesIDOnlyOnRequest(t *testing.T) {
 	t.Parallel()

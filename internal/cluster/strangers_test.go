@@ -20,6 +20,7 @@ func (c *movingCluster) reuseAddress(id int, host string) {
 	c.t.Helper()
 	other, err := c.open(id, host, faultdisk.New(9), func(cfg *leat.Config) {
 		cfg.Cluster.Join, cfg.Cluster.Seeds = false, map[uint64]string{uint64(id): cfg.Cluster.RaftAddr}
+		cfg.Cluster.ClusterID = "other-at-" + host // or else the node would join the cluster that calls this address
 	})
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() { require.NoError(c.t, other.Close()) })

@@ -61,13 +61,14 @@ func (l *Listener) required() access.Authentication {
 	return l.declarations.Required(l.own.Listener)
 }
 
-// Declare records the listener's requirement. It returns engine.ErrAuthenticationRequired if the
-// cluster requires more, and the listener cannot inherit it. nodeWithdraws reports whether the
-// node's main listener turns authentication off.
-func (l *Listener) Declare(ctx context.Context, nodeWithdraws bool) error {
-	if err := l.declarations.Declare(ctx, l.own, l.withdraw); err != nil {
-		return err
-	}
+// Declare records the listener's requirement.
+func (l *Listener) Declare(ctx context.Context) error {
+	return l.declarations.Declare(ctx, l.own, l.withdraw)
+}
+
+// Check returns engine.ErrAuthenticationRequired if the Log requires more than the listener's options, and the listener
+// cannot inherit it. nodeWithdraws reports whether the node's main listener turns authentication off.
+func (l *Listener) Check(nodeWithdraws bool) error {
 	switch {
 	case l.hasPolicy(), l.withdraw && (nodeWithdraws || l.detached):
 		return nil

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"time"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -33,6 +34,11 @@ type Config struct {
 	SnapshotBytesPerSecond int64
 	ReplaceAfter           time.Duration // negative: never
 	DisableBalancing       bool
+
+	// NoAuthentication is set if the main listener turns authentication off, which also opens the Raft port to other users.
+	NoAuthentication bool
+	// Access has the policies of the node's client listeners.
+	Access []*access.Policy
 
 	// SeedsError is the reason that an empty directory cannot start with Seeds and Join, or nil.
 	SeedsError error

@@ -27,6 +27,7 @@ func (c *Core) Listen(name string, t replication.TransportConfig) (err error) {
 	}
 	t.RaftAddr, t.ListenAddr, t.Network = c.Config.RaftAddr, c.Config.RaftListen, c.Traffic
 	t.TLS, t.Insecure = replication.TLSSource(c.Config.TLS), c.Config.Insecure
+	t.AnyUser = c.Config.NoAuthentication
 	t.SnapshotBytesPerSecond = max(0, c.Config.SnapshotBytesPerSecond)
 	c.Transport, err = replication.NewTransport(t)
 	if err != nil {

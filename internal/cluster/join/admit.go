@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/access/clientauth"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
@@ -30,12 +31,38 @@ type Request struct {
 	// Addr and MovedFrom are the sender's configured RaftAddr and MovedFrom.
 	Addr      string `json:"addr,omitempty"`
 	MovedFrom string `json:"moved_from,omitempty"`
+	// Credential is set only on loopback without TLS.
+	Credential clientauth.Credential `json:"credential,omitzero"`
 }
 
 type joinReply struct {
 	ClusterID string         `json:"cluster_id"`
 	Replica   base.ReplicaID `json:"replica"` // in the metadata shard
 	identity.Lineage
+}
+
+// needsCredential reports whether nodes present a password to join. They then use loopback, so it cannot be overheard.
+func (j *Joiner) needsCredential() bool { return j.core.Config.TLS == nil && !j.core.Config.Insecure }
+
+// serveStranger is ServeJoin for a node whose directory does not belong to the cluster.
+func (j *Joiner) serveStranger(ctx context.Context, req Request) (joinReply, error) {
+	if !j.needsCredential() {
+		return j.ServeJoin(ctx, req)
+	}
+	if err := j.checkLoaded(); err != nil {
+		return joinReply{}, err
+	}
+	// Old metadata could lack the requirement, or the current password.
+	if err := j.core.MetaShard().ReadIndex(ctx); err != nil {
+		return joinReply{}, err
+	}
+	switch err := clientauth.CheckCredential(req.Credential, j.core.Configs, j.core.Config.Access); {
+	case errors.Is(err, clientauth.ErrNoCredential):
+		return joinReply{}, &replication.CallError{Code: rpc.CodeRejected, Message: err.Error()}
+	case err != nil:
+		return joinReply{}, err
+	}
+	return j.ServeJoin(ctx, req)
 }
 
 // ServeJoin registers a node and gives it a metadata replica.

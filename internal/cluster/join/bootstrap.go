@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/replication"
 )
 
 // This file decides what a node does when its directory belongs to no cluster. It uses no clock,
@@ -85,6 +86,8 @@ func (b *bootstrapPlanner) decide(peers []helloResult) (bootstrapPlan, error) {
 		switch {
 		case rpc.IsWrongPeer(g.err):
 			misconfigured = cmp.Or[error](misconfigured, &base.SettingError{Err: fmt.Errorf("%w; give this node an unused NodeID, or correct Seeds", g.err)})
+		case isRefusedUser(g.err):
+			misconfigured = cmp.Or[error](misconfigured, &base.SettingError{Err: g.err})
 		case rpc.IsPermanentRejection(g.err):
 			misconfigured = cmp.Or[error](misconfigured, &base.SettingError{Err: fmt.Errorf("%w; run the same version of leat on both nodes", g.err)})
 		case g.err != nil:
@@ -128,6 +131,12 @@ func (b *bootstrapPlanner) decide(peers []helloResult) (bootstrapPlan, error) {
 			"cluster without Join, or correct Seeds"), nil
 	}
 	return b.formCluster(fresh)
+}
+
+// isRefusedUser reports whether a peer on loopback has refused this node because they run as different users.
+func isRefusedUser(err error) bool {
+	refused, ok := errors.AsType[*replication.RefusedError](err)
+	return ok && refused.Reason == replication.RefusedUser
 }
 
 // formCluster handles the case that every other seed belongs to no cluster. All seeds see the same

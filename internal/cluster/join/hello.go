@@ -143,6 +143,9 @@ func (j *Joiner) serveHello(ctx context.Context, req helloRequest) (helloReply, 
 	if req.Holds {
 		j.otherHolder.Store(uint64(req.Node))
 	}
+	if j.listening.Load() { // the sender would take this node for a fellow founder, and reject its seeds
+		return helloReply{}, fmt.Errorf("node %d is starting", j.core.Self)
+	}
 	if !req.Outdated {
 		j.Ages.forgetStale(req.Node)
 	}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/access/clientauth"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/identity"
@@ -47,6 +48,10 @@ type Joiner struct {
 	leftBehind   atomic.Bool   // a quorum-loss recovery excluded the node
 	removal      chan struct{} // capacity 1; see Removal
 
+	// listening is set until awaitCaller ends. caller is the last member that noteCaller has seen, or nil.
+	listening atomic.Bool
+	caller    atomic.Pointer[identity.Member]
+
 	// successor is the metadata replica that Join has obtained in place of a corrupt one, or 0.
 	successor base.ReplicaID
 
@@ -69,7 +74,7 @@ func New(c *core.Core) *Joiner {
 		j.proposal = id.String()
 	}
 	c.Handle(rpc.KindHello, rpc.ToAnyone, rpc.JSONHandler(j.serveHello))
-	c.Handle(rpc.KindJoin, rpc.ToAnyone, rpc.JSONHandler(j.ServeJoin))
+	c.Handle(rpc.KindJoin, rpc.ToAnyone, rpc.JSONHandler(j.serveStranger))
 	c.Handle(rpc.KindRebuild, rpc.ToMembers, rpc.JSONHandler(j.ServeJoin))
 	c.Handle(rpc.KindReplace, rpc.ToMembers, rpc.JSONHandler(j.ServeReplace))
 	c.Handle(rpc.KindAge, rpc.ToMembers, rpc.JSONHandler(j.Ages.serveAge))
@@ -114,12 +119,14 @@ func (j *Joiner) Load() (err error) {
 // Listen starts the core's transport under this node's identity. onLost is called with a peer whose
 // connection has ended.
 func (j *Joiner) Listen(onLost func(base.NodeID)) error {
+	j.listening.Store(j.identity.ClusterID == "" && len(j.OtherSeeds()) == 0)
 	return j.core.Listen(cmp.Or(j.identity.RaftAddr, j.core.Config.RaftAddr), replication.TransportConfig{
 		ClusterID: j.identity.WireID(j.identity.ClusterID),
 		OnLost:    onLost,
 		OnOther:   j.onOtherCluster,
 		OnOld:     j.logOldNode,
 		OnEarly:   func(p replication.Peer) { j.NoteContact(p.Node, p.Addr) },
+		OnMember:  j.noteCaller,
 		NodeAt:    j.nodeAt,
 		Resolve:   j.locations.resolve,
 		Verify:    j.locations.verify,
@@ -180,6 +187,11 @@ func (j *Joiner) Wait() { j.tasks.Wait() }
 // bootstrapOrJoin makes a node with a new directory a cluster member, by bootstrapping a cluster
 // with the other seeds or joining an existing one. It waits for peers until ctx ends.
 func (j *Joiner) bootstrapOrJoin(ctx context.Context) error {
+	if j.listening.Load() {
+		if err := j.awaitCaller(ctx); err != nil {
+			return err
+		}
+	}
 	pause := base.NewBackoff(j.core.Clock, 50*time.Millisecond, time.Second)
 	log := waitLog{clock: j.core.Clock}
 	var before string // what the previous attempt waited for
@@ -205,7 +217,7 @@ func (j *Joiner) bootstrapOrJoin(ctx context.Context) error {
 
 // bootstrapStep queries the other seeds once and acts on their responses.
 func (j *Joiner) bootstrapStep(ctx context.Context, planner *bootstrapPlanner) (done bool, waiting string, err error) {
-	peers := j.helloAll(ctx, j.OtherSeeds())
+	peers := j.helloAll(ctx, j.bootstrapSeeds())
 	for _, g := range peers {
 		if g.err != nil && ctx.Err() != nil {
 			return false, "", fmt.Errorf("leat: node %d could not join its cluster: %v: %w", j.core.Self, &g, ctx.Err())
@@ -321,6 +333,9 @@ func (e *joinRefusedError) Unwrap() error { return e.err }
 // node has added it but a retry may succeed, failure has the reason. If both results are nil, the node has joined.
 func (j *Joiner) tryToJoin(ctx context.Context, others []identity.Member, of identity.Lineage, req Request) (failure, err error) {
 	req.Broker, req.Addr = j.Registration(""), j.core.Config.RaftAddr
+	if j.needsCredential() {
+		req.Credential = clientauth.CredentialOf(j.core.Config.Access)
+	}
 	failure = errors.New("no member of the cluster is known")
 	kind := rpc.KindJoin
 	if len(req.Old) > 0 {

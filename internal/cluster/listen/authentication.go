@@ -27,10 +27,34 @@ func declaration(img *raftmeta.Image, node base.NodeID, listener string) access.
 	return access.Declaration(img.ConfigSet(), node, listener)
 }
 
-// Required returns the strongest declaration that applies to a listener; "" is the main
-// one. In a tie, a declaration for the listener itself wins, and then the most recent.
+// Required returns the strongest declaration of all listeners, as it applies to one of them; "" is the main one.
+// In a tie, a declaration for the listener itself wins, and then one for the main listener.
 func (ds *Declarations) Required(listener string) access.Authentication {
 	img := ds.core.Machine.Image()
+	required, all := nearestDeclaration(img, listener), access.ClusterRequirement(img.ConfigSet())
+	if required.Mode.Strength() >= all.Mode.Strength() {
+		return required
+	}
+	// Only additional listeners of other names require that much. If they differ, this one might inherit the more permissive.
+	for d := range access.Declarations(img.ConfigSet()) {
+		current := strongestDeclaration(img, d.Listener)
+		if current.Mode == all.Mode && current.Policy != all.Policy {
+			all.Policy = ""
+		}
+	}
+	return all
+}
+
+// Waived is the Declarations of a listener that turns authentication off. It ignores the additional listeners of other names.
+type Waived struct{ *Declarations }
+
+// Required implements clientauth.Declarations.
+func (w Waived) Required(listener string) access.Authentication {
+	return nearestDeclaration(w.core.Machine.Image(), listener)
+}
+
+// nearestDeclaration returns the strongest declaration for a listener's name or for the main listener. In a tie, the former wins.
+func nearestDeclaration(img *raftmeta.Image, listener string) access.Authentication {
 	required := strongestDeclaration(img, "")
 	if listener != "" {
 		if own := strongestDeclaration(img, listener); own.Mode.Strength() >= required.Mode.Strength() {

@@ -1,7 +1,10 @@
 package kafka
 
 import (
+	"context"
+	"crypto/tls"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +18,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/adminclient/accessadmin"
+	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
@@ -174,17 +180,20 @@ func TestListenerAuthenticationInCluster(t *testing.T) {
 		root, access := kgo.SASL(scramOf("root", "r00t")), leat.WithKafkaAccess(rootAccess)
 		inside := c.ClientAddrs()
 
-		t.Log("a listener's requirement extends to the listeners of its name, and to no others")
+		t.Log("a listener's requirement extends to all listeners that do not turn authentication off")
+		c.restartWith(3, nodeListeners{main: leat.WithKafkaNoAuthentication()})
 		c.restartWith(1, nodeListeners{outside: access})
 		for node := 1; node <= 3; node++ {
 			c.await(outsideAddr(node), false)
 			c.await(outsideAddr(node), true, root)
-			c.await(inside[node-1], true)
+			c.await(inside[node-1], node == 3)
 		}
+		c.await(inside[1], true, root)
 		c.restartWith(1, nodeListeners{})
 		c.await(outsideAddr(1), false)
 		c.restartWith(1, nodeListeners{outside: leat.WithKafkaNoAuthentication()})
 		c.await(outsideAddr(2), true)
+		c.await(inside[1], true)
 
 		t.Log("the main listener's requirement extends to all, and no other can withdraw it")
 		c.restartWith(1, nodeListeners{main: access, outside: leat.WithKafkaNoAuthentication()})
@@ -208,6 +217,75 @@ func TestOpenRejectsListenerThatCannotInherit(t *testing.T) {
 		_, err := leat.Open(t.Context(), cfg)
 		require.ErrorIs(t, err, leat.ErrAuthenticationRequired)
 		require.ErrorContains(t, err, `listener "outside"`)
+	})
+}
+
+func TestOpenRejectsMainListenerThatCannotInherit(t *testing.T) {
+	testenv.NeedsCluster(t)
+	t.Parallel()
+	mutual, lax := certtest.New(t).Config(t), rootAccess
+	mutual.ClientAuth, lax.Anonymous = tls.RequireAndVerifyClientCert, true
+	for name, options := range map[string][]leat.KafkaOption{
+		"certificates": {leat.WithKafkaTLS(mutual)},
+		"static users": {leat.WithKafkaAccess(leat.KafkaAccess{Users: []leat.KafkaUser{rootAccess.Admin}, Rules: []leat.KafkaRule{}})},
+		"two policies": {leat.WithKafkaAccess(rootAccess), leat.WithKafkaAccess(lax)},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var cfg leat.Config
+			leattest.NewCluster(t, 1, leattest.WithNodeConfig(func(_ int, node *leat.Config) { cfg = *node })).Stop(1)
+			cfg.Cluster = &leat.ClusterConfig{NodeID: 1, RaftAddr: "node1:7001", ClientAddr: "node1:9092", Seeds: map[uint64]string{1: "node1:7001"}, Insecure: true}
+			for i, option := range options {
+				cfg.Cluster.Listeners = append(cfg.Cluster.Listeners,
+					leat.KafkaListener{Name: fmt.Sprint("l", i), Addr: fmt.Sprint("node1:", outsidePort+i), Kafka: []leat.KafkaOption{option}})
+			}
+			_, err := leat.Open(t.Context(), cfg)
+			require.ErrorIs(t, err, leat.ErrAuthenticationRequired, name)
+
+			cfg.Cluster.Kafka = []leat.KafkaOption{leat.WithKafkaNoAuthentication()}
+			log, err := leat.Open(t.Context(), cfg)
+			require.NoError(t, err, name)
+			require.NoError(t, log.Close())
+		})
+	}
+}
+
+// On loopback, nodes need no certificates.
+func TestJoinWithoutTLSNeedsSuperuser(t *testing.T) {
+	testenv.NeedsCluster(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		host := faultnet.New(1).Node(loopback)
+		open := func(id uint64, user, password string) (*leat.Log, error) {
+			cfg := leat.Config{InMemory: true, Cluster: &leat.ClusterConfig{NodeID: id, Join: id > 1, Seeds: map[uint64]string{1: loopback + ":7001"},
+				RaftAddr: fmt.Sprint(loopback, ":", 7000+id), ClientAddr: fmt.Sprint(loopback, ":", 9000+id), ShardsPerFactor: 1}}
+			if user != "" {
+				cfg.Cluster.Kafka = []leat.KafkaOption{leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: user, Password: password}})}
+			}
+			cfg.Machine.Network = host.Process()
+			return leat.Open(t.Context(), cfg)
+		}
+		early := make(chan error, 1)
+		go func() {
+			_, err := open(3, "", "")
+			early <- err
+		}()
+		first, err := open(1, "root", "r00t")
+		require.NoError(t, err)
+		defer func() { require.NoError(t, first.Close()) }()
+		require.ErrorContains(t, <-early, "no superuser's password", "the node has started before the cluster")
+
+		client, err := kgo.NewClient(kgo.SeedBrokers(loopback+":9001"), kgo.SASL(scramOf("root", "r00t")),
+			kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) }))
+		require.NoError(t, err)
+		defer client.Close()
+		require.NoError(t, accessadmin.SetPassword(t.Context(), client, "shop", "sh0p"))
+		for user, password := range map[string]string{"": "", "root": "guess", "shop": "sh0p", "stranger": "r00t"} {
+			_, err := open(2, user, password)
+			require.ErrorContains(t, err, "no superuser's password", user)
+		}
+		second, err := open(2, "root", "r00t")
+		require.NoError(t, err)
+		require.NoError(t, second.Close())
 	})
 }
 
