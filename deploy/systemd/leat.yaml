@@ -4,7 +4,8 @@
 
 dir: /var/lib/leat/data
 
-# Only this host can connect, and its users need no password.
+# Only root and the user leat can connect, from this host and without a password.
+# To admit every user of this host, add "no-authentication: true".
 listen: 127.0.0.1:9092
 
 # To serve other hosts, replace the address above and enable TLS and authentication.
