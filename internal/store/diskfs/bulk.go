@@ -12,18 +12,23 @@ const bulkPieceBytes = 512 << 10
 // consumers read. Both apply only to Linux, and neither makes the file durable.
 type BulkFile struct {
 	vfs.File
-	size int64
+	size      int64
+	writeBack WriteBack
 }
 
 // Write appends to the file.
 func (f *BulkFile) Write(p []byte) (written int, err error) {
+	if f.size == 0 {
+		f.writeBack = NewWriteBack(f.File)
+	}
 	for written < len(p) {
 		room := bulkPieceBytes - int(f.size%bulkPieceBytes)
 		n, err := f.File.Write(p[written:min(len(p), written+room)])
 		written, f.size = written+n, f.size+int64(n)
 		if err == nil && n == room {
 			// Not SyncTo, which is an fsync on every file system but ext4.
-			err = writeBehind(f.File, f.size)
+			err = f.writeBack.Continue(f.size)
+			evict(f.File)
 		}
 		if err != nil {
 			return written, err

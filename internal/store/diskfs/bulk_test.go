@@ -54,6 +54,6 @@ func TestBulkFileWritesBackWithoutFsync(t *testing.T) {
 	require.True(t, bytes.Equal(want, got))
 	require.Zero(t, below.syncs)
 	if runtime.GOOS == "linux" {
-		require.Equal(t, map[int]bool{bulkPieceBytes: true, 2 * bulkPieceBytes: true, 3 * bulkPieceBytes: true}, below.flushed)
+		require.Equal(t, map[int]bool{0: true, bulkPieceBytes: true, 2 * bulkPieceBytes: true, 3 * bulkPieceBytes: true}, below.flushed)
 	}
 }
