@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
-// Verify reads every key and checks every local batch. It calls segment once for each segment that the store
+// Verify reads every key and filter block, and checks every local batch. It calls segment once for each segment that the store
 // references, and returns the size of the local batches. Unlike Scrub, it runs at full speed and stops at the first error.
 func (s *Store) Verify(ctx context.Context, segment func(base.PartitionID, layout.Segment) error) (bytes int64, err error) {
 	if err := s.BeginRead(); err != nil {
@@ -22,6 +22,15 @@ func (s *Store) Verify(ctx context.Context, segment func(base.PartitionID, layou
 	}
 	defer s.EndRead()
 	defer s.RecoverPanic("verifying", &err)
+	files, err := s.TableFiles()
+	if err != nil {
+		return 0, err
+	}
+	for _, number := range files {
+		if _, err := s.VerifyFilter(number); err != nil || ctx.Err() != nil {
+			return 0, errors.Join(err, ctx.Err())
+		}
+	}
 	it, err := s.NewDataIter(s.KV(), nil)
 	if err != nil {
 		return 0, err
