@@ -31,8 +31,8 @@ type SubscriberConfig struct {
 	// message is redelivered to another subscription. The default is DefaultGracePeriod. It is
 	// ignored without a Group.
 	GracePeriod time.Duration
-	// NackDelay is the delay before a nacked message is redelivered. The default is
-	// DefaultNackDelay; a negative value means no delay.
+	// NackDelay is the delay before a nacked message is redelivered. It doubles with each further
+	// nack of that message, up to 30 s. The default is DefaultNackDelay; a negative value means no delay.
 	NackDelay time.Duration
 	// Topic is the configuration that SubscribeInitialize passes to leat.OpenTopic.
 	Topic leat.TopicConfig

@@ -12,6 +12,9 @@ import (
 	"github.com/leatlog/leat"
 )
 
+// nackDelayMax ends the doubling of SubscriberConfig.NackDelay.
+const nackDelayMax = 30 * time.Second
+
 // source is a leat.ConsumerGroup or, without a group, a leat.Consumer.
 type source interface {
 	Poll(ctx context.Context, max int) ([]leat.Record, error)
@@ -168,13 +171,14 @@ func (s *subscription) runLane(l *lane, records []leat.Record) {
 
 // deliverUntilAcked redelivers a record until it is acked. It returns false if the lane ends first.
 func (s *subscription) deliverUntilAcked(l *lane, r *leat.Record) bool {
-	for {
+	delayMax := max(s.cfg.NackDelay, nackDelayMax)
+	for delay := s.cfg.NackDelay; ; delay = min(2*delay, delayMax) {
 		acked, again := s.deliver(l, r)
 		if acked || !again {
 			return acked
 		}
 		if s.cfg.NackDelay > 0 {
-			timer := time.NewTimer(s.cfg.NackDelay)
+			timer := time.NewTimer(delay)
 			select {
 			case <-timer.C:
 			case <-l.ending.Done():

@@ -21,11 +21,9 @@ const (
 	replacedCallsMax = 1000
 	// canceledPerJobMax limits the canceled calls of one job that a worker lets pile up.
 	canceledPerJobMax = 3
-	// diskFullDelay is how long a job and its goroutine wait after a full disk has failed the call. Even the
+	// diskFullDelay is how long a goroutine, and at least its job, wait after a full disk has failed the call. Even the
 	// outcomes of a backlog that fails at full speed would take the space that recovery needs.
 	diskFullDelay = 10 * time.Second
-	// outageDelay is how long a job waits after the Log has failed its call.
-	outageDelay = time.Second
 )
 
 var (
@@ -158,17 +156,12 @@ func (w *Worker) outcomeOf(j *Job, err, cause error) queue.Ack {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		j.diskFull = true
-		w.reportLocked(&w.failures, j, outcome.Error)
-		return queue.Ack{Type: queue.Return, DelayMillis: diskFullDelay.Milliseconds()}
-	case outcome.Type == queue.Release && w.set.o.Clustered && errors.Is(err, storetype.ErrFailed): // another node can run it
+		return w.excuseLocked(j, outcome, diskFullDelay)
+	case outcome.Type == queue.Release && w.set.o.Clustered && errors.Is(err, storetype.ErrFailed), // another node can run it
+		w.isOutage(outcome, err):
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.reportLocked(&w.failures, j, outcome.Error)
-		return queue.Ack{Type: queue.Return, DelayMillis: outageDelay.Milliseconds()}
-	case w.isOutage(outcome, err):
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		return w.excuseLocked(j, outcome)
+		return w.excuseLocked(j, outcome, 0)
 	}
 	return outcome
 }
@@ -176,13 +169,7 @@ func (w *Worker) outcomeOf(j *Job, err, cause error) queue.Ack {
 // isOutage reports whether a job has failed because the Log was unavailable, as while its server restarts. Reject
 // remains the program's decision.
 func (w *Worker) isOutage(outcome queue.Ack, err error) bool {
-	return outcome.Type == queue.Release && w.set.o.Updates.IsOutage(err) && !IsPermanent(err) && !errors.Is(err, storetype.ErrDiskFull)
-}
-
-// excuseLocked reports a failure that is due to an outage, and returns an outcome that costs no attempt.
-func (w *Worker) excuseLocked(j *Job, failure queue.Ack) queue.Ack {
-	w.reportLocked(&w.failures, j, failure.Error)
-	return queue.Ack{Type: queue.Return, DelayMillis: max(failure.DelayMillis, outageDelay.Milliseconds())}
+	return outcome.Type == queue.Release && w.set.o.Updates.IsOutage(err) && !IsPermanent(err)
 }
 
 // isDueToShutdown reports whether a call has failed because the program is stopping. Before the call's own

@@ -29,6 +29,6 @@
 // Work fetches up to 1,024 jobs in advance. These jobs count as in_flight, and return to the queue if they do not start
 // within 3 s.
 //
-// If the job function returns ErrDiskFull, or ErrStorageFailed in a cluster, the attempt does not count. After
-// ErrDiskFull, the job runs again in 10 s. After ErrStorageFailed, it runs again in 1 s.
+// If the job function returns ErrDiskFull, or ErrStorageFailed in a cluster, the attempt does not count. The job
+// backs off as in any other outage (outage.go).
 package worker

@@ -61,6 +61,7 @@ type Worker struct {
 	paused, singleAttempt, ordered bool
 
 	tokens *tokenBucket // nil without Config.Rate
+	outage outageBackoff
 	demand
 	workCalls
 	failures, overruns, stalls jobReport
@@ -228,7 +229,7 @@ func (w *Worker) Finish(ctx context.Context, outcome error, n int, job func(i in
 	for i := range n {
 		j, ack := job(i), ack
 		if w.isOutage(ack, outcome) {
-			ack = w.excuseLocked(j, ack)
+			ack = w.excuseLocked(j, ack, 0)
 		}
 		if !w.finishLocked(j, ack, call) {
 			call.report(lockLost(j))
