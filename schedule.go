@@ -27,7 +27,8 @@ type Schedule struct {
 	// TimeZone is that of Cron, such as "Europe/Berlin". Default UTC. Every node needs it in the system's database or
 	// in the package time/tzdata.
 	TimeZone string
-	// CatchUp produces all the ticks that were missed, as during downtime. By default only the latest is produced.
+	// CatchUp produces all the ticks that were missed, as during downtime. By default only the latest is produced,
+	// and [Record.MissedSince] tells for which ticks it stands.
 	CatchUp bool
 	// Topic, Key, Value and Headers make up the record, with at most 64 KiB. It also gets [ScheduleHeader] and [TickHeader].
 	Topic      string
@@ -41,20 +42,29 @@ const (
 	ScheduleHeader = "leat-schedule"
 	// TickHeader is the nominal time of the tick, in Unix milliseconds as a decimal integer; see [Record.Tick].
 	TickHeader = "leat-tick"
+	// MissedSinceHeader is the time of the first missed tick, in the same format; see [Record.MissedSince].
+	MissedSinceHeader = "leat-missed-since"
 )
 
 // Tick returns the nominal time of a record that a [Schedule] has produced, and otherwise the zero time. The record's
 // Timestamp is when it was produced, which may be much later.
-func (r Record) Tick() (tick time.Time) {
+func (r Record) Tick() (tick time.Time) { return r.timeHeader(TickHeader) }
+
+// MissedSince returns the first of the missed ticks for which the record of a [Schedule] stands: the ticks from then until
+// [Record.Tick] have no records of their own. It returns the zero time if no tick was missed.
+func (r Record) MissedSince() time.Time { return r.timeHeader(MissedSinceHeader) }
+
+// timeHeader returns the time in the last valid header with a key, or the zero time.
+func (r Record) timeHeader(key string) (t time.Time) {
 	for _, h := range r.Headers {
-		if h.Key != TickHeader {
+		if h.Key != key {
 			continue
 		}
 		if ms, err := strconv.ParseInt(string(h.Value), 10, 64); err == nil {
-			tick = time.UnixMilli(ms)
+			t = time.UnixMilli(ms)
 		}
 	}
-	return tick
+	return t
 }
 
 // ErrUnknownSchedule is returned by [Log.DeleteSchedule].

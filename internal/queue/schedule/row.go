@@ -164,20 +164,21 @@ func (r *row) ticksPerBatch(batchBytes int) int {
 	return max(1, min(ticksMax, batchBytes/r.tickBytes()))
 }
 
-// advance returns up to limit ticks to produce at now, and marks them as done. It reports whether it has skipped any.
-func (r *row) advance(next timing, now int64, limit int) (ticks []int64, skipped bool) {
+// advance returns up to limit ticks to produce at now, and marks them as done. If it skips any, it returns only
+// the latest, and missedSince is the first that it has skipped. Otherwise missedSince is never.
+func (r *row) advance(next timing, now int64, limit int) (ticks []int64, missedSince int64) {
 	i := r.current(now)
 	if i < 0 {
 		r.skipTo(now)
-		return nil, false
+		return nil, never
 	}
 	for tick := next(r.Done[i].To); tick <= now && len(ticks) < limit; tick = next(tick) {
 		if !r.catchesUp(i, now) && next(tick) <= now {
 			r.Last = next.last(tick, now)
 			r.skipTo(r.Last)
-			return []int64{r.Last}, true
+			return []int64{r.Last}, tick
 		}
 		ticks, r.Done[i].To, r.Last = append(ticks, tick), tick, tick
 	}
-	return ticks, false
+	return ticks, never
 }

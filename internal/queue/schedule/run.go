@@ -188,7 +188,7 @@ func (x *runner) step(ctx context.Context) error {
 			return x.awaitQuota(ctx, throttled)
 		}
 	}
-	ticks, skipped, err := x.produceDue(ctx)
+	ticks, missedSince, err := x.produceDue(ctx)
 	if _, throttled := errors.AsType[*access.ThrottledError](err); throttled {
 		return nil // the next step waits
 	} else if err != nil {
@@ -196,8 +196,9 @@ func (x *runner) step(ctx context.Context) error {
 		return err
 	}
 	x.ticks.Add(int64(len(ticks)))
-	if skipped {
-		x.o.Logger.Info("schedule missed ticks; produced only the latest", "schedule", x.name, "tick", time.UnixMilli(ticks[0]).UTC())
+	if missedSince != never {
+		x.o.Logger.Warn("schedule missed ticks; produced only the latest", "schedule", x.name,
+			"since", time.UnixMilli(missedSince).UTC(), "tick", time.UnixMilli(ticks[0]).UTC())
 	}
 	return nil
 }
@@ -210,15 +211,15 @@ func (x *runner) awaitQuota(ctx context.Context, throttled *access.ThrottledErro
 	return base.Sleep(ctx, x.o.Clock, min(throttled.Wait, sleepMillisMax*time.Millisecond)+rand.N(time.Second))
 }
 
-func (x *runner) produceDue(ctx context.Context) (ticks []int64, skipped bool, err error) {
+func (x *runner) produceDue(ctx context.Context) (ticks []int64, missedSince int64, err error) {
 	if err := x.o.Calls.Begin(ctx); err != nil {
-		return nil, false, err
+		return nil, never, err
 	}
 	defer x.o.Calls.End()
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	err = x.o.Updates.Update(ctx, func(tx *update.Tx) error {
-		ticks, skipped = nil, false
+		ticks, missedSince = nil, never
 		stored, ok, err := tx.GetRow(x.table, []byte(x.name), false)
 		if err != nil || !ok {
 			return cmp.Or(err, ErrUnknownSchedule) // follow is about to stop the runner
@@ -237,14 +238,14 @@ func (x *runner) produceDue(ctx context.Context) (ticks []int64, skipped bool, e
 		}
 		advanced := *x.row // a throttled schedule stays due
 		advanced.Done = slices.Clone(advanced.Done)
-		ticks, skipped = advanced.advance(x.next, now, x.row.ticksPerBatch(topic.Config().MaxMessageBytes))
+		ticks, missedSince = advanced.advance(x.next, now, x.row.ticksPerBatch(topic.Config().MaxMessageBytes))
 		if err := x.o.Access.Admit(x.steady(), x.row.Owner, len(ticks)*x.row.tickBytes()); err != nil {
 			return err
 		}
 		x.row = &advanced
-		return cmp.Or(produceTicks(tx, &x.row.Schedule, ticks), tx.PutInternal(x.table, stored.Key, x.row.encode()))
+		return cmp.Or(produceTicks(tx, &x.row.Schedule, ticks, missedSince), tx.PutInternal(x.table, stored.Key, x.row.encode()))
 	})
-	return ticks, skipped, err
+	return ticks, missedSince, err
 }
 
 // checkClock returns an error if a schedule waits because the clock was set back.

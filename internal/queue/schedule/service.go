@@ -34,8 +34,9 @@ import (
 
 // The headers of a tick's record. The root package repeats and documents them.
 const (
-	NameHeader = "leat-schedule"
-	TickHeader = "leat-tick"
+	NameHeader        = "leat-schedule"
+	TickHeader        = "leat-tick"
+	MissedSinceHeader = "leat-missed-since"
 )
 
 const (
@@ -95,7 +96,9 @@ func (s *Service) Set(ctx context.Context, def *queueapi.Schedule, authorize que
 		return err
 	}
 	rejected := errors.New("not committed")
-	err := s.o.Updates.Update(ctx, func(tx *update.Tx) error { return cmp.Or(produceTicks(tx, def, []int64{s.now()}), rejected) })
+	err := s.o.Updates.Update(ctx, func(tx *update.Tx) error {
+		return cmp.Or(produceTicks(tx, def, []int64{s.now()}, s.now()), rejected) // the largest record that a tick can have
+	})
 	if !errors.Is(err, rejected) { // the topic does not accept the record
 		return err
 	}
@@ -107,7 +110,7 @@ func (s *Service) Set(ctx context.Context, def *queueapi.Schedule, authorize que
 	err = s.o.Updates.Update(ctx, func(tx *update.Tx) error {
 		r, exists, err := s.replace(tx, t, def.Name, authorize)
 		if err == nil && !exists {
-			err = count(tx, t, +1)
+			err = count(ctx, tx, t, +1)
 		}
 		if err != nil {
 			return err
@@ -160,12 +163,22 @@ func (s *Service) replace(tx *update.Tx, t *table.Table, name string, authorize 
 }
 
 // count adds to the number of schedules.
-func count(tx *update.Tx, t *table.Table, added int) error {
-	stored, _, err := tx.GetRow(t, countKey, false)
-	n, _ := strconv.Atoi(string(stored.Value)) // 0 without a row
+func count(ctx context.Context, tx *update.Tx, t *table.Table, added int) error {
+	stored, known, err := tx.GetRow(t, countKey, false)
 	if err != nil {
 		return err
-	} else if n+added > schedulesMax {
+	}
+	n, _ := strconv.Atoi(string(stored.Value)) // 0 without a row
+	if !known {
+		// This is the first schedule, or Delete has removed the row. The scan is not part of tx, or it would conflict with each tick.
+		for _, err := range t.Scan(ctx, storetype.KeyRange{From: []byte{0}}, table.Current) {
+			if err != nil {
+				return err
+			}
+			n++
+		}
+	}
+	if added > 0 && n+added > schedulesMax {
 		return &engine.ConfigError{Property: "Schedule.Name", Rule: fmt.Sprintf("must be that of an existing schedule: the limit of %d is reached", schedulesMax)}
 	}
 	return tx.PutInternal(t, countKey, strconv.AppendInt(nil, int64(max(0, n+added)), 10))
@@ -178,12 +191,18 @@ func (s *Service) Delete(ctx context.Context, name string, authorize queueapi.Au
 	if t == nil || name == "" {
 		return cmp.Or(err, unknown)
 	}
-	err = s.o.Updates.Update(ctx, func(tx *update.Tx) error {
-		if _, exists, err := s.replace(tx, t, name, authorize); err != nil || !exists {
-			return cmp.Or(err, unknown)
-		}
-		return cmp.Or(count(tx, t, -1), tx.PutInternal(t, []byte(name), nil))
-	})
+	deleteWith := func(updateCount func(*update.Tx) error) error {
+		return s.o.Updates.Update(ctx, func(tx *update.Tx) error {
+			if _, exists, err := s.replace(tx, t, name, authorize); err != nil || !exists {
+				return cmp.Or(err, unknown)
+			}
+			return cmp.Or(updateCount(tx), tx.PutInternal(t, []byte(name), nil))
+		})
+	}
+	err = deleteWith(func(tx *update.Tx) error { return count(ctx, tx, t, -1) })
+	if errors.Is(err, storetype.ErrDiskFull) { // a full disk accepts only tombstones
+		err = deleteWith(func(tx *update.Tx) error { return tx.PutInternal(t, countKey, nil) })
+	}
 	if err == nil {
 		s.o.Logger.Info("schedule deleted", "schedule", name)
 	}
@@ -285,10 +304,15 @@ func (s *Service) vacate(ctx context.Context, t *catalog.Topic) error {
 
 func (s *Service) now() int64 { return s.o.Clock.Now().UnixMilli() }
 
-func produceTicks(tx *update.Tx, def *queueapi.Schedule, ticks []int64) error {
+// produceTicks adds the records of ticks. missedSince is the first of the missed ticks for which they stand, or never.
+func produceTicks(tx *update.Tx, def *queueapi.Schedule, ticks []int64, missedSince int64) error {
 	return tx.Produce(len(ticks), func(i int) *engine.Record {
-		return &engine.Record{Topic: def.Topic, Key: def.Key, Value: def.Value, Headers: append(slices.Clip(def.Headers),
+		headers := append(slices.Clip(def.Headers),
 			recordbatch.RecordHeader{Key: NameHeader, Value: []byte(def.Name)},
-			recordbatch.RecordHeader{Key: TickHeader, Value: strconv.AppendInt(nil, ticks[i], 10)})}
+			recordbatch.RecordHeader{Key: TickHeader, Value: strconv.AppendInt(nil, ticks[i], 10)})
+		if missedSince != never {
+			headers = append(headers, recordbatch.RecordHeader{Key: MissedSinceHeader, Value: strconv.AppendInt(nil, missedSince, 10)})
+		}
+		return &engine.Record{Topic: def.Topic, Key: def.Key, Value: def.Value, Headers: headers}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -89,9 +90,20 @@ func TestScheduleAfterDowntime(t *testing.T) {
 		time.Sleep(90 * time.Second)
 		require.NoError(x, fixture.Close(x.l))
 		time.Sleep(100 * time.Minute)
+		var logs fixture.LogBuffer
+		x.change = func(c *leat.Config) { c.Logger = slog.New(slog.NewTextHandler(&logs, nil)) }
 		x.open()
 		time.Sleep(time.Minute)
 		require.Equal(x, minutes(1, 101, 102), x.ticks("latest", start))
+		var missed []time.Duration
+		for r, err := range fixture.NewConsumer(x, x.l, leat.Assign("t"), leat.StartAt(leat.Earliest)).RecordsToEnd(x.ctx) {
+			require.NoError(x, err)
+			if !r.MissedSince().IsZero() {
+				missed = append(missed, r.MissedSince().Sub(start), r.Tick().Sub(start))
+			}
+		}
+		require.Equal(x, minutes(2, 101), missed)
+		require.Regexp(x, `level=WARN msg="schedule missed ticks.* schedule=latest since=\S+T00:02:00`, logs.String())
 		all := x.ticks("all", start)
 		require.Len(x, all, 102)
 		for i, tick := range all {
