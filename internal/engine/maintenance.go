@@ -21,6 +21,8 @@ type Maintenance interface {
 	Expire(ctx context.Context, p Partition, to base.Offset) (storetype.TrimStats, error)
 	// ReleaseSpace frees disk space that deleted data still occupies.
 	ReleaseSpace(ctx context.Context, bytesMin int64)
+	// AnyDiskFull reports whether the disk of any node is full. changed is closed when one may have become full.
+	AnyDiskFull() (full bool, changed <-chan struct{})
 
 	// PollErasure calls Host.PollErasure on every node.
 	PollErasure(ctx context.Context, id string) ([]eraseapi.Status, error)

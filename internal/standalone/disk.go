@@ -187,3 +187,9 @@ func (e *Engine) CheckReady(ctx context.Context) error {
 	}
 	return nil
 }
+
+// AnyDiskFull implements engine.Maintenance.
+func (e *Engine) AnyDiskFull() (full bool, changed <-chan struct{}) {
+	err, changed := e.Store.DiskFull()
+	return err != nil, changed
+}

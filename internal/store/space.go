@@ -61,12 +61,13 @@ func OnlyDelete(batches []*storetype.Append) bool {
 	return !slices.ContainsFunc(batches, func(a *storetype.Append) bool { return !onlyDeletes(PartitionOf(a.Partition), a.Batch) })
 }
 
+// SetCompacted tells the store which partitions are compacted, so that a full disk admits their tombstones. Only such a
+// disk calls compacted, which must not use the store.
+func (s *Store) SetCompacted(compacted func(base.PartitionID) bool) { s.compacted.Store(&compacted) }
+
 func onlyDeletes(p *Partition, batch []byte) bool {
-	if p == nil || p.rows.Load() == nil && p.CompactedTo() <= p.LogStart() {
-		return false
-	}
 	var it recordbatch.Iterator
-	if it.Reset(batch, nil) != nil {
+	if p == nil || it.Reset(batch, nil) != nil {
 		return false
 	}
 	for it.Next() {
@@ -74,7 +75,11 @@ func onlyDeletes(p *Partition, batch []byte) bool {
 			return false
 		}
 	}
-	return it.Err() == nil
+	if it.Err() != nil {
+		return false
+	}
+	compacted := p.store.compacted.Load()
+	return p.rows.Load() != nil || (compacted != nil && (*compacted)(p.id))
 }
 
 // AdmitEntry is AdmitInternal for a follower's Raft entry. otherBytes is what the entry writes besides the batches

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/replicas"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
@@ -18,15 +19,16 @@ import (
 
 // Cleaner runs retention, compaction and trims on the nodes that lead or store a partition.
 type Cleaner struct {
-	core *core.Core
-	logs *replicas.LogRetainer
+	core  *core.Core
+	logs  *replicas.LogRetainer
+	disks *health.Disks
 
 	compactions remoteCompactions
 }
 
 // New returns a Cleaner, and registers the calls that it serves.
-func New(c *core.Core, logs *replicas.LogRetainer) *Cleaner {
-	cl := &Cleaner{core: c, logs: logs}
+func New(c *core.Core, logs *replicas.LogRetainer, disks *health.Disks) *Cleaner {
+	cl := &Cleaner{core: c, logs: logs, disks: disks}
 	c.Handle(rpc.KindRetain, rpc.ToMembersOnceServing, rpc.JSONHandler(cl.serveRetain))
 	c.Handle(rpc.KindCompact, rpc.ToMembersOnceServing, rpc.JSONHandler(cl.serveCompact))
 	c.Handle(rpc.KindErase, rpc.ToMembersOnceServing, rpc.JSONHandler(cl.serveErase))
@@ -39,6 +41,9 @@ var _ engine.Maintenance = (*Cleaner)(nil)
 func (cl *Cleaner) ReleaseSpace(ctx context.Context, bytesMin int64) {
 	cl.logs.ReleaseSpace(ctx, bytesMin)
 }
+
+// AnyDiskFull implements engine.Maintenance.
+func (cl *Cleaner) AnyDiskFull() (full bool, changed <-chan struct{}) { return cl.disks.AnyFull() }
 
 // retainRequest asks a node to apply retention to partitions that it leads.
 type retainRequest struct {

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
@@ -32,6 +33,7 @@ type Disks struct {
 	tasks core.Tasks
 	// changed is called when a disk may have become full, or have space again. NewMonitor sets it.
 	changed func()
+	filled  engine.Broadcast // fired with each call of changed
 
 	mu      sync.Mutex                                 // held to replace reports, and to use their Room
 	reports atomic.Pointer[map[base.NodeID]DiskReport] // of the other nodes; nil for none
@@ -86,6 +88,7 @@ func (d *Disks) reportDisk() {
 		report.Rejected, report.Room = d.rejected(), d.core.Store.Room()
 		if report.Full != last.Full {
 			d.changed()
+			d.filled.Fire()
 		}
 		if report.isLow() || last.isLow() {
 			d.sendDiskReport(report)
@@ -126,6 +129,7 @@ func (d *Disks) ServeDisk(_ context.Context, report DiskReport) (struct{}, error
 	now := d.rounds.Load()
 	if report.Full != d.diskReportOf(report.Node).Full {
 		defer d.changed()
+		defer d.filled.Fire()
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -142,6 +146,12 @@ func (d *Disks) ServeDisk(_ context.Context, report DiskReport) (struct{}, error
 		d.reports.Store(&next)
 	}
 	return struct{}{}, nil
+}
+
+// AnyFull implements engine.Maintenance.AnyDiskFull.
+func (d *Disks) AnyFull() (full bool, changed <-chan struct{}) {
+	changed = d.filled.Next()
+	return len(d.fullNodes()) > 0, changed
 }
 
 // fullNodes returns the nodes whose disks are full. It does no I/O.

@@ -2,6 +2,7 @@ package db
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -79,6 +80,21 @@ func (db *DB) DiskFull() (full *storetype.DiskFullError, changed <-chan struct{}
 // Full reports whether records were rejected at the last probe. It does not block.
 func (db *DB) Full() bool { return db.volume.Full() }
 
+// NearlyFull reports whether little space was left for records at the last probe, or none. It does not block.
+func (db *DB) NearlyFull() bool { return db.volume.Usage().NearlyFull }
+
+// SpaceAlerts returns an alert while the disk is nearly full, but still accepts records. It blocks only then.
+func (db *DB) SpaceAlerts() []string {
+	if !db.NearlyFull() || db.Full() {
+		return nil
+	}
+	// Without writes, nothing else notices that there is space again.
+	if full, _ := db.DiskFull(); full != nil || !db.NearlyFull() {
+		return nil
+	}
+	return []string{fmt.Sprintf("the disk of %s is nearly full, and will reject records; set a retention, delete data or enlarge the volume", db.opts.Dir)}
+}
+
 // VolumeBytes returns the free space, without the reserve, and the size of the volume at the last
 // probe. Both are 0 if they are unknown.
 func (db *DB) VolumeBytes() (free, total int64) {
@@ -94,7 +110,7 @@ func (db *DB) SpareBytes() int64 { return max(0, db.volume.Usage().Spare/2) }
 // sizeReserve tells the volume how large the database is.
 func (db *DB) sizeReserve(m *pebble.Metrics) {
 	db.volume.SetTableBytes(m.Total().TablesSize)
-	db.volume.SetDatabaseBytes(int64(db.wal.DatabaseBytes(m)))
+	db.volume.SetDatabaseBytes(int64(db.wal.DatabaseBytes(m)), db.values.Files.Total())
 }
 
 // WithReserve calls write, which changes files on the store's volume, and calls it again with more of

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"fmt"
 	"log/slog"
 	"math"
 	"sync"
@@ -24,6 +25,9 @@ const (
 	minSmallHeadroom, minLargeHeadroom = 2 << 20, 128 << 20
 	// lowHeadrooms is the free space, in headrooms, below which a volume is Low.
 	lowHeadrooms = 16
+	// A volume is nearly full once less than 1/nearlyFullShare of it is left for records. A small store can run for long in that
+	// share of a large volume, so the limit is also at most the size of the store, or nearlyFullBytes if that is more.
+	nearlyFullShare, nearlyFullBytes = 10, 4 << 30
 	// minReserveBytes is the reserve of an empty store.
 	minReserveBytes = 1 << 20
 	// ProbeInterval is how long a measurement of the free space is trusted.
@@ -63,6 +67,7 @@ type Volume struct {
 	logged, flushed atomic.Int64
 	// dbBytes plus logged estimates the size of the database, without the value log.
 	dbBytes    atomic.Int64
+	storeBytes atomic.Int64 // including the value log
 	compaction compactionSpace
 	idle       stopwatch // runs while no write is in progress
 	probes     base.Meter
@@ -96,8 +101,10 @@ type Usage struct {
 	Spare int64 // bytes available to internal writes
 	// Depleted reports that the reserve is smaller than it should be.
 	Depleted bool
-	Full     *storetype.DiskFullError // why records are rejected, or nil
-	Changed  chan struct{}            // closed when Full changes between nil and not nil
+	// NearlyFull reports that little space is left for records, or none.
+	NearlyFull bool
+	Full       *storetype.DiskFullError // why records are rejected, or nil
+	Changed    chan struct{}            // closed when Full changes between nil and not nil
 
 	at     time.Duration // since Volume.opened
 	freed  time.Time     // when Full last became nil, by Options.Clock
@@ -311,6 +318,7 @@ func (v *Volume) probeLocked(next int64) *Usage {
 	default:
 		st.Full = nil
 	}
+	v.checkNearlyFull(&st)
 	if (st.Full == nil) == (old.Full == nil) {
 		return &st
 	}
@@ -325,6 +333,23 @@ func (v *Volume) probeLocked(next int64) *Usage {
 	v.state.Store(&st)
 	close(old.Changed)
 	return &st
+}
+
+// checkNearlyFull updates st.NearlyFull, and logs its changes.
+func (v *Volume) checkNearlyFull(st *Usage) {
+	limit := min(st.Total/nearlyFullShare, max(v.storeBytes.Load(), nearlyFullBytes))
+	if st.NearlyFull {
+		limit += limit / 4 // so that the state does not flap
+	}
+	left := st.Free - v.headroom
+	st.NearlyFull = st.Full != nil || left < limit
+	switch {
+	case !st.NearlyFull:
+		v.faults.End("nearly full")
+	case st.Full == nil:
+		err := fmt.Errorf("%d of %d bytes are left for records", left, st.Total)
+		v.faults.Begin(slog.LevelWarn, "nearly full", "", err, "disk nearly full", "dir", v.dir)
+	}
 }
 
 // inFlightLocked returns the admitted bytes that are still to be written. Some never are, such as
@@ -355,8 +380,9 @@ func (v *Volume) written(bytes int64) {
 	}
 }
 
-// SetDatabaseBytes records the size of the database, which determines that of the reserve.
-func (v *Volume) SetDatabaseBytes(bytes int64) {
+// SetDatabaseBytes records the size of the database, which determines that of the reserve, and that of the value log.
+func (v *Volume) SetDatabaseBytes(bytes, valueBytes int64) {
+	v.storeBytes.Store(bytes + valueBytes)
 	v.dbBytes.Store(bytes - v.logged.Load())
 	v.allowance.Store(-1)
 }

@@ -43,7 +43,7 @@ func TestReserveForCompaction(t *testing.T) {
 		quota.SetCapacity(100 << 30)
 		require.NoError(t, quota.FS().MkdirAll("log", 0o755))
 		v := New(Options{FS: quota.FS(), Dir: "log", Logger: slog.New(slog.DiscardHandler), Clock: base.SystemClock{}, Guard: true})
-		v.SetDatabaseBytes(5 << 30)
+		v.SetDatabaseBytes(5<<30, 0)
 		v.SetTableBytes(5 << 30)
 		v.Probe()
 		u := v.Probe()

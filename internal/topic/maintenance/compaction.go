@@ -112,7 +112,7 @@ func (m *Manager) compactNow(ctx context.Context, p *catalog.Partition, scope co
 		}
 		lane := m.lanes.laneFor(p, r.SizeBytes())
 		ran, err = m.inLane(ctx, p, lane, func(ctx context.Context) (err error) {
-			res, err = m.compact(ctx, p, lane, scope)
+			res, err = m.compactInSteps(ctx, p, lane, scope)
 			return err
 		})
 	}

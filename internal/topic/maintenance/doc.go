@@ -8,6 +8,8 @@
 // A program may run for less time than any interval. So the jobs that a run leaves unfinished are stored (backlog.go), and
 // start at Open after an hour. Each job keeps its progress, and one that stays unfinished for a day raises an alert.
 //
+// While a disk is full or nearly so, a retention applies at Open and when it changes, without waiting for a pass (full_disk.go).
+//
 // Retain and Compact serve the program's calls. They go through the engine, which calls RetainLocal and
 // CompactLocal on each node that is concerned.
 //

@@ -118,8 +118,9 @@ func New(o Options) *Manager {
 }
 
 // Start starts the background goroutines, which end when Options.Calls closes. The timers of retention and
-// compaction are running when it returns.
+// compaction are running when it returns. On a nearly full disk, it first applies retention.
 func (m *Manager) Start() {
+	m.o.Store.SetCompacted(m.isCompacted)
 	m.backlog.load()
 	ctx := m.o.Calls.Context()
 	m.o.Calls.Go(func() { m.backlog.run(ctx) })
@@ -136,6 +137,9 @@ func (m *Manager) Start() {
 			m.renewGaps(ctx)
 		})
 		m.o.Calls.Go(func() { m.expireOffsets(ctx, expire) })
+		// A program may exit at its first rejected write, and so needs the space before Open returns.
+		m.retainAtOnce(ctx, m.o.Store.Full())
+		m.o.Calls.Go(m.retainPromptly)
 	}
 	m.o.Calls.Go(m.reclaimPromptly)
 	m.o.Calls.Go(m.sweepExpired)
@@ -159,9 +163,9 @@ func (m *Manager) Report(job Job, finished bool) {
 	}
 }
 
-// Alerts describes the jobs that are overdue, and the groups whose next records were deleted.
+// Alerts describes the jobs that are overdue, a disk that is nearly full, and the groups whose next records were deleted.
 func (m *Manager) Alerts() []string {
-	return slices.Concat(m.backlog.alerts(), m.unlimitedAlerts(), m.gapAlerts())
+	return slices.Concat(m.backlog.alerts(), m.o.Store.SpaceAlerts(), m.unlimitedAlerts(), m.gapAlerts())
 }
 
 func (m *Manager) scrub(ctx context.Context, atOnce bool) {

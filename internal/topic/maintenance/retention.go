@@ -73,14 +73,29 @@ func (m *Manager) retainAll(ctx context.Context) {
 	}
 	defer end()
 	began, failures := m.o.Guard.Read(), m.metrics.Retention.Errors.Load()
+	m.retainTopics(ctx, func(t *catalog.Topic) []*catalog.Partition { return m.led(t.Partitions()) })
+	if ctx.Err() != nil || m.o.Store.Failure() != nil {
+		return // a disk failure has already been reported
+	}
+	m.Report(Retention, m.metrics.Retention.Errors.Load() == failures)
+	m.ReclaimDue(ctx)
+	if ctx.Err() == nil {
+		m.o.Guard.Swept(began)
+	}
+}
+
+// retainTopics applies background retention to the chosen partitions of each topic, and logs the results. It reports whether
+// it has removed records. The caller must hold m.retaining.
+func (m *Manager) retainTopics(ctx context.Context, choose func(*catalog.Topic) []*catalog.Partition) (removed bool) {
 	for _, t := range m.o.Catalog.All() {
-		if ctx.Err() != nil || m.o.Store.Failure() != nil {
-			return // a disk failure has already been reported
-		}
-		if !m.o.Policy.Retains() {
+		if ctx.Err() != nil || m.o.Store.Failure() != nil || !m.o.Policy.Retains() {
 			break
 		}
-		res, err := m.retainTopic(ctx, t, m.led(t.Partitions()), func(p *catalog.Partition, err error) {
+		partitions := choose(t)
+		if len(partitions) == 0 {
+			continue
+		}
+		res, err := m.retainTopic(ctx, t, partitions, func(p *catalog.Partition, err error) {
 			if !errors.Is(err, engine.ErrTopicDeleted) && !errors.Is(err, engine.ErrClosed) {
 				m.o.Logger.Warn("retention failed", "topic", t.Name, "partition", p.Number, "err", err)
 			}
@@ -89,15 +104,12 @@ func (m *Manager) retainAll(ctx context.Context) {
 			m.o.Logger.Warn("retention failed", "topic", t.Name, "err", err)
 		}
 		if res.Partitions > 0 {
+			removed = true
 			m.o.Logger.Info("retention removed records", "topic", t.Name,
 				"partitions", res.Partitions, "records", res.RecordsRemoved, "bytes", res.BytesRemoved)
 		}
 	}
-	m.Report(Retention, m.metrics.Retention.Errors.Load() == failures)
-	m.ReclaimDue(ctx)
-	if ctx.Err() == nil {
-		m.o.Guard.Swept(began)
-	}
+	return removed
 }
 
 // retentionRule is a topic's retention policy, evaluated at one point in time.

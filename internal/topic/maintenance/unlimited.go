@@ -16,9 +16,9 @@ import (
 // unlimitedNamedMax is the number of topics that the alert of a full disk names.
 const unlimitedNamedMax = 3
 
-// unlimitedAlerts names the largest topics that keep all their records, while the disk is full.
+// unlimitedAlerts names the largest topics that keep all their records, while the disk is full or nearly so.
 func (m *Manager) unlimitedAlerts() []string {
-	if !m.o.Store.Full() {
+	if !m.o.Store.NearlyFull() {
 		return nil
 	}
 	var topics []*catalog.Topic
@@ -46,7 +46,7 @@ func (m *Manager) unlimitedAlerts() []string {
 	for _, t := range topics[:min(len(topics), unlimitedNamedMax)] {
 		names = append(names, fmt.Sprintf("%q (%s)", t.Name, bytesize.Format(sizes[t])))
 	}
-	return []string{fmt.Sprintf("the largest topics without a retention on the full disk are %s; to free space, set TopicConfig.Retention (retention.ms)",
+	return []string{fmt.Sprintf("the largest topics without a retention on the disk are %s; to free space, set TopicConfig.Retention (retention.ms)",
 		strings.Join(names, ", "))}
 }
 

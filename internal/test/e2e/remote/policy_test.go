@@ -150,7 +150,7 @@ func TestFullDiskNamesTopicsWithoutRetention(t *testing.T) {
 		m.disk.SetCapacity(m.disk.Used())
 		m.restart(unset)
 		require.ErrorIs(t, m.store.AdmitRecords(1<<10), leat.ErrDiskFull)
-		require.Regexp(t, `without a retention on the full disk are "large" \([^)]+\), "s" \([^)]+\);`, alerts(m.Log))
+		require.Regexp(t, `without a retention on the disk are "large" \([^)]+\), "s" \([^)]+\);`, alerts(m.Log))
 
 		require.NoError(t, m.AlterTopic(t.Context(), "s", func(c *leat.TopicConfig) { c.Retention = time.Hour }))
 		time.Sleep(10 * time.Minute)

@@ -51,6 +51,8 @@ type machines struct {
 	short []int // the nodes on which another program takes space
 	logs  fixture.LogBuffer
 	bytes *rand.ChaCha8
+	// defaults is the Config.TopicDefaults of the next start.
+	defaults leat.TopicConfig
 	// rejected is set if the last repeat has ended with ErrDiskFull.
 	rejected bool
 	timedOut bool // the outcome of a record is unknown
@@ -90,6 +92,7 @@ func newMachines(t *testing.T, nodes int) *machines {
 
 func (m *machines) configure(id int, cfg *leat.Config) {
 	cfg.Clock, cfg.TailCacheBytes, cfg.ScrubBytesPerSecond, cfg.Groups.OffsetsPartitions = m.clock, mib, -1, 1
+	cfg.TopicDefaults = m.defaults
 	cfg.Logger = slog.New(slog.NewTextHandler(&m.logs, &slog.HandlerOptions{Level: slog.LevelWarn})).With("machine", id)
 }
 
