@@ -3,6 +3,7 @@ package erasure
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base/progress"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/local"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -104,7 +106,7 @@ func (r *run) run(ctx context.Context) (err error) {
 		func() error { return releaseLogs(ctx, r.partitions) },
 		func() error { return r.each(ctx, "compacting", r.compact) },
 		func() error {
-			return r.o.Store.Purge(ctx, db.PurgeOptions{Partitions: r.partitions, ReleaseLogs: releaseLogs, Report: r.report})
+			return r.purge(ctx, db.PurgeOptions{Partitions: r.partitions, ReleaseLogs: releaseLogs, Report: r.report})
 		},
 	} {
 		if stop := cmp.Or(context.Cause(ctx), r.o.Store.Failure()); stop != nil {
@@ -114,6 +116,23 @@ func (r *run) run(ctx context.Context) (err error) {
 	}
 	r.local = nil
 	return err
+}
+
+// A purge that lacks disk space is repeated after purgeRetryDelay, up to purgeRetriesMax times.
+const purgeRetryDelay, purgeRetriesMax = time.Second, 10
+
+// purge rewrites the files. On a full disk, the copies can use up the space before their originals and the write-ahead log
+// are freed. The next attempt continues with the files that are left.
+func (r *run) purge(ctx context.Context, o db.PurgeOptions) error {
+	for retries := 0; ; retries++ {
+		err := r.o.Store.Purge(ctx, o)
+		if !errors.Is(err, storetype.ErrDiskFull) || retries == purgeRetriesMax {
+			return err
+		}
+		if base.Sleep(ctx, base.SystemClock{}, purgeRetryDelay) != nil {
+			return context.Cause(ctx)
+		}
+	}
 }
 
 // scheduled reports whether no caller has requested the run.
