@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -229,4 +230,21 @@ func TestEveryDeletionWorksOnFullDisk(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The table itself has filled the disk, so its files are far larger than the space for their copies.
+func TestEraseRewritesTableThatHasFilledDisk(t *testing.T) {
+	testenv.SkipUnderRace(t, "writes tens of MiB")
+	synctest.Test(t, func(t *testing.T) {
+		m := newMachines(t, 1)
+		topic := fixture.CreateTopic(m, m.log(), target, tableTopic)
+		m.updateEach(1000, 100, func() []byte { return m.random(2 * kib) })
+		require.True(m, m.rejected)
+		for row := 0; row < 10_000; row += 500 {
+			require.NoError(m, m.produceOne(tombstone(target, fmt.Sprint(row))))
+		}
+		require.NoError(m, fixture.OnlyError(m.log().Erase(m.Context(), nil)))
+		require.NoError(m, fixture.OnlyError(topic.Compact(m.Context())))
+		m.requireRunning()
+	})
 }
