@@ -37,10 +37,10 @@ func (v *View) exportSnapshot(f *frameWriter, held map[base.PartitionID]holding)
 					return err
 				}
 			}
-			return v.settings(func(name, value []byte) error {
-				e.buf = binfmt.AppendBytes(binfmt.AppendBytes(e.buf, name), value)
-				return e.frame(frameSetting)
-			})
+			if err := v.settings(e.setting); err != nil {
+				return err
+			}
+			return e.removals(members)
 		})
 	})
 }
@@ -104,6 +104,12 @@ func (e *exporter) frame(kind byte) error {
 	err := e.f.frame(kind, e.buf)
 	e.buf = newFrame(e.buf)
 	return err
+}
+
+// setting writes the frame of a shard setting.
+func (e *exporter) setting(name, value []byte) error {
+	e.buf = binfmt.AppendBytes(binfmt.AppendBytes(e.buf, name), value)
+	return e.frame(frameSetting)
 }
 
 // flush writes the frame in progress if its body has at least the given size.

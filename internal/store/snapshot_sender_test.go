@@ -140,6 +140,33 @@ func (r *replica) compact(id base.PartitionID) (tombstones int64) {
 	return tombstones
 }
 
+func TestTransferKeepsWhatWasRemoved(t *testing.T) {
+	t.Parallel()
+	for name, segmentBytes := range map[string]int64{"one stream": 1 << 30, "segments": 10_000} {
+		t.Run(name, func(t *testing.T) {
+			r := newReplica(t, openMem(t, db.NewMemFS()), 16)
+			r.create(7)
+			r.mustTransact(7, inTransaction(t, r.partition(7), 1, 0, 0, keyValue{"key", "committed", 0}))
+			r.end(7, 1, 0, commits)
+			r.trim(7, 2)
+			r.createTable(8)
+			r.put(8, "gone", "-")
+			r.fill(8, 0, 50)
+			r.fill(8, 0, 50)
+			require.EqualValues(t, 1, r.compact(8))
+
+			x := newTransfer(t, r.s, openMem(t, db.NewMemFS()), segmentBytes)
+			x.complete(t, true)
+			trimmed, err := x.to.Replicated(7)
+			require.NoError(t, err)
+			require.Equal(t, base.Offset(1), trimmed.RecordsFrom())
+			compacted, err := x.to.Replicated(8)
+			require.NoError(t, err)
+			require.Equal(t, base.Offset(1), compacted.TombstonesFrom())
+		})
+	}
+}
+
 func TestTransferSendsOnlyWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, openMem(t, db.NewMemFS()), 16)

@@ -29,7 +29,7 @@ import (
 //	      may be empty
 //	3     batches of that partition in offset order, each: uvarint base offset,
 //	      string index entry, string data. From metadata version 9, data may be a layout.RemoteRef
-//	4     shard setting: string name, string value
+//	4     shard setting: string name, string value; see also removalsSetting
 //	5     end: uvarint partition count, uvarint batch count. The last frame.
 //	6     aborted transactions of that partition, after its batches and in marker order,
 //	      each: uvarint offset of the marker, string record. Not in version 1

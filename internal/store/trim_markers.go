@@ -15,8 +15,7 @@ import (
 //	uvarint  from
 //	uvarint  to
 //
-// Earlier versions trim without updating it, and a Raft snapshot does not carry it. So it is valid only while to is
-// the log start offset.
+// Earlier versions trim without updating it, so it is valid only while to is the log start offset.
 type deletedMarkers struct{ from, to base.Offset }
 
 // markerBatchesMax limits the index entries that a trim reads to find its deletedMarkers.
