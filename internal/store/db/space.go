@@ -83,6 +83,9 @@ func (db *DB) Full() bool { return db.volume.Full() }
 // NearlyFull reports whether little space was left for records at the last probe, or none. It does not block.
 func (db *DB) NearlyFull() bool { return db.volume.Usage().NearlyFull }
 
+// LacksRoom reports whether the disk was full at the last probe, or may have been so before Open. It does not block.
+func (db *DB) LacksRoom() bool { return db.volume.Usage().LacksRoom }
+
 // SpaceAlerts returns an alert while the disk is nearly full, but still accepts records. It blocks only then.
 func (db *DB) SpaceAlerts() []string {
 	if !db.NearlyFull() || db.Full() {

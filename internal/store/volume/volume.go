@@ -103,8 +103,10 @@ type Usage struct {
 	Depleted bool
 	// NearlyFull reports that little space is left for records, or none.
 	NearlyFull bool
-	Full       *storetype.DiskFullError // why records are rejected, or nil
-	Changed    chan struct{}            // closed when Full changes between nil and not nil
+	// LacksRoom reports that records are rejected, or would still be if they had been. Unlike Full, it survives a restart.
+	LacksRoom bool
+	Full      *storetype.DiskFullError // why records are rejected, or nil
+	Changed   chan struct{}            // closed when Full changes between nil and not nil
 
 	at     time.Duration // since Volume.opened
 	freed  time.Time     // when Full last became nil, by Options.Clock
@@ -318,6 +320,7 @@ func (v *Volume) probeLocked(next int64) *Usage {
 	default:
 		st.Full = nil
 	}
+	st.LacksRoom = st.Full != nil || st.Free < resume
 	v.checkNearlyFull(&st)
 	if (st.Full == nil) == (old.Full == nil) {
 		return &st

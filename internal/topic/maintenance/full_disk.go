@@ -41,10 +41,10 @@ func (m *Manager) retainPromptly() {
 	}
 }
 
-// retainAtOnce applies the retentions that are new to this run, if a disk is full or nearly so, and reports whether one is.
+// retainAtOnce applies the retentions that are new to this run, if a disk is full, and reports whether one is.
 // Writes may be failing, so they cannot wait for the next retention check. That check repeats what fails here.
 func (m *Manager) retainAtOnce(ctx context.Context, full bool) (urgent bool) {
-	if !full && !m.o.Store.NearlyFull() {
+	if !full && !m.o.Store.LacksRoom() {
 		return false
 	}
 	ctx, end, err := m.beginWork(ctx, m.retaining)

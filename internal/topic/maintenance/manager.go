@@ -118,7 +118,7 @@ func New(o Options) *Manager {
 }
 
 // Start starts the background goroutines, which end when Options.Calls closes. The timers of retention and
-// compaction are running when it returns. On a nearly full disk, it first applies retention.
+// compaction are running when it returns. On a full disk, it first applies retention.
 func (m *Manager) Start() {
 	m.o.Store.SetCompacted(m.isCompacted)
 	m.backlog.load()
