@@ -8,10 +8,16 @@
 // A program may run for less time than any interval. So the jobs that a run leaves unfinished are stored (backlog.go), and
 // start at Open after an hour. Each job keeps its progress, and one that stays unfinished for a day raises an alert.
 //
-// While a disk is full or nearly so, a retention applies at Open and when it changes, without waiting for a pass (full_disk.go).
+// While a disk is full, a retention applies at Open and when it changes, without waiting for a pass (full_disk.go).
 //
 // Retain and Compact serve the program's calls. They go through the engine, which calls RetainLocal and
 // CompactLocal on each node that is concerned.
+//
+// # Readers
+//
+// Compaction keeps an expired tombstone until the groups and queues of its partition have passed it, or while their
+// positions are unknown (tombstones.go). Such a partition is compacted again each hour. Retention does not wait for
+// groups, but raises an alert for those that it overtakes (gaps.go).
 //
 // # Garbage that stays
 //
