@@ -43,7 +43,7 @@ func (m *Member) locate(ctx context.Context, o *Partition, committed coordhost.O
 		o.cursor.AtLogStart.Store(!resumes && earliest && at < part.At.HighWatermark())
 		o.cursor.NeedsTombstonesFrom.Store(tombstonesFrom)
 		if !resumes || isReset {
-			o.cursor.StartAnew()
+			o.cursor.StartFresh()
 		}
 		return nil
 	}, nil

@@ -164,7 +164,7 @@ func (c *Consumer) add(tps []base.TopicPartition, start Start) error {
 		if err != nil {
 			return err
 		}
-		if _, err := c.assign(p.part, p.at, start.Anew); err != nil {
+		if _, err := c.assign(p.part, p.at, start.Fresh); err != nil {
 			return err
 		}
 	}
@@ -177,8 +177,8 @@ func (c *Consumer) Assign(part *catalog.Partition, at base.Offset) (*Cursor, err
 	return c.assign(part, at, false)
 }
 
-// assign is Assign with Start.Anew.
-func (c *Consumer) assign(part *catalog.Partition, at base.Offset, anew bool) (*Cursor, error) {
+// assign is Assign with Start.Fresh.
+func (c *Consumer) assign(part *catalog.Partition, at base.Offset, fresh bool) (*Cursor, error) {
 	if at < 0 {
 		if err := part.Topic.Err(); err != nil {
 			return nil, err
@@ -191,8 +191,8 @@ func (c *Consumer) assign(part *catalog.Partition, at base.Offset, anew bool) (*
 		return nil, engine.ErrClosed
 	}
 	p, added, err := c.assignLocked(part, at)
-	if added && anew {
-		p.StartAnew()
+	if added && fresh {
+		p.StartFresh()
 	}
 	return p, err
 }
@@ -436,7 +436,7 @@ func (c *Consumer) SeekTo(ctx context.Context, tps []base.TopicPartition, start 
 	for i, p := range ps {
 		if c.assigned[p.tp] == p { // not removed meanwhile
 			p.seek(targets[i])
-			p.startAt(targets[i], start.Anew)
+			p.startAt(targets[i], start.Fresh)
 			p.failure = nil
 		}
 	}

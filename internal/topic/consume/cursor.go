@@ -28,7 +28,7 @@ type Cursor struct {
 	AtLogStart atomic.Bool
 	// NeedsTombstonesFrom is the first offset at which Options.NeedsTombstones applies.
 	NeedsTombstonesFrom atomic.Int64
-	anew                atomic.Bool // see StartAnew
+	fresh               atomic.Bool // see StartFresh
 	missedTombstone     atomic.Bool // a read has failed for that reason, and the cursor has not been moved since
 }
 

@@ -16,13 +16,13 @@ type Start struct {
 	Offset func(ctx context.Context, p *catalog.Partition, committed bool) (base.Offset, error)
 	// InTurn is set for a function of the program, which must be called on the caller's goroutine.
 	InTurn bool
-	// Anew is set if the offset is not one at which a reader has stopped before; see Cursor.StartAnew.
-	Anew bool
+	// Fresh is set if the offset is not one at which a reader has stopped before; see Cursor.StartFresh.
+	Fresh bool
 }
 
 // Earliest returns the Start at the log start offset.
 func Earliest() Start {
-	return Start{Anew: true, Offset: func(ctx context.Context, p *catalog.Partition, _ bool) (base.Offset, error) {
+	return Start{Fresh: true, Offset: func(ctx context.Context, p *catalog.Partition, _ bool) (base.Offset, error) {
 		low, _, err := p.Bounds(ctx)
 		return low, err
 	}}

@@ -9,17 +9,17 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 )
 
-// A reader that resumes has read values whose tombstones lie ahead, and needs them all. A reader that starts anew needs
+// A reader that resumes has read values whose tombstones lie ahead, and needs them all. A reader that starts fresh needs
 // none of those that compaction has already seen, because they have no older value left that it could read.
 
-// StartAnew makes the next read accept the tombstones that are missing by then.
-func (p *Cursor) StartAnew() { p.anew.Store(true) }
+// StartFresh makes the next read accept the tombstones that are missing by then.
+func (p *Cursor) StartFresh() { p.fresh.Store(true) }
 
-// startAt prepares a cursor that the program has moved. A reader at the log start offset starts anew. So does one that has
+// startAt prepares a cursor that the program has moved. A reader at the log start offset starts fresh. So does one that has
 // been told of a missing tombstone, since the move is the program's answer.
-func (p *Cursor) startAt(at base.Offset, anew bool) {
+func (p *Cursor) startAt(at base.Offset, fresh bool) {
 	told := p.missedTombstone.Swap(false)
-	p.anew.Store(anew || told || at <= p.r.LogStart())
+	p.fresh.Store(fresh || told || at <= p.r.LogStart())
 }
 
 // checkTombstones returns an error if a read from an offset may have skipped a tombstone that the cursor needs.
@@ -30,7 +30,7 @@ func (c *Consumer) checkTombstones(p *Cursor, f *storetype.Fetch, at base.Offset
 	if len(f.Batches) == 0 && !engine.HasGap(f, at) {
 		return nil // the reader has no data yet
 	}
-	anew := p.anew.Swap(false)
+	fresh := p.fresh.Swap(false)
 	if !p.part.Topic.Config().CleanupPolicy.Compacts() {
 		return nil
 	}
@@ -38,7 +38,7 @@ func (c *Consumer) checkTombstones(p *Cursor, f *storetype.Fetch, at base.Offset
 	if intactFrom == math.MaxInt64 { // another node is asked only about a read that has a gap
 		intactFrom = 0
 	}
-	if anew {
+	if fresh {
 		p.NeedsTombstonesFrom.Store(int64(max(p.compactedTo(), intactFrom)))
 	}
 	needed := max(at, base.Offset(p.NeedsTombstonesFrom.Load()))
