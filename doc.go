@@ -75,8 +75,8 @@
 // [Log.Update] runs a transaction, which writes records to several topics atomically. [Log.Process]
 // provides exactly-once processing: it calls a function for each record of a group's topics and
 // commits the function's output atomically with the record's offset. Side effects outside the Log
-// are not part of the transaction. [WithRetry] and [WithDeadLetters] let Process continue after a
-// record fails.
+// are not part of the transaction. No reader sees a transaction before it commits, and any failed call
+// on its [Tx] fails it. [WithRetry] and [WithDeadLetters] let Process continue after a record fails.
 //
 // A [Table] is a compacted topic materialized as a key-value store. Update and Process can both
 // read and write table rows in the same transaction, and both work in a cluster. [Log.View] reads
@@ -88,7 +88,7 @@
 // With [Config.Remote], a standalone Log is backed up continuously to a [Bucket], such as S3 through
 // [github.com/leatlog/leat/leats3]. The backup is asynchronous; [Log.WaitBackup] waits for it. Open
 // restores an empty directory from the bucket, and [Restore] restores an earlier time. [Log.Checkpoint]
-// copies a running Log or cluster to a directory.
+// copies a running Log or cluster to a directory, and [Log.UploadBackup] backs up a cluster to a bucket.
 //
 // A topic with [TopicConfig].RemoteStorage moves its old records to the bucket, also in a cluster.
 // Consumers read them as before.
@@ -108,11 +108,12 @@
 //
 // Errors are often wrapped, for example with their topic. Test them with [errors.Is] and [errors.As].
 //
-// The package does not panic on bad input, exit the process, or write to a global logger. As usual
-// in Go, this does not extend to a nil *Log or a Log that was not returned by [Open]. After a disk
-// failure, writes fail with [ErrStorageFailed] and durable records remain readable.
+// The package does not panic on bad input or exit the process. As usual in Go, this does not extend
+// to a nil *Log or a Log that was not returned by [Open] or [Dial]. After a disk failure, writes fail
+// with [ErrStorageFailed] until the Log is opened again.
 //
-// Set [Config.Logger], or warnings about background work, such as a failing backup, are discarded.
+// Warnings about background work, such as a failing backup, go to [Config.Logger], or else to
+// [log/slog.Default].
 //
 // A panic in a produce callback, hook or partitioner is recovered and reported; see
 // [Hooks.CallbackPanicked]. A call that would deadlock by waiting for the callback it is made from
