@@ -208,7 +208,7 @@ func (r IndexRange[K, V, I]) ScanTx(tx *Tx) iter.Seq2[IndexRow[K, V], error] {
 	return func(yield func(IndexRow[K, V], error) bool) {
 		for row, err := range r.index.rows(r.inner.ScanTx(&tx.inner)) {
 			if err == nil {
-				r.index.table.guard(tx, &row.Record)
+				r.index.table.guardWriteBack(tx, &row.Record)
 			}
 			if !yield(row, tx.read(err)) {
 				return

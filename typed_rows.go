@@ -89,13 +89,13 @@ func (t *TypedTable[K, V]) decode(tx *Tx, row Record) (TypedRecord[K, V], error)
 		if whole {
 			return value, nil
 		}
-		t.guard(tx, &row)
+		t.guardWriteBack(tx, &row)
 		return t.topic.values.Decode(b)
 	})
 }
 
-// guard keeps tx from writing a row back without the members that the codec ignores.
-func (t *TypedTable[K, V]) guard(tx *Tx, row *Record) {
+// guardWriteBack keeps tx from writing a row back without the members that the codec ignores.
+func (t *TypedTable[K, V]) guardWriteBack(tx *Tx, row *Record) {
 	if !tx.inner.ReadOnly() && t.topic.values.mayIgnoreMembers(row.Value) {
 		tx.inner.GuardRow(t.table.rows, row.Key, t.topic.values.checkWriteBack)
 	}
