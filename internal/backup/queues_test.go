@@ -60,6 +60,8 @@ func newQueueSource(t *testing.T, values ...string) *queueSource {
 	return c
 }
 
+func (c *queueSource) RecordsFrom() base.Offset { return c.log.start }
+
 func (*queueSource) Compaction() (_, _ base.Offset, compacts bool) { return 0, 0, false }
 
 func (c *queueSource) Bounds() (start, end base.Offset) { return c.log.start, c.log.end }

@@ -289,10 +289,15 @@ func (q *Queue) unread(from, end base.Offset) int64 {
 
 // skipTo moves the cursor past records that were removed from the log.
 func (q *Queue) skipTo(start base.Offset) {
-	if q.cursor < start {
-		q.report.removed(q.cursor, start-1)
-		q.cursor = start
+	if q.cursor >= start {
+		return
 	}
+	logStart, _ := q.log.Bounds()
+	onlyMarkers := q.log.RecordsFrom() <= q.cursor && start <= logStart
+	if !onlyMarkers {
+		q.report.removed(q.cursor, start-1)
+	}
+	q.cursor = start
 }
 
 func (q *Queue) resetLists() {

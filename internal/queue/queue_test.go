@@ -59,6 +59,7 @@ func (m memoryStorage) endHold(id int64, commit bool) {
 
 type memoryLog struct {
 	start   base.Offset
+	markers base.Offset // how many of the offsets before start were transaction markers
 	records []Record
 }
 
@@ -74,6 +75,8 @@ func (l *memoryLog) add(key []byte, due int64) {
 	}
 	l.records = append(l.records, r)
 }
+
+func (l *memoryLog) RecordsFrom() base.Offset { return l.start - l.markers }
 
 func (*memoryLog) Compaction() (_, _ base.Offset, compacts bool) { return 0, 0, false }
 
@@ -185,6 +188,19 @@ func TestCopiesOutliveRetentionButNotDeleteRecords(t *testing.T) {
 		require.Equal(t, []base.Offset{2}, acquire(q))
 	})
 	require.EqualValues(t, 3, counts.Removed)
+}
+
+func TestDeletedMarkersAreNoRemovedJobs(t *testing.T) {
+	for markers, removed := range map[base.Offset]int{2: 0, 1: 2} {
+		f := newFixture(t, 1)
+		f.step(func(q *Queue) { require.Equal(t, []base.Offset{0}, acquire(q)) })
+		for range 3 {
+			f.log.add(nil, 0)
+		}
+		f.log.start, f.log.markers = 3, markers
+		_, counts := f.step(func(q *Queue) { require.Equal(t, []base.Offset{3}, acquire(q)) })
+		require.EqualValues(t, removed, counts.Removed)
+	}
 }
 
 func (f *fixture) describe() (info Info) {

@@ -31,6 +31,8 @@ type Log interface {
 	// offset at which to continue, which is above from unless from is at the end. The bytes of a
 	// record must stay valid, except in Describe and Backlog. Consecutive calls often read the same batch.
 	Read(from base.Offset, fn func(r *Record) bool) (next base.Offset, err error)
+	// RecordsFrom returns the log start offset, or the first of the deleted transaction markers that precede it.
+	RecordsFrom() base.Offset
 	// Compaction reports whether the topic is compacted. If so, compaction has seen the records below compactedTo, and
 	// has removed no tombstone from intactFrom on. intactFrom advances before a tombstone disappears from Read.
 	Compaction() (compactedTo, intactFrom base.Offset, compacts bool)

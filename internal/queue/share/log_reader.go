@@ -92,6 +92,9 @@ func (l *logReader) Bounds() (start, end base.Offset) {
 	return l.records.LogStart(), l.records.ReadableEnd(l.committed)
 }
 
+// RecordsFrom implements queue.Log.
+func (l *logReader) RecordsFrom() base.Offset { return l.records.RecordsFrom() }
+
 // Read implements queue.Log.
 func (l *logReader) Read(from base.Offset, fn func(r *queue.Record) bool) (next base.Offset, err error) {
 	w := l.find(from)
