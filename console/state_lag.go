@@ -14,6 +14,7 @@ import (
 // countLag sets the topics and the lag of each group.
 func (s *snapshot) countLag(ctx context.Context, client *kgo.Client) {
 	var behind []adminclient.Unread
+	overtaken := make(map[*group][]adminclient.Unread)
 	for _, g := range s.Groups {
 		g.Topics = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(g.Topics, maps.Keys(g.commits)))))
 		for _, name := range g.Topics {
@@ -23,8 +24,10 @@ func (s *snapshot) countLag(ctx context.Context, client *kgo.Client) {
 			}
 			for _, p := range t.Partitions {
 				u := g.unread(name, p)
-				g.deleted += u.Deleted()
-				if max(u.Committed, u.Start) < u.End {
+				if u.IsOvertaken() {
+					overtaken[g] = append(overtaken[g], u)
+				}
+				if u.IsOvertaken() || max(u.Committed, u.Start) < u.End {
 					behind = append(behind, u)
 				}
 			}
@@ -34,6 +37,9 @@ func (s *snapshot) countLag(ctx context.Context, client *kgo.Client) {
 	defer cancel()
 	s.lags = adminclient.CountLags(ctx, client, behind)
 	for _, g := range s.Groups {
+		for _, u := range overtaken[g] {
+			g.deleted += s.lags.Deleted(u)
+		}
 		if g.Err != nil || g.membersErr != nil {
 			g.Lag = unknown
 		}

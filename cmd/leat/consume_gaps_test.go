@@ -28,9 +28,14 @@ func TestConsumePassesDeletedMarker(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, part.DeleteRecords(t.Context(), 2))
 
+	require.Regexp(t, `"deleted_offsets": *0`, in("", "group", "describe", "g", "--json"))
 	require.Empty(t, in("", "consume", "t", "--group", "g", "--exit-at-end"))
 	in("b\n", "produce", "t")
 	require.Equal(t, "b\n", in("", "consume", "t", "--group", "g", "--exit-at-end"))
+
+	in("c\n", "produce", "t")
+	require.NoError(t, part.DeleteRecords(t.Context(), 4))
+	require.Regexp(t, `"deleted_offsets": *1`, in("", "group", "describe", "g", "--json"), "one real record is a gap")
 }
 
 func TestConsumeFailsOnlyAtNeededTombstone(t *testing.T) {

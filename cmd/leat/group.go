@@ -178,7 +178,7 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 		p := groupPartition{Topic: tp.Topic, Partition: tp.Partition, Member: owners[tp], Committed: knownOffset(u.Committed), LogStart: knownOffset(start), End: knownOffset(end)}
 		if err == nil {
 			p.Lag = new(lags.Of(u))
-			g.Lag, g.Deleted = g.Lag+*p.Lag, g.Deleted+u.Deleted()
+			g.Lag, g.Deleted = g.Lag+*p.Lag, g.Deleted+lags.Deleted(u)
 		} else if g.LagUnknown++; !errors.Is(topicErrs[tp.Topic], kerr.UnknownTopicOrPartition) { // a deleted topic is no fault
 			unknown.add(cmp.Or(topicErrs[tp.Topic], err))
 		}

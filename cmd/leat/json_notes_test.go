@@ -104,7 +104,7 @@ var jsonNotes = map[string]string{
 	"erasure.postponed":                   "The topics that need another erasure later",
 	"describedGroup.type":                 "consumer (KIP-848) or classic",
 	"describedGroup.lag":                  "The sum over the partitions whose lag is known",
-	"describedGroup.deleted_offsets":      "Offsets that were deleted before the group read them. A single one in a partition does not count, because it may be a transaction marker",
+	"describedGroup.deleted_offsets":      "Offsets that were deleted before the group read them. Trailing transaction markers do not count",
 	"describedGroup.lag_unknown":          "The number of partitions whose lag is unknown",
 	"Member.instance":                     "The id of a static member; null for other members",
 	"groupPartition.committed":            "Null if no offset is committed",

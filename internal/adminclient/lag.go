@@ -23,23 +23,35 @@ type Unread struct {
 	Start, End int64 // of the partition; -1 if unknown
 }
 
-// Deleted returns the number of offsets that were deleted before the group read them. A single one does not count,
-// because a Kafka client that has read a whole transaction stays at its marker.
-func (u Unread) Deleted() int64 {
-	if u.Committed < 0 || u.Start-u.Committed <= 1 {
+// IsOvertaken reports whether the log start offset has passed the group.
+func (u Unread) IsOvertaken() bool { return 0 <= u.Committed && u.Committed < u.Start }
+
+func (u Unread) offsets() int64 { return Lag(u.Committed, u.Start, u.End) }
+
+// Lags holds the results of CountLags.
+type Lags struct {
+	records map[Unread]int64
+	starts  Offsets // of the partitions in which a group is overtaken
+}
+
+// Deleted returns the number of offsets that were deleted before a group read them, without trailing transaction markers.
+func (l Lags) Deleted(u Unread) int64 {
+	if !u.IsOvertaken() {
+		return 0
+	}
+	if d := l.starts.Of(u.Topic, u.Partition).Deletions; d != nil {
+		return max(0, d.RecordsFrom-u.Committed)
+	}
+	// Kafka does not tell what it has deleted. A client that has read a whole transaction stays at its marker.
+	if u.Start-u.Committed == 1 {
 		return 0
 	}
 	return u.Start - u.Committed
 }
 
-func (u Unread) offsets() int64 { return Lag(u.Committed, u.Start, u.End) }
-
-// Lags holds the results of CountLags.
-type Lags map[Unread]int64
-
 // Of returns a group's lag, like leat.PartitionLag.Lag. It counts offsets unless a broker has counted the records.
 func (l Lags) Of(u Unread) int64 {
-	if records, counted := l[u]; counted {
+	if records, counted := l.records[u]; counted {
 		return records
 	}
 	return u.offsets()
@@ -61,7 +73,14 @@ func CountLags(ctx context.Context, client *kgo.Client, all []Unread) Lags {
 		}
 		rounds[round][u.TopicPartition], planned[u], asked[u.TopicPartition] = u, true, round+1
 	}
-	lags, began := make(Lags), time.Now()
+	overtaken := make(map[base.TopicPartition]int32)
+	for _, u := range all {
+		if u.IsOvertaken() {
+			overtaken[u.TopicPartition] = u.Leader
+		}
+	}
+	lags := Lags{records: make(map[Unread]int64), starts: ListDeletions(ctx, client, maps.All(overtaken))}
+	began := time.Now()
 	for i := 0; i < len(rounds) && time.Since(began) < countTime; i++ {
 		leaders := make(map[base.TopicPartition]int32)
 		for tp, u := range rounds[i] {
@@ -74,7 +93,7 @@ func CountLags(ctx context.Context, client *kgo.Client, all []Unread) Lags {
 		}
 		out.list(ctx, client, Latest, true)
 		for tp, u := range rounds[i] {
-			lags[u] = out.find(tp.Topic, tp.Partition).count.records
+			lags.records[u] = out.find(tp.Topic, tp.Partition).count.records
 		}
 	}
 	return lags
