@@ -205,8 +205,11 @@ func (c *conn) checkUser(wait time.Duration) error {
 		return nil
 	}
 	err := localuser.CheckConn(c.raw)
-	if err == nil || errors.Is(err, net.ErrClosed) { // a client that has left is worth no warning
-		return err
+	if err == nil {
+		return nil
+	}
+	if errors.Is(err, net.ErrClosed) { // a client that has left is worth no warning
+		return io.EOF
 	}
 	// Nor is a health check, which connects, sends nothing and may reset the connection.
 	if err := c.awaitFrame(wait); err != nil {
