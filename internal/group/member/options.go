@@ -47,8 +47,10 @@ type Callback func(ctx context.Context, tps []base.TopicPartition)
 type Options struct {
 	Consumer consume.Options
 	// Start applies to partitions without a committed offset, and its result is committed with the next marks.
-	// If it is zero, they are read from their log start offset, which is committed only if the topic has a retention.
+	// If it is zero, they are read from their log start offset.
 	Start consume.Start
+	// OnlyElects is set for a group that uses its assignment and ignores its records. It does not commit where it starts.
+	OnlyElects bool
 
 	OnAssigned, OnRevoked, OnLost Callback // may be nil
 

@@ -29,6 +29,9 @@ func (m *Member) locate(ctx context.Context, o *Partition, committed coordhost.O
 		}
 		// Commit the start offset: a later start could be higher, and skip the records in between.
 		o.next, o.committed, o.epoch = at, -1, -1
+		if m.opts.OnlyElects {
+			o.committed = at
+		}
 	}
 	tombstonesFrom, isOurs := wire.ParseTombstonesMetadata(committed.Metadata)
 	o.pinned = committed.Metadata != "" && !isOurs

@@ -243,6 +243,7 @@ func (s *session) join(ctx context.Context) (err error) {
 	}
 	o := member.DefaultOptions()
 	o.AutoCommit, o.SessionTimeout, o.ToleratedTimeouts = 0, sessionTimeout, 5
+	o.OnlyElects = true
 	o.OnAssigned, o.OnRevoked, o.OnLost = become(true), become(false), become(false)
 	s.member, err = member.Join(ctx, s.env.Env, s.name, []string{s.positions.Topic.Name}, o)
 	if s.env.NoElection {
