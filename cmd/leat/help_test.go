@@ -34,8 +34,9 @@ func TestHelpListsEveryFlag(t *testing.T) {
 			}
 			// Without its other flags the command cannot start.
 			value := strings.Trim(f.DefValue, "[]")
-			if _, ok := f.Value.(*settings.KeyFile); ok {
-				value = "keys" // it rejects its default
+			_, isKeyFile := f.Value.(*settings.KeyFile)
+			if isKeyFile || (value == "" && f.Value.Type() == "string") {
+				value = "some" // a security setting rejects an empty value
 			}
 			r := leatIn(t, testContext(t), "", append(path, "--"+f.Name+"="+value)...)
 			assert.Regexp(t, "--"+f.Name+" .*does not apply", r.stderr, "%s hides the flag", cmd.CommandPath())

@@ -152,9 +152,11 @@ func TestTypedTopicHasKeyShape(t *testing.T) {
 	require.NoError(t, w.Close())
 	require.Contains(t, g.output(t, "queue cancel q --key=-5 --json"), `"changed": 1`)
 
-	other, err := leat.OpenTopic(ctx, log, "reports", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})
-	require.NoError(t, err, "only a table checks its shape")
-	_, err = other.Produce(ctx, "text", "c")
+	_, err = leat.OpenTopic(ctx, log, "reports", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})
+	require.ErrorIs(t, err, leat.ErrInvalidConfig)
+	raw, err := leat.OpenTopic(ctx, log, "reports", leat.BytesCodec(), leat.StringCodec(), leat.TopicConfig{})
 	require.NoError(t, err)
+	_, err = raw.Produce(ctx, []byte("text"), "c")
+	require.NoError(t, err, "only a table checks its keys")
 	require.Empty(t, log.Alerts())
 }

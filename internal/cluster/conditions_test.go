@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/kafkatest"
@@ -505,32 +506,34 @@ func TestExpectInProcess(t *testing.T) {
 		_, err := l.CreateTopic(x.Context(), "commands", leat.TopicConfig{Partitions: 1})
 		require.NoError(x, err)
 		require.NoError(x, l.Update(x.Context(), func(tx *leat.Tx) (err error) {
-			for n := range 2*commands + 1 {
+			for n := range 2 * commands {
 				err = errors.Join(err, tx.Produce(leat.Record{Topic: "commands", Value: []byte{byte(n)}}))
 			}
 			return err
 		}))
-		errLast := errors.New("last command")
 		ctx, cancel := context.WithTimeout(x.Context(), time.Minute)
 		defer cancel()
-		require.ErrorIs(x, l.Process(ctx, "group", []string{"commands"}, func(tx *leat.Tx, r leat.Record) (err error) {
-			switch r.Value[0] / commands {
-			case 0:
-				if err = tx.ExpectPartition(eventsPartition, leat.NoOffset); err == nil {
-					err = tx.Produce(leat.Record{Topic: "events", Value: r.Value})
+		processing, stop := context.WithCancel(ctx)
+		var running errgroup.Group
+		running.Go(func() error {
+			return l.Process(processing, "group", []string{"commands"}, func(tx *leat.Tx, r leat.Record) (err error) {
+				switch r.Value[0] / commands {
+				case 0:
+					if err = tx.ExpectPartition(eventsPartition, leat.NoOffset); err == nil {
+						err = tx.Produce(leat.Record{Topic: "events", Value: r.Value})
+					}
+				case 1:
+					if err = tx.ExpectRow(table, []byte("k"), leat.NoOffset); err == nil {
+						err = tx.Put(table, []byte("k"), r.Value)
+					}
 				}
-			case 1:
-				if err = tx.ExpectRow(table, []byte("k"), leat.NoOffset); err == nil {
-					err = tx.Put(table, []byte("k"), r.Value)
-				}
-			default:
-				return errLast
-			}
-			if errors.Is(err, leat.ErrConflict) {
-				return nil
-			}
-			return err
-		}), errLast)
+				return err
+			}, leat.WithDeadLetters(""))
+		})
+		err = l.WaitProcessed(ctx, "group", "commands")
+		stop()
+		require.ErrorIs(x, running.Wait(), context.Canceled)
+		require.NoError(x, err)
 		require.Len(x, x.committedEvents(0), 1)
 		row, _, err := table.Get(ctx, []byte("k"))
 		require.NoError(x, err)

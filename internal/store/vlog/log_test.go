@@ -13,6 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // TestValueLogStaysFailed checks that nothing is reported durable after an error, even to callers
@@ -140,7 +142,8 @@ func TestWriteBackStartsBeforeSync(t *testing.T) {
 	}
 	write(1)
 	file := &descriptorCounter{File: l.file}
-	l.file = file
+	l.writeBack = diskfs.NewWriteBack(file)
+	file.calls = 0
 	write(4)
 	require.Equal(t, 2, file.calls)
 
@@ -164,7 +167,8 @@ func TestYieldWritesBackInPieces(t *testing.T) {
 		return file.calls
 	}
 	pieces(writeBackBytes)
-	file.File, l.file = l.file, file
+	file.File = l.file
+	l.writeBack = diskfs.NewWriteBack(file)
 	require.Equal(t, 1, pieces(4*writeBackBytes))
 	l.Yield()
 	require.Equal(t, yieldBytes/writeBackBytes, pieces(yieldBytes))

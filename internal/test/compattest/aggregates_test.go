@@ -282,7 +282,7 @@ func (m *metered) checkKeys(l *leat.Log) {
 	}
 	checkTableKeys(m, l, "floats", leat.FloatCodec[float64](), leat.FloatCodec[float32]())
 	checkTableKeys(m, l, "times", leat.TimeCodec(), leat.TimeCodec())
-	checkTableKeys(m, l, "labels", leat.JSONCodec[label](), leat.StringCodec())
+	checkTableKeys(m, l, "labels", leat.JSONCodec[label](), leat.JSONCodec[string]())
 }
 
 // checkTableKeys requires that a table decodes as it did, that each key leads to its row, and that a write replaces that row.

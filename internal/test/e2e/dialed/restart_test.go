@@ -282,8 +282,11 @@ func TestCloseWithoutAServerReportsWhatIsLost(t *testing.T) {
 		leave func(*testing.T, holder)
 		want  error
 	}{
-		"nothing": {func(t *testing.T, h holder) { require.NoError(t, h.worker.Finish(t.Context(), nil, h.job)) }, nil},
-		"job":     {func(*testing.T, holder) {}, leat.ErrUnavailable},
+		"nothing": {func(t *testing.T, h holder) {
+			require.NoError(t, h.worker.Finish(t.Context(), nil, h.job))
+			require.NoError(t, h.member.Commit(t.Context())) // the offset at which the group has started
+		}, nil},
+		"job": {func(*testing.T, holder) {}, leat.ErrUnavailable},
 		"mark": {func(t *testing.T, h holder) {
 			require.NoError(t, h.worker.Finish(t.Context(), nil, h.job))
 			h.member.Mark(h.job.Record)

@@ -247,6 +247,10 @@ func hungCalls() map[string]func(h *hungCall) error {
 		"Log.SetReplicationFactor":        func(h H) error { return h.SetReplicationFactor(h.hang(), "t", 1) },
 		"Log.UndrainNode":                 func(h H) error { return h.UndrainNode(h.hang(), 3) },
 
+		"Log.UploadBackup": func(h H) error {
+			return h.UploadBackup(h.hang(), leat.UploadConfig{Bucket: leat.DirBucket(h.t.TempDir()), Dir: "staging"})
+		},
+
 		"Log.DeleteGroup":        func(h H) error { return h.withGroup().DeleteGroup(h.hang(), "g") },
 		"Log.DeleteGroupOffsets": func(h H) error { return h.withGroup().DeleteGroupOffsets(h.hang(), "g", tp) },
 		"Log.DescribeGroup":      func(h H) error { return errOf(h.withGroup().DescribeGroup(h.hang(), "g")) },
