@@ -15,6 +15,7 @@ import (
 func TestClusterReleasesKilledLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 1)
+		c.Restart(1) // a global gauge of dragonboat keeps the first node of a process, whichever test has started it
 		killed := weak.Make(c.Node(1))
 		c.Kill(1)
 		require.True(t, c.Killed(killed.Value()))
