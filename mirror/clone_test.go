@@ -119,7 +119,9 @@ func TestClonedSourcesWorkOrStop(t *testing.T) {
 				if edge.source.compact(); !atOnce || round == 0 {
 					mirrors[i] = edge.start()
 				}
-				if err := mirrors[i].tryFlush(time.Minute); err != nil {
+				// A clone that takes over looks like a restored source, whose target may have keys that it lacks.
+				err := mirrors[i].tryFlush(time.Minute)
+				if err != nil && !errors.Is(err, mirror.ErrDeletionsMissing) {
 					require.ErrorIs(t, err, mirror.ErrNameInUse)
 					stopped[i] = true
 				} else {
@@ -205,7 +207,7 @@ func TestSourceOneTransactionBehindSkipsNothing(t *testing.T) {
 			w.source.write(aged("2", time.Minute), aged("3", 0), aged("3", 0))
 			w.source.compact()
 		})
-		w.start().flush()
+		require.ErrorIs(t, w.start().tryFlush(time.Minute), mirror.ErrDeletionsMissing, "the target keeps the keys 0 and 1")
 		assert.Equal(t, numbers(0, 4), w.target.copies(0))
 	})
 }
