@@ -1,11 +1,13 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -50,6 +52,8 @@ type Target struct {
 	Strict bool
 	// Locked means that the caller holds the directory's lock.
 	Locked bool
+	// Logger is told of changed permissions. It may be nil.
+	Logger *slog.Logger
 }
 
 // Progress mirrors leat.RestoreProgress.
@@ -245,8 +249,9 @@ func (t *Target) moveUp() error {
 		err = diskfs.SyncDir(t.FS, t.Dir)
 	}
 	// Until now, the subdirectory has kept other users from the files.
-	if err == nil && cryptfs.Raw(t.FS) == db.Disk() && !diskfs.MakePrivate(t.Dir) {
-		err = diskfs.MakeEntriesPrivate(from, func(string) bool { return true })
+	logger := cmp.Or(t.Logger, slog.New(slog.DiscardHandler))
+	if err == nil && cryptfs.Raw(t.FS) == db.Disk() && !diskfs.MakePrivate(t.Dir, db.IsLogEntry, logger) {
+		err = diskfs.MakeEntriesPrivate(from, func(string) bool { return true }, logger)
 	}
 	if err != nil {
 		return err

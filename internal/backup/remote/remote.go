@@ -184,7 +184,7 @@ func (s *Service) Prepare(ctx context.Context, locked bool) error {
 	if s.o.Config != nil && !s.o.Clustered {
 		var last *archive.Progress
 		began, logged := time.Now(), time.Time{}
-		err := archive.Prepare(ctx, s.writer, archive.Target{FS: s.o.FS, Dir: s.o.Dir, Locked: locked, Progress: func(p archive.Progress) {
+		err := archive.Prepare(ctx, s.writer, archive.Target{FS: s.o.FS, Dir: s.o.Dir, Locked: locked, Logger: s.o.Logger, Progress: func(p archive.Progress) {
 			last = &p
 			if time.Since(logged) >= progressInterval {
 				logged = time.Now()
@@ -201,7 +201,7 @@ func (s *Service) Prepare(ctx context.Context, locked bool) error {
 			s.o.Logger.Info("restored from the bucket", "as_of", last.Time, "took", time.Since(began).Round(time.Millisecond))
 		}
 	}
-	if err := archive.Finish(archive.Target{FS: s.o.FS, Dir: s.o.Dir, Locked: locked}); err != nil {
+	if err := archive.Finish(archive.Target{FS: s.o.FS, Dir: s.o.Dir, Locked: locked, Logger: s.o.Logger}); err != nil {
 		return err
 	}
 	return backup.RejectPartialCopy(s.o.FS, s.o.Dir)

@@ -122,9 +122,8 @@ func newDB(opts Options) (_ *DB, err error) {
 		}
 	}()
 	opts.FS = inUse.Unwrap()
-	var exposed bool
 	if err = resolveDir(&opts); err == nil {
-		exposed, err = makePrivate(&opts)
+		err = makePrivate(&opts)
 	}
 	if err != nil {
 		if opts.Lock != nil {
@@ -138,7 +137,7 @@ func newDB(opts Options) (_ *DB, err error) {
 	})
 	opts.MemTableBytes = space.MemTableBytes(opts.MemTableBytes)
 	retrying := diskfs.RetryFS{FS: inUse.IfNeeded(), Files: files}
-	if exposed {
+	if opts.exposed {
 		retrying.FS = diskfs.PrivateFS{FS: retrying.FS}
 	}
 	var db *DB
@@ -193,18 +192,6 @@ func resolveDir(o *Options) error {
 		o.Dir = real
 	}
 	return nil
-}
-
-// makePrivate keeps other users from the data. If the directory itself stays exposed to them, it restricts the files.
-func makePrivate(o *Options) (exposed bool, err error) {
-	if o.ReadOnly || cryptfs.Raw(o.FS) != vfs.Default || diskfs.MakePrivate(o.Dir) {
-		return false, nil
-	}
-	hasData := func(name string) bool { return OwnsFile(name) || name == StagedRoot || name == "raft" }
-	if err := diskfs.MakeEntriesPrivate(o.Dir, hasData); err != nil {
-		return true, fmt.Errorf("restricting the files of %s to their owner: %w", o.Dir, err)
-	}
-	return true, nil
 }
 
 // openPebble opens Pebble, and recovers from its panics on some kinds of corruption.

@@ -84,6 +84,7 @@ type Options struct {
 	OnFail func(error)
 
 	salvaging bool // the directory is a copy with stand-ins, of which Open must read no key
+	exposed   bool // other users can enter the directory, or the one to which a salvage moves the files
 	// FragmentedReferences is tuning.BlobOptions.FragmentedReferences.
 	FragmentedReferences int64
 }

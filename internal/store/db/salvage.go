@@ -211,7 +211,8 @@ func (db *DB) salvageCopy(ctx context.Context, damaged []string) (c salvaged, er
 // Options returns the options for a copy, which the lock of the original covers.
 func (db *DB) copyOptions(dir string) Options {
 	return Options{Dir: dir, FS: db.inUse.Unwrap(), Lock: io.NopCloser(nil), Clock: db.opts.Clock, Guard: db.opts.Guard, Logger: db.opts.Logger,
-		Memory: db.opts.Memory, MemTableBytes: db.opts.MemTableBytes, Shrink: db.opts.Shrink, ApartBytes: db.opts.ApartBytes, Segments: db.opts.Segments}
+		Memory: db.opts.Memory, MemTableBytes: db.opts.MemTableBytes, Shrink: db.opts.Shrink, ApartBytes: db.opts.ApartBytes, Segments: db.opts.Segments,
+		exposed: db.opts.exposed}
 }
 
 // repairCopy runs the steps of package salvage on a new copy, and verifies the result.

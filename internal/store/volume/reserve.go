@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	reservePrefix = "RESERVE-"
+	// ReservePrefix begins the name of each file of the reserve.
+	ReservePrefix = "RESERVE-"
 	// reserveFiles is the number of files in a reserve as large as the headroom. They are released one
 	// at a time, so that a program that keeps filling the volume cannot take all of it at once.
 	reserveFiles = 32
@@ -30,14 +31,14 @@ type reserve struct {
 	unsupported bool // the file system cannot preallocate
 }
 
-func (r *reserve) path(n int) string { return r.fs.PathJoin(r.dir, reservePrefix+strconv.Itoa(n)) }
+func (r *reserve) path(n int) string { return r.fs.PathJoin(r.dir, ReservePrefix+strconv.Itoa(n)) }
 
 func (r *reserve) bytes() int64 { return int64(r.files) * r.fileBytes }
 
 // adopt takes over the files of an earlier Open, given the names in the directory.
 func (r *reserve) adopt(names []string) {
 	for _, name := range names {
-		if digits, ok := strings.CutPrefix(name, reservePrefix); ok {
+		if digits, ok := strings.CutPrefix(name, ReservePrefix); ok {
 			if n, err := strconv.Atoi(digits); err == nil && n <= max(2*reserveFiles, len(names)) {
 				r.files = max(r.files, n)
 			}

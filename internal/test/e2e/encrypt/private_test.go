@@ -2,6 +2,7 @@ package encrypt
 
 import (
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -81,16 +82,65 @@ func TestFilesInSharedDirectoryArePrivate(t *testing.T) {
 		info, err := os.Stat(dir)
 		require.NoError(t, err)
 		require.Equal(t, os.ModeDir|shared, info.Mode())
-		entries, err := os.ReadDir(dir)
+		requireRecordsPrivate(t, dir)
+	}
+}
+
+// requireRecordsPrivate checks the subdirectories of dir, and those of its files that can have records.
+func requireRecordsPrivate(t *testing.T, dir string) {
+	t.Helper()
+	entries, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	for _, e := range entries {
+		info, err := e.Info()
 		require.NoError(t, err)
-		for _, e := range entries {
-			info, err := e.Info()
-			require.NoError(t, err)
-			if e.IsDir() || db.IsImmutable(e.Name()) || strings.HasSuffix(e.Name(), ".log") {
-				require.Zero(t, info.Mode()&0o077, e.Name())
-			}
+		if e.IsDir() || db.IsImmutable(e.Name()) || strings.HasSuffix(e.Name(), ".log") {
+			require.Zero(t, info.Mode()&0o077, e.Name())
 		}
 	}
+}
+
+func TestDirectoryWithOtherFilesKeepsMode(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows has no modes")
+	}
+	remote := &leat.RemoteConfig{Bucket: leat.DirBucket(t.TempDir())}
+	var n int
+	for _, step := range []string{"new", "restored"} {
+		dir := t.TempDir()
+		other := filepath.Join(dir, "postgres.conf")
+		require.NoError(t, os.WriteFile(other, nil, 0o644))
+		require.NoError(t, errors.Join(os.Chmod(dir, 0o755), os.Chmod(other, 0o644)))
+		l := open(t, leat.Config{Dir: dir, Remote: remote})
+		n = produce(t, l, n, 3, 10)
+		require.NoError(t, l.Close())
+
+		for path, want := range map[string]os.FileMode{dir: 0o755, other: 0o644} {
+			info, err := os.Stat(path)
+			require.NoError(t, err)
+			require.Equal(t, want, info.Mode().Perm(), step)
+		}
+		requireRecordsPrivate(t, dir)
+		require.Equal(t, n, countIn(t, leat.Config{Dir: dir, Remote: remote}), step)
+	}
+}
+
+func TestChangeOfModeIsLogged(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows has no modes")
+	}
+	dir := t.TempDir()
+	write := func() string {
+		var logged strings.Builder
+		l := open(t, leat.Config{Dir: dir, Encryption: keys(1), Logger: slog.New(slog.NewTextHandler(&logged, nil))})
+		produce(t, l, 0, 3, 10)
+		require.NoError(t, l.Close())
+		return logged.String()
+	}
+	write()
+	require.NoError(t, errors.Join(os.Mkdir(filepath.Join(dir, "lost+found"), 0o700), os.Chmod(dir, 0o755)))
+	require.Contains(t, write(), `level=INFO msg="directory restricted to its owner"`)
+	require.NotContains(t, write(), "restricted")
 }
 
 func TestReadOnlyOpenKeepsMode(t *testing.T) {
