@@ -187,7 +187,7 @@ func (t *Transport) finishHandshake(c *conn, p purpose) error {
 // admit returns the reason to reject a peer's hello, or nil to accept it.
 func (t *Transport) admit(h *hello) *RefusedError {
 	self := t.self()
-	if f := t.cfg.OnMember; f != nil && self.ClusterID == "" && h.peer.ClusterID != "" {
+	if f := t.cfg.OnMember; f != nil && h.peer.ClusterID != "" && h.peer.ClusterID != self.ClusterID {
 		f(h.peer)
 	}
 	switch {

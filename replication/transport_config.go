@@ -63,8 +63,8 @@ type TransportConfig struct {
 	// OnEarly, if not nil, is called when a node of this cluster connects before this node has
 	// started replication. It must not block.
 	OnEarly func(Peer)
-	// OnMember, if not nil, is called when a node of any cluster connects while this node belongs to
-	// none. It must not block.
+	// OnMember, if not nil, is called when a member of a cluster connects while this node belongs to
+	// another cluster, or to none. It must not block.
 	OnMember func(Peer)
 	// NodeAt returns the id of the node at a Raft address, or 0 if unknown. It is used to name
 	// unreachable nodes in logs. If it is nil, only nodes that were reached are named.

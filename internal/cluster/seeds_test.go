@@ -277,6 +277,7 @@ func TestForeignDirectoryStaysInItsCluster(t *testing.T) {
 				info, err := c.logs[1].ClusterInfo(t.Context())
 				require.NoError(t, err)
 				require.Len(t, info.Nodes, 3)
+				require.NotContains(t, strings.Join(info.Alerts, "\n"), "second cluster")
 				require.NoError(t, c.start(4), "with an empty directory")
 				c.checkServes(4)
 			})
@@ -322,6 +323,8 @@ func TestLoneSeedRejoinsRunningCluster(t *testing.T) {
 
 				other, err := c.open(1, "node1", faultdisk.New(8), func(cfg *leat.Config) { cfg.Cluster.ClusterID = "another" })
 				require.NoError(t, err, "a ClusterID asks for a new cluster")
+				time.Sleep(5 * time.Second) // the members call
+				require.Empty(t, other.Alerts())
 				require.NoError(t, other.Close())
 
 				delete(c.disks, 1)
@@ -330,6 +333,59 @@ func TestLoneSeedRejoinsRunningCluster(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The members call the former address, so the node cannot hear from them.
+func TestLoneSeedWithMovedFromFormsNoCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &movingCluster{diskCluster: newDiskCluster(t, 1, func(cfg *leat.Config) { cfg.Cluster.ShardsPerFactor = 1 })}
+		require.NoError(t, c.start(2, 3))
+		time.Sleep(10 * time.Second) // the metadata gets three voters
+		c.stop(1)
+
+		empty, seeds := faultdisk.New(8), map[uint64]string{1: "other:7001"}
+		moved := func(cfg *leat.Config) { cfg.Cluster.Seeds, cfg.Cluster.MovedFrom = seeds, "node1:7001" }
+		l, err := c.open(1, "other", empty, moved)
+		if err == nil {
+			require.NoError(t, l.Close())
+		}
+		require.ErrorContains(t, err, "must name current members")
+
+		seeds[2] = "node2:7001"
+		require.NoError(t, c.adopt(1)(c.open(1, "other", empty, moved)))
+		info, err := c.logs[1].ClusterInfo(t.Context())
+		require.NoError(t, err)
+		require.Len(t, info.Nodes, 3)
+	})
+}
+
+// All nodes restart, and the lone seed, which has lost its disk, comes first.
+func TestLoneSeedReportsSecondCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const warning = `level=WARN msg="this node may have formed a second cluster"`
+		c := &movingCluster{diskCluster: newDiskCluster(t, 1, func(cfg *leat.Config) { cfg.Cluster.ShardsPerFactor = 1 })}
+		require.NoError(t, c.start(2, 3))
+		time.Sleep(10 * time.Second) // the metadata gets three voters
+		c.stop(1, 2, 3)
+
+		logged := new(startLog)
+		second, err := c.open(1, "node1", faultdisk.New(8), func(cfg *leat.Config) { cfg.Logger = slog.New(slog.NewTextHandler(logged, nil)) })
+		require.NoError(t, err)
+		defer func() { require.NoError(t, second.Close()) }()
+		require.Empty(t, second.Alerts())
+
+		require.NoError(t, c.start(2, 3))
+		time.Sleep(2 * time.Minute)
+		require.Equal(t, 1, strings.Count(logged.take(), warning))
+		require.Contains(t, strings.Join(second.Alerts(), "\n"), "node 1 may have formed a second cluster")
+		require.NotContains(t, strings.Join(c.logs[2].Alerts(), "\n"), "second cluster")
+
+		c.stop(2, 3)
+		time.Sleep(2 * time.Minute)
+		require.Empty(t, second.Alerts())
+	})
 }
 
 // A node whose seeds include a lone seed waits for its cluster, although their seeds differ.

@@ -53,6 +53,7 @@ type View struct {
 	SlowDisks []string       // an alert for each node whose disk is slow
 	CutLinks  []string       // an alert for each pair of running nodes that cannot reach each other
 	SickNodes []string       // an alert for each node that has given up its work
+	Split     []string       // an alert if Self may have formed a second cluster beside its own
 	Listeners []string       // an alert for each node that some listener's clients cannot reach
 	NoQuorum  bool           // Self has lost contact with the metadata quorum, so Image may be stale
 	Offline   []base.ShardID // the shards that have had no leader for longer than an election takes

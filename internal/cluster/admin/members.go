@@ -214,7 +214,7 @@ func (ma *Members) View() (engine.View, error) {
 	}
 	return engine.View{Self: ma.core.Self, Alarm: ma.repairer.Alarm(), FullDisks: ma.disks.Alerts(img), NoQuorum: ma.health.NoQuorum(), Image: img, Usage: ma.surveyor.Usage(), Transfers: viewTransfers(ma.core.Transport.Transfers()),
 		RaftAddr: ma.joiner.Locations().Resolve, Listeners: listen.Alerts(img), SickNodes: ma.health.NodeAlerts(), SlowDisks: ma.health.DiskAlerts(),
-		Replicas: ma.replicas.Alerts(), CutLinks: ma.health.LinkAlerts(), Stopped: stopped, Offline: ma.health.Offline(),
+		Replicas: ma.replicas.Alerts(), CutLinks: ma.health.LinkAlerts(), Stopped: stopped, Offline: ma.health.Offline(), Split: ma.joiner.Alerts(),
 		DrainWait: func(node base.NodeID) string { return ma.drainWait(img, node) },
 		Leader: func(id base.ShardID) (base.NodeID, uint64) {
 			at := ma.health.CurrentLeader(id)

@@ -54,7 +54,7 @@ func Alerts(v *engine.View) (all []string) {
 	if v.Alarm != "" {
 		all = append(all, v.Alarm)
 	}
-	return slices.Concat(all, v.Replicas, v.FullDisks, v.SlowDisks, v.SickNodes, v.CutLinks, v.Listeners, quorumAlerts(v))
+	return slices.Concat(v.Split, all, v.Replicas, v.FullDisks, v.SlowDisks, v.SickNodes, v.CutLinks, v.Listeners, quorumAlerts(v))
 }
 
 func nodeNumbers(nodes []base.NodeID, between string) string {

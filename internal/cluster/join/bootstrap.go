@@ -38,6 +38,8 @@ type bootstrapPlanner struct {
 	// join rules out starting as a founder: Join is configured, or the node has already asked to
 	// join.
 	join bool
+	// moved is set if MovedFrom is configured, which asserts that a cluster exists.
+	moved bool
 	// hasTopics is set if the directory has the topics of a standalone Log. otherHolder is another
 	// node with such topics.
 	hasTopics   bool
@@ -129,6 +131,10 @@ func (b *bootstrapPlanner) decide(peers []helloResult) (bootstrapPlan, error) {
 	case b.join:
 		return waitFor("the seeds to form a cluster, because their directories are empty too; start the first nodes of a new " +
 			"cluster without Join, or correct Seeds"), nil
+	case b.moved && len(peers) == 0: // the members would call the former address
+		return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.Seeds", Value: formatSeeds(b.seeds),
+			Rule: "must name current members of the node's cluster, because MovedFrom is set and the directory belongs to no cluster; " +
+				"to form a new cluster instead, remove MovedFrom"}
 	}
 	return b.formCluster(fresh)
 }

@@ -51,6 +51,8 @@ type Joiner struct {
 	// listening is set until awaitCaller ends. caller is the last member that noteCaller has seen, or nil.
 	listening atomic.Bool
 	caller    atomic.Pointer[identity.Member]
+	// lateCall is the last call that came after this node had formed its own cluster, or nil.
+	lateCall atomic.Pointer[lateCall]
 
 	// successor is the metadata replica that Join has obtained in place of a corrupt one, or 0.
 	successor base.ReplicaID
@@ -196,7 +198,8 @@ func (j *Joiner) bootstrapOrJoin(ctx context.Context) error {
 	log := waitLog{clock: j.core.Clock}
 	var before string // what the previous attempt waited for
 	planner := &bootstrapPlanner{self: identity.Member{Node: j.core.Self, RaftAddr: j.core.Config.RaftAddr}, dir: j.core.Dir, seeds: j.seeds, clusterID: j.core.Config.ClusterID, proposal: j.proposal,
-		incarnation: j.incarnation[:], lineage: j.identity.Lineage, join: j.core.Config.Join || j.identity.Rejoins, hasTopics: j.hasStandaloneTopics()}
+		incarnation: j.incarnation[:], lineage: j.identity.Lineage, join: j.core.Config.Join || j.identity.Rejoins, hasTopics: j.hasStandaloneTopics(),
+		moved: j.core.Config.MovedFrom != ""}
 	for {
 		done, waiting, err := j.bootstrapStep(ctx, planner)
 		if before != "" && ctx.Err() != nil && errors.Is(err, ctx.Err()) { // a context error does not name the cause
