@@ -7,6 +7,7 @@ package leat
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -237,7 +238,9 @@ func (c *ClusterConfig) listenerOptions(name string) (opts []KafkaOption, err er
 		if err != nil {
 			return nil, fmt.Errorf("leat: Config.Cluster.TLS: %w", err)
 		}
-		opts = append(opts, WithKafkaTLS(cfg))
+		opts = append(opts, WithKafkaTLS(cfg), func(o *kafka.Options) {
+			o.HasNodeCertificate = func(client *tls.ConnectionState) bool { return listen.HasNodeCertificate(c.TLS, client) }
+		})
 	}
 	return append(opts, c.Kafka...), nil
 }

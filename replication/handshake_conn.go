@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"time"
 
@@ -153,13 +154,23 @@ func (c *conn) serverHandshake() (hello, error) {
 	return h, nil
 }
 
+// errOtherUser is the rule of checkUser. The authentication of clients is no remedy, because a member's Raft connections have none.
+var errOtherUser = errors.New("without TLS, a Raft port on loopback admits only root and the user who runs the node; run all nodes as one user, " +
+	"use mTLS between them, or, if clients need no authentication, give every node --no-authentication (leat.WithKafkaNoAuthentication)")
+
 // checkUser returns an error if only the loopback address protects this node, and another user is at the other end of c.
 func (c *conn) checkUser() error {
 	cfg := &c.t.cfg
 	if cfg.TLS != nil || cfg.AnyUser || !isLoopback(cfg.ListenAddr) {
 		return nil
 	}
-	return localuser.CheckConn(c.raw)
+	err := localuser.Stranger(c.raw)
+	if err == nil || errors.Is(err, net.ErrClosed) { // a peer that has left is worth no warning
+		return err
+	}
+	err = fmt.Errorf("%w: %w", err, errOtherUser)
+	c.t.stateLog.Repeated(slog.LevelWarn, errOtherUser, err, "peer of another user refused")
+	return err
 }
 
 // finishHandshake marks c's handshake as complete. It fails if the transport was sealed during the

@@ -204,6 +204,10 @@ func (c *conn) checkUser(wait time.Duration) error {
 	if !s.ownerOnly {
 		return nil
 	}
+	// Nodes that run as different users forward requests to each other.
+	if isNode := s.opts.HasNodeCertificate; isNode != nil && isNode(c.tlsState()) {
+		return nil
+	}
 	err := localuser.CheckConn(c.raw)
 	if err == nil {
 		return nil

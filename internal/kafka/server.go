@@ -42,6 +42,9 @@ type Options struct {
 	// NoAuthentication admits other users on a loopback address. The Log also withdraws its stored requirement that
 	// clients authenticate.
 	NoAuthentication bool
+	// HasNodeCertificate reports whether a TLS client has proved to be a node of the cluster. Such a client is admitted
+	// on a loopback address whatever its user. If nil, no client has.
+	HasNodeCertificate func(*tls.ConnectionState) bool
 	// Advertised is the host:port that clients are told to connect to (advertised.listeners). The
 	// default is the listener's address or, for a wildcard address, the address that the client
 	// connected to.

@@ -19,28 +19,40 @@ func IsLoopback(addr net.Addr) bool {
 }
 
 // CheckConn is Check for a connection. It admits a connection that is not on loopback, or is in memory.
-func CheckConn(c net.Conn) error {
+func CheckConn(c net.Conn) error { return refusal(Stranger(c)) }
+
+// Stranger is CheckConn for a port with other remedies than those of ErrRefused. Its error only says who is at the other end.
+func Stranger(c net.Conn) error {
 	_, inMemory := c.(interface{ InProcess() })
 	if inMemory || !IsLoopback(c.LocalAddr()) {
 		return nil
 	}
-	return Check(c.LocalAddr().String(), c.RemoteAddr().String())
+	return strangerAt(c.LocalAddr().String(), c.RemoteAddr().String())
 }
 
 // Check returns an error unless root or this process's user holds the remote end of a TCP connection on loopback.
 // Both addresses have the form ip:port. A connection whose remote end is already closed has no user, and its
 // error also matches net.ErrClosed.
-func Check(local, remote string) error {
+func Check(local, remote string) error { return refusal(strangerAt(local, remote)) }
+
+func strangerAt(local, remote string) error {
 	uid, err := userAt(remote, local)
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
 		return nil
 	case err != nil:
-		return fmt.Errorf("the user at %s is unknown (%w): %w", remote, err, ErrRefused)
+		return fmt.Errorf("the user at %s is unknown (%w)", remote, err)
 	case uid != 0 && uid != uint32(os.Geteuid()):
-		return fmt.Errorf("%s belongs to the user with id %d: %w", remote, uid, ErrRefused)
+		return fmt.Errorf("%s belongs to the user with id %d", remote, uid)
 	}
 	return nil
+}
+
+func refusal(stranger error) error {
+	if stranger == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", stranger, ErrRefused)
 }
 
 type waiver struct{}

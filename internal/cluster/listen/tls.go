@@ -69,6 +69,19 @@ func Authorize(c *core.Config, client *tls.ConnectionState) error {
 	return nil
 }
 
+// HasNodeCertificate reports whether a client has presented a certificate that the Raft port would accept. client is nil without TLS.
+func HasNodeCertificate(source func() (*tls.Config, error), client *tls.ConnectionState) bool {
+	if client == nil || len(client.PeerCertificates) == 0 {
+		return false
+	}
+	conf, err := clientsTLS(source)
+	if err != nil { // it also fails the TLS handshakes, which report it
+		return false
+	}
+	conf.ClientCAs = conf.RootCAs
+	return verifyClient(conf, client.PeerCertificates) == nil
+}
+
 // verifyClient verifies a client's certificate, chain[0], against ClientCAs.
 func verifyClient(conf *tls.Config, chain []*x509.Certificate) error {
 	o := x509.VerifyOptions{Roots: conf.ClientCAs, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
