@@ -2,10 +2,12 @@ package clientauth
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/sasl"
+	"github.com/leatlog/leat/internal/base"
 )
 
 // Credential is a superuser's name and password, with which a node that has no certificate joins a cluster.
@@ -24,9 +26,9 @@ func CredentialOf(own []*access.Policy) Credential {
 	return Credential{}
 }
 
-// ErrNoCredential is the refusal of CheckCredential.
-var ErrNoCredential = errors.New("the cluster requires authentication, and this node has presented no superuser's password; " +
-	"give it the name and current password of a superuser with --admin (KafkaAccess.Admin), or use mTLS between the nodes")
+// ErrNoCredential is matched by the refusals of CheckCredential.
+var ErrNoCredential = errors.New("the cluster requires authentication; " +
+	"give this node the name and current password of a superuser with KafkaAccess.Admin, or use mTLS between the nodes")
 
 // CheckCredential returns ErrNoCredential if a cluster has an access policy, and c is not the credential of a superuser in that
 // policy or in one of a member's own. Other errors are worth a retry.
@@ -53,5 +55,9 @@ func CheckCredential(c Credential, stored access.Store, own []*access.Policy) er
 			}
 		}
 	}
-	return ErrNoCredential
+	if c.User == "" {
+		return fmt.Errorf("this node has presented no superuser's password: %w", ErrNoCredential)
+	}
+	// One text for both causes tells a stranger nothing about the users.
+	return fmt.Errorf("user %s is not a superuser, or its password is wrong or outdated: %w", base.QuoteShort(c.User), ErrNoCredential)
 }

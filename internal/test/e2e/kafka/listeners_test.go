@@ -279,10 +279,14 @@ func TestJoinWithoutTLSNeedsSuperuser(t *testing.T) {
 		require.NoError(t, err)
 		defer client.Close()
 		require.NoError(t, accessadmin.SetPassword(t.Context(), client, "shop", "sh0p"))
-		for user, password := range map[string]string{"": "", "root": "guess", "shop": "sh0p", "stranger": "r00t"} {
+		for user, password := range map[string]string{"root": "guess", "shop": "sh0p", "stranger": "r00t"} {
 			_, err := open(2, user, password)
-			require.ErrorContains(t, err, "no superuser's password", user)
+			require.ErrorContains(t, err, fmt.Sprintf("%q is not a superuser, or its password is wrong or outdated", user))
 		}
+		_, err = open(2, "", "")
+		require.ErrorContains(t, err, "no superuser's password")
+		require.ErrorContains(t, err, "KafkaAccess.Admin")
+		require.NotContains(t, err.Error(), "--admin", "the command puts the flag in place of the field")
 		second, err := open(2, "root", "r00t")
 		require.NoError(t, err)
 		require.NoError(t, second.Close())
