@@ -192,6 +192,10 @@ func TestLogin(t *testing.T) {
 			_, body, _ = root.read(resp)
 			require.Contains(t, words(body), "Log in Use your broker")
 			require.Contains(t, words(root.see("")), "Log in Use your broker")
+
+			_, _ = enter(root, "", "root", "r00t")
+			_, body = root.send("users", "action", "set", "name", "root", "password", "r00t", "again", "r00t")
+			require.Contains(t, words(body), "Log in Use your broker", "the session that sets its own password ends too")
 		})
 	}
 }

@@ -97,6 +97,9 @@ func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.Res
 		if err = c.explainDenied(err, access.OnCluster(kmsg.ACLOperationAlter)); err != nil {
 			return blame(changeError("Setting the password of "+name, err, ""), "name", kerr.UnacceptableCredential)
 		}
+		if name == c.user { // the broker keeps the connection that has set the password
+			c.expire()
+		}
 		return redirect(w, r, "users", "did", "set", "name", name)
 	case "delete":
 		name, err := typedUser(ctx, client, name)

@@ -14,10 +14,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
+	"github.com/leatlog/leat/internal/adminclient/accessadmin"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )
@@ -75,6 +78,32 @@ func TestResetAdminAppliesToAllNodes(t *testing.T) {
 		time.Sleep(time.Second)
 		require.Error(t, old.Ping(t.Context()), "its connection to node 1 is closed")
 		require.NoError(t, connect("new").Ping(t.Context()))
+	})
+}
+
+func TestSetOwnPasswordInACluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		access := leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "0"}, Mechanisms: []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"}}
+		c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
+			cfg.Cluster = &leat.ClusterConfig{Kafka: []leat.KafkaOption{leat.WithKafkaAccess(access)}}
+		}))
+		var earlier *kgo.Client
+		for i, mechanism := range []sasl.Mechanism{
+			scram.Auth{User: "root", Pass: "0"}.AsSha256Mechanism(),
+			scram.Auth{User: "root", Pass: "1"}.AsSha512Mechanism(),
+			plain.Auth{User: "root", Pass: "2"}.AsMechanism(),
+			scram.Auth{User: "root", Pass: "3"}.AsSha256Mechanism(),
+		} {
+			client := kafkatest.Client(t, c.ClientAddrs()[0], kgo.Dialer(c.Dial), kgo.SASL(mechanism))
+			require.NoError(t, accessadmin.SetPassword(t.Context(), client, "root", strconv.Itoa(i+1)), mechanism.Name())
+			time.Sleep(time.Second)
+			if earlier != nil {
+				err := accessadmin.SetPassword(t.Context(), earlier, "root", "other")
+				require.ErrorIs(t, err, kerr.SaslAuthenticationFailed, "the next change has closed its connection")
+			}
+			earlier = client
+		}
 	})
 }
 

@@ -293,7 +293,9 @@ func (d *authenticator) watch() {
 		s.mu.Unlock()
 		closed, checked := make(map[string]int), make(map[passwordCheck]bool)
 		for _, c := range conns {
-			if a := c.account.Load(); a != nil && !d.isCurrent(c, checked) {
+			a := c.account.Load()
+			revoked := a != nil && !d.isCurrent(c, checked)
+			if revoked && c.account.Load() == a { // otherwise the connection checks its new account itself
 				closed[a.user]++
 				c.close(ClosedLogin)
 			}

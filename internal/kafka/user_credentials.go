@@ -189,9 +189,26 @@ func (c *conn) storeCredential(ctx context.Context, u *kmsg.AlterUserSCRAMCreden
 		return err
 	}
 	k.Alone = alone
-	return c.server.backend.Book().AlterUser(ctx, u.Name, func(now access.UserKeys) (access.UserKeys, error) {
-		return now.With(mechanism, k), nil
+	// A connection that sets its own user's password continues with the new keys. If it were closed, it would miss the response,
+	// and could not set the next mechanism. authenticator.watch ignores it in the meantime.
+	own := c.account.Load()
+	isOwn := own != nil && own.user == u.Name && c.account.CompareAndSwap(own, nil)
+	var next access.UserKeys
+	err = c.server.backend.Book().AlterUser(ctx, u.Name, func(now access.UserKeys) (access.UserKeys, error) {
+		next = now.With(mechanism, k)
+		return next, nil
 	})
+	if !isOwn {
+		return err
+	}
+	if err == nil {
+		own = &account{user: u.Name, mechanism: mechanism, keys: next[mechanism]}
+	}
+	c.account.CompareAndSwap(nil, own)
+	if !c.server.auth.isCurrent(c, nil) { // another client has changed the user too
+		c.close(ClosedLogin)
+	}
+	return err
 }
 
 // credentialBytesMax exceeds the size of any real client's salt and salted password.
