@@ -1,8 +1,12 @@
 package main
 
 import (
+	"bytes"
+	"fmt"
+	"hash/crc32"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strconv"
 	"strings"
@@ -148,6 +152,40 @@ func TestClusterBackupIncludesUsers(t *testing.T) {
 
 	addr = leattest.ServeKafka(t, newLog(t), leat.WithKafkaAccess(leat.KafkaAccess{SuperUsers: []string{"root"}, Users: []leat.KafkaUser{root}}))
 	require.Contains(t, failLeat(t, exitFailed, as("root", "r00t", "cluster", "backup", dir+"2", "--users")...), "do not expose credentials")
+}
+
+func TestClusterBackupKeepsUsersOfAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	in, fail := leatOn(t, leattest.ServeKafka(t, newLog(t), leat.WithKafkaAccess(leat.KafkaAccess{Anonymous: true, SuperUsers: []string{"ANONYMOUS"}})))
+	url, dir := newDirBucket(t)
+	fresh := func() string { return filepath.Join(t.TempDir(), "staging") }
+	upload := func(staging string) []string { return []string{"cluster", "backup", staging, "--bucket", url} }
+	// forget rewrites the newest header as 0.7.0 stores it.
+	forget := func() {
+		logs, err := filepath.Glob(filepath.Join(dir, "log", "*", "*"))
+		require.NoError(t, err)
+		data, err := os.ReadFile(logs[0])
+		require.NoError(t, err)
+		line, _, _ := bytes.Cut(data, []byte("\n"))
+		line = regexp.MustCompile(`"access":\[.*?\],`).ReplaceAll(line, nil)
+		name := filepath.ToSlash(logs[0][len(dir)+1:])
+		sum := crc32.Checksum(append([]byte(name), line...), crc32.MakeTable(crc32.Castagnoli))
+		require.NoError(t, os.WriteFile(logs[0], fmt.Appendf(nil, "%s\n%08x\n", line, sum), 0o600))
+	}
+	outdated, last := fresh(), fresh()
+	in("", upload(fresh())...)
+	forget()
+	in("", upload(outdated)...) // the source has no users
+	in("b0b", "user", "set", "bob")
+	in("", upload(last)...) // the bucket is known to have none
+
+	forget()
+	for _, staging := range []string{fresh(), outdated, outdated} {
+		require.Contains(t, fail(exitFailed, upload(staging)...), "may have users")
+	}
+	in("", upload(last)...)
+	forget()
+	in("", append(upload(fresh()), "--users")...)
 }
 
 func TestClusterBackupKeepsHiddenACLs(t *testing.T) {

@@ -28,6 +28,18 @@ func accessOf(all []Configured) (names []string) {
 	return names
 }
 
+// inheritAccess adds the access data of the bucket's last upload to that of the staging directory, which may be new. It fails
+// if neither tells whether the run would drop users.
+func (r *run) inheritAccess(b Bucket) error {
+	r.hadAccess = append(r.hadAccess, b.Access...)
+	hasLastUpload := r.record.Bucket != "" && !r.record.AsOf.Before(b.AsOf)
+	if b.AccessKnown || hasLastUpload || !slices.Contains(r.contents.Unread, raftmeta.ResourceUser) {
+		return nil
+	}
+	return &engine.DirectoryError{Dir: r.Dir, Rule: "the previous backup in the bucket may have users, which this run would drop; pass --users. " +
+		"For a backup without them, specify the staging directory of the last upload, or another directory and bucket prefix"}
+}
+
 // checkAccess fails if the previous backup has a kind of access data that the Source has not read. Data that the Source has
 // read and found deleted leaves the backup.
 func (r *run) checkAccess() error {

@@ -31,9 +31,12 @@ type OpenBucket func(ctx context.Context, cluster, had string) (Bucket, error)
 
 // Bucket is the result of an OpenBucket.
 type Bucket struct {
-	ID     string // of the backup directory in the bucket
-	Put    store.PutSegment
-	Access []string // Result.Access of the last upload
+	ID  string // of the backup directory in the bucket
+	Put store.PutSegment
+	// AsOf and Access are those of the last upload's Result. Earlier releases do not store Access.
+	AsOf        time.Time
+	Access      []string
+	AccessKnown bool
 }
 
 // openTiering connects to the bucket, if there is one. It rejects a backup whose records are in another.
@@ -49,7 +52,9 @@ func (r *run) openTiering(ctx context.Context, d *directory) (err error) {
 			return err
 		}
 		r.put = bucket.Put
-		r.hadAccess = append(r.hadAccess, bucket.Access...) // the staging directory may be new
+		if err := r.inheritAccess(bucket); err != nil {
+			return err
+		}
 	}
 	if had != "" && bucket.ID != had {
 		return d.reject("directory references records in the bucket of its earlier backups; specify that bucket, or another directory")

@@ -127,7 +127,6 @@ func (s *Source) readConfigured(ctx context.Context) error {
 		if s.o.Users {
 			return r, s.addUsers(ctx, r.set)
 		}
-		r.unread = append(r.unread, raftmeta.ResourceUser)
 		return r, nil
 	}
 	var r result
@@ -269,11 +268,15 @@ func (s *Source) addUsers(ctx context.Context, set configuredSet) error {
 	return nil
 }
 
-// noteUsers records in leftOut that SCRAM users, if there are any, are not backed up.
+// noteUsers records in omissions that SCRAM users, if there are any, are not backed up.
 func (s *Source) noteUsers(ctx context.Context) {
 	ctx, cancel := s.o.WithTimeout(ctx)
 	defer cancel()
-	if users, err := s.adm.DescribeUserSCRAMs(ctx); err != nil && !s.lacks(ctx, kmsg.DescribeUserSCRAMCredentials, err) {
+	users, err := s.adm.DescribeUserSCRAMs(ctx)
+	if err != nil || len(users) > 0 {
+		s.unread = append(s.unread, raftmeta.ResourceUser)
+	}
+	if err != nil && !s.lacks(ctx, kmsg.DescribeUserSCRAMCredentials, err) {
 		s.leftOut = append(s.leftOut, fmt.Sprintf("users: %v", err))
 	} else if len(users) > 0 {
 		s.leftOut = append(s.leftOut, fmt.Sprintf("%d users: --users includes the credentials of leat's users; otherwise recreate them with \"leat user\"", len(users)))

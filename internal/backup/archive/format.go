@@ -111,8 +111,8 @@ type header struct {
 	Interval time.Duration `json:"interval,omitempty"`
 	// Staging is the id of an Uploader's directory.
 	Staging string `json:"staging,omitempty"`
-	// Access is Staged.Access of an Uploader's newest snapshot. Earlier releases store none.
-	Access []string `json:"access,omitempty"`
+	// Access is Staged.Access of an Uploader's newest snapshot. It is nil if that is unknown, as after an earlier release.
+	Access []string `json:"access,omitzero"`
 	// Mark is a number that the directory has stored. A copy of the directory with a lower one lacks commits.
 	Mark uint64    `json:"mark,omitempty"`
 	Time time.Time `json:"time"`

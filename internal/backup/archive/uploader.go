@@ -83,8 +83,12 @@ func OpenUploader(ctx context.Context, o Options, cluster, staging string) (*Upl
 // StagingID identifies the directory in this bucket.
 func (u *Uploader) StagingID() string { return u.w.head.Staging }
 
-// Access returns Staged.Access of the newest snapshot.
-func (u *Uploader) Access() []string { return u.w.head.Access }
+// Newest returns Staged.AsOf and Staged.Access of the newest snapshot, if there is one. known is false if the bucket does not
+// tell which access data that snapshot has.
+func (u *Uploader) Newest() (asOf time.Time, access []string, known bool) {
+	h := &u.w.head
+	return h.Restorable, h.Access, h.Access != nil || h.Snapshot == (position{})
+}
 
 // Numbering returns the ids that a new directory must give its partitions. With others, it would store their segments again,
 // and the old ones would look like those of an unrelated partition, and never expire.
@@ -180,7 +184,7 @@ func (u *Uploader) snapshot(ctx context.Context, s *Staged, download bool) (err 
 	w.newest.from, w.newest.skew = m.From, w.clock.skew()
 	err = w.append(ctx, func(h *header) {
 		h.Snapshot, h.Restorable = m.at, m.Time
-		h.Access = s.Access
+		h.Access = append([]string{}, s.Access...) // nil would mean unknown
 	})
 	if err != nil {
 		return err

@@ -58,7 +58,9 @@ func (c *ClusterBackup) run(ctx context.Context, src backup.Source, o backup.Opt
 			}
 			c.uploader = u
 		}
-		return backup.Bucket{ID: c.uploader.StagingID(), Put: segments.Putter(c.Bucket, false), Access: c.uploader.Access()}, nil
+		b := backup.Bucket{ID: c.uploader.StagingID(), Put: segments.Putter(c.Bucket, false)}
+		b.AsOf, b.Access, b.AccessKnown = c.uploader.Newest()
+		return b, nil
 	}
 	o.Numbering = func(ctx context.Context) (segments.Numbering, error) { return c.uploader.Numbering(ctx) }
 	o.Finished = func(dir string, r backup.Result) (err error) {
