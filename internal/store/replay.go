@@ -28,5 +28,8 @@ func OpenReplayer(o db.Options) (*Replayer, error) {
 // Update is Store.Update, for settings.
 func (r *Replayer) Update(fn func(tx *Tx) error) error { return r.s.Update(fn) }
 
-// Close makes the result durable, and closes the store.
-func (r *Replayer) Close() error { return errors.Join(r.Finish(), r.s.Close()) }
+// Close makes the result durable, and closes the store, whose state is that of a backup.
+func (r *Replayer) Close() error {
+	r.s.MarkBackedUp()
+	return errors.Join(r.Finish(), r.s.Close())
+}

@@ -47,6 +47,8 @@ func (b *Backup) Close() error {
 	if uploaded && b.ctx.Err() == nil {
 		if err := b.whileProgressing(b.sealClosed); err != nil {
 			b.Logger.Warn("marking the backup as closed failed; it is complete", "err", err)
+		} else {
+			b.store.MarkBackedUp()
 		}
 	}
 	switch {

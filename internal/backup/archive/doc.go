@@ -13,7 +13,8 @@
 // continues across snapshots, so a restore can start from an older one instead.
 //
 // A writer that has closed leaves a state that stays valid until the next Open. The directory records the time of that Open,
-// even if it runs without the bucket, and the next manifest carries it.
+// even if it runs without the bucket, and the next manifest carries it. An earlier release records nothing, so the time counts
+// only if the store shows that nothing has written to it since it was closed or restored.
 //
 // Headers and a cluster's claim repeat the bucket's identity. If that object is lost, readers use the copy, and the next
 // writer creates it again.

@@ -88,10 +88,10 @@ func (st *state) save(s *store.Store) error {
 func (st *state) copied(place string) bool { return st.Place != "" && st.Place != place }
 
 // NoteOpen must precede the first write of a Log, even of one that has no bucket now. It records since when the directory may
-// differ from the state in which its backup was closed.
+// differ from the state in which its backup was closed. If an earlier release has written since, that time stays unknown.
 func NoteOpen(s *store.Store, now time.Time) error {
 	st, err := loadState(s)
-	if err != nil || !st.Bound || !st.Opened.IsZero() {
+	if err != nil || !s.WasBackedUp() || !st.Opened.IsZero() {
 		return err
 	}
 	st.Opened = now.UTC()

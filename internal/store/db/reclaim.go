@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -38,6 +39,10 @@ const (
 // small that Pebble may never compact them while the Log is small or idle, so Reclaim compacts them
 // explicitly.
 type garbage struct {
+	// wasBackedUp and isBackedUp are savedGarbage.BackedUp at Open and at Close.
+	wasBackedUp bool
+	isBackedUp  atomic.Bool
+
 	// searched is owned by ReclaimPromptly. It records that the value log was scanned since the disk
 	// became full.
 	searched bool

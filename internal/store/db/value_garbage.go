@@ -245,7 +245,15 @@ type savedGarbage struct {
 	// process that crashed or by a version that ignores the setting, therefore voids it.
 	Sequence uint64                 `json:"sequence"`
 	Files    map[uint64]fileGarbage `json:"files"`
+	// BackedUp is set by MarkBackedUp. It is stored here because only one setting can be the last write.
+	BackedUp bool `json:"backed_up,omitempty"`
 }
+
+// MarkBackedUp makes Close record that a backup has the state of the store. A full disk may prevent that.
+func (db *DB) MarkBackedUp() { db.garbage.isBackedUp.Store(true) }
+
+// WasBackedUp reports whether the last Close followed MarkBackedUp, and no release has written between it and Open.
+func (db *DB) WasBackedUp() bool { return db.garbage.wasBackedUp }
 
 // sequence returns Pebble's sequence number, which each written key increments. No Pebble snapshot
 // may be open.
@@ -266,6 +274,7 @@ func (db *DB) loadGarbage() error {
 		db.DistrustGarbage()
 		return err
 	}
+	db.garbage.wasBackedUp = saved.BackedUp
 	for n, f := range saved.Files {
 		db.addToFile(n, f)
 	}
@@ -279,14 +288,15 @@ func (db *DB) saveGarbage() error {
 	for _, n := range db.values.Files.UpTo(math.MaxUint64) {
 		known = known || !files[n].Unknown
 	}
-	if !known || db.volume.Full() {
+	backedUp := db.garbage.isBackedUp.Load()
+	if (!known && !backedUp) || db.volume.Full() {
 		return nil
 	}
 	now, err := db.sequence()
 	if err != nil {
 		return err
 	}
-	v, err := json.Marshal(savedGarbage{now, files})
+	v, err := json.Marshal(savedGarbage{now, files, backedUp})
 	if err != nil {
 		return err
 	}
@@ -294,7 +304,7 @@ func (db *DB) saveGarbage() error {
 	if old, _, err := db.GetKey(keys.Meta(GarbageSetting)); err == nil && bytes.Equal(old, v) {
 		return nil
 	}
-	v, err = json.Marshal(savedGarbage{now + 2, files})
+	v, err = json.Marshal(savedGarbage{now + 2, files, backedUp})
 	if err != nil { // the setting and its copy
 		return err
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/store/cryptfs"
+	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
 )
@@ -77,6 +78,13 @@ func TestRestoreTimeBetweenRuns(t *testing.T) {
 	for name, meanwhile := range map[string]func(m *machine){
 		"restart":  func(*machine) {},
 		"new disk": func(m *machine) { m.disk.Wipe() },
+		"read-only run": func(m *machine) {
+			m.config.Remote = nil
+			m.config.ReadOnly = true
+			m.start().stop()
+			m.config.Remote = &m.remote
+			m.config.ReadOnly = false
+		},
 		"run without the bucket": func(m *machine) {
 			m.config.Remote = nil
 			fill(m.t, m.start().Log, "s", 1, 100)
@@ -125,6 +133,38 @@ func TestRestoreTimeBetweenRuns(t *testing.T) {
 				require.Equal(t, written, later.After(info.Ranges[0].To))
 				require.Equal(t, written, errors.Is(newMachine(t, b, "copy").restore(later), leat.ErrNoBackup))
 				require.ErrorContains(t, newMachine(t, b, "copy").restore(crashed), "is in a gap")
+			})
+		})
+	}
+}
+
+func TestRunOfAnEarlierReleaseWithoutTheBucketIsAGap(t *testing.T) {
+	for name, restored := range map[string]bool{"closed": false, "restored": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				m := newMachine(t, b, "a").start()
+				m.write(1, 100)
+				m.stop()
+				if restored {
+					m = newMachine(t, b, "b")
+					require.NoError(t, m.restore(time.Time{}))
+				}
+				time.Sleep(time.Minute)
+
+				m.config.Remote = nil
+				fill(t, m.start().Log, "s", 1, 100)
+				state, _, err := m.store.Get(db.TapSetting)
+				require.NoError(t, err)
+				state = regexp.MustCompile(`"opened":".*?",`).ReplaceAll(state, nil) // 0.7.0 does not record it
+				require.NoError(t, m.store.SetUncaptured(db.TapSetting, state))
+				time.Sleep(time.Minute)
+				during := time.Now()
+				m.stop()
+				time.Sleep(time.Minute)
+
+				m.config.Remote = &m.remote
+				m.start().write(1, 100)
+				require.ErrorContains(t, newMachine(t, b, "copy").restore(during), "is in a gap")
 			})
 		})
 	}
