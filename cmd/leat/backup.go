@@ -318,12 +318,11 @@ func (a *app) backupCopyCommand() *cobra.Command {
 		}
 		if len(out.Damage) > 0 {
 			err = errors.New(strings.Join(out.Damage, "; "))
-		} else if out.HasBackup { // only a restore finds a corrupt object or a missing segment
+		} else if out.HasBackup { // only a restore finds a missing segment
 			_, err = a.verifyBucket(ctx, to, time.Time{}, *scratch)
 		}
 		if err != nil {
-			err = fmt.Errorf("all objects of the source are copied, but verifying the copy failed; keep the source until "+
-				"\"leat backup verify\" accepts the copy: %w", err)
+			err = fmt.Errorf("the intact objects of the source are copied, but verifying the copy failed; keep the source: %w", err)
 		}
 		return errors.Join(err, a.Print(out, func(w io.Writer) {
 			fmt.Fprintf(w, "copied %d objects with %s to %s\n", out.Objects, bytesize.Format(out.Bytes), cli.Printable(bucket.Location(to)))

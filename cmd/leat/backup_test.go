@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
@@ -22,8 +24,10 @@ import (
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/backup/remote"
+	"github.com/leatlog/leat/internal/backup/segments"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/db"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/miniotest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
@@ -365,4 +369,50 @@ func TestBackupCopyOfDamagedSourceFails(t *testing.T) {
 		require.Contains(t, r.stderr, filepath.Base(manifests[0]), name)
 		require.FileExists(t, filepath.Join(copied, "identity"), "the rest is copied")
 	}
+}
+
+func TestBackupCopyChecksEarlierTimes(t *testing.T) {
+	t.Parallel()
+	from, dir := newDirBucket(t)
+	data := t.TempDir()
+	appendTo(t, data, leat.DirBucket(dir), "a")
+	logs, err := filepath.Glob(filepath.Join(dir, "log", "*", "*")) // newest first
+	require.NoError(t, err)
+	manifests, err := filepath.Glob(filepath.Join(dir, "files", "*", "MANIFEST-*"))
+	require.NoError(t, err)
+	appendTo(t, data, leat.DirBucket(dir), "b")
+	// copyWith copies the bucket with a flipped bit in the last byte of an object.
+	copyWith := func(path string) (r result, to string) {
+		good, err := os.ReadFile(path)
+		require.NoError(t, err)
+		bad := slices.Clone(good)
+		bad[len(bad)-1] ^= 1
+		require.NoError(t, os.WriteFile(path, bad, 0o600))
+		to, _ = newDirBucket(t)
+		r = leatIn(t, t.Context(), "", "backup", "copy", from, to)
+		require.NoError(t, os.WriteFile(path, good, 0o600))
+		return r, to
+	}
+	size := func(path string) int64 {
+		info, err := os.Stat(path)
+		require.NoError(t, err)
+		return info.Size()
+	}
+	withCommits := slices.MaxFunc(logs, func(a, b string) int { return cmp.Compare(size(a), size(b)) })
+	segment := filepath.Join(dir, segments.Name(1, layout.Segment{End: 1, Hash: xxhash.Sum64String("records")}))
+	require.NoError(t, os.MkdirAll(filepath.Dir(segment), 0o700))
+	require.NoError(t, os.WriteFile(segment, []byte("records"), 0o600))
+
+	for _, path := range []string{withCommits, logs[0], manifests[0], segment} {
+		r, to := copyWith(path)
+		require.Equal(t, exitFailed, r.status, path)
+		require.Contains(t, r.stderr, filepath.Base(path)+": object is corrupt")
+		if path != segment {
+			require.Contains(t, failLeat(t, exitFailed, "backup", "verify", to), filepath.Base(path))
+		}
+	}
+	unused := filepath.Join(filepath.Dir(manifests[0]), "000099.sst-1-00000000") // no snapshot needs it
+	require.NoError(t, os.WriteFile(unused, []byte("x"), 0o600))
+	r, _ := copyWith(unused)
+	require.Zero(t, r.status, r.stderr)
 }

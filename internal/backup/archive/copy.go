@@ -7,13 +7,17 @@ import (
 	"io"
 	"io/fs"
 	"iter"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/backup/segments"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/db"
@@ -38,7 +42,7 @@ type Copied struct {
 	Resumed int64 `json:"resumed"`
 	// OpenWriter names the source's last writer if that has not closed. It has crashed, or is running but idle.
 	OpenWriter string `json:"open_writer,omitempty"`
-	// Damage has what Check reports for the source. The copy has the same damage.
+	// Damage has what Check reports for the copy, and the corrupt objects of the source that have caused it.
 	Damage []string `json:"damage,omitempty"`
 	// HasBackup is false for the tiered storage of a cluster, and before the first snapshot.
 	HasBackup bool `json:"-"`
@@ -47,8 +51,10 @@ type Copied struct {
 // Copy copies a bucket to one that is empty or has an unfinished copy of it. The destination is not a usable bucket until
 // Copy succeeds. scratch is the directory for temporary files, or "" for the system's. progress is called with the size of
 // each object, by one goroutine at a time.
+//
+// Copy omits an object that fails its checksum, so that a resumed Copy and Check notice the loss too.
 func Copy(ctx context.Context, from, to bucket.Bucket, scratch string, progress func(bytes int64)) (Copied, error) {
-	c := &copier{from: from, to: to, scratch: scratch, progress: progress}
+	c := &copier{from: from, to: to, scratch: scratch, progress: progress, corrupt: make(map[string]bool)}
 	v, err := openView(ctx, from)
 	if err == nil && v.identity == nil {
 		err = v.noBackup(ctx)
@@ -61,21 +67,15 @@ func Copy(ctx context.Context, from, to bucket.Bucket, scratch string, progress 
 	if err == nil {
 		snapshots, err = listSnapshots(ctx, from)
 	}
-	var damage []error
 	var cluster string
 	if err == nil {
 		cluster, err = readClaim(ctx, from)
 	}
-	if err == nil && v.hasBackup() {
-		c.result.HasBackup = cluster == "" // a cluster deletes the segments of the backup that it has ended
-		_, damage, err = v.check(ctx)
-	}
 	if err != nil {
 		return Copied{}, fmt.Errorf("source: %w", err)
 	}
-	for _, err := range damage {
-		c.result.Damage = append(c.result.Damage, err.Error())
-	}
+	c.result.HasBackup = v.hasBackup() && cluster == "" // a cluster deletes the segments of the backup that it has ended
+	c.head = before
 	if len(snapshots) > 0 {
 		c.oldest = snapshots[0].Epoch
 	}
@@ -97,6 +97,9 @@ func Copy(ctx context.Context, from, to bucket.Bucket, scratch string, progress 
 	if err == nil {
 		err = failed
 	}
+	if err == nil {
+		err = c.findDamage(ctx, v)
+	}
 	if err == nil && v.identity.lost {
 		err = write(ctx, to, identityName, v.identity)
 	} else if err == nil {
@@ -115,10 +118,32 @@ type copier struct {
 	scratch  string
 	// oldest is the epoch of the source's oldest snapshot. Earlier epochs keep their seals forever, even unreadable ones.
 	oldest uint64
+	head   position // the source's newest log object
 
 	mu       sync.Mutex
 	progress func(bytes int64)
 	result   Copied
+	corrupt  map[string]bool // the objects that are omitted
+}
+
+// findDamage sets Copied.Damage. A corrupt object that no snapshot needs, such as one that was replaced, is no damage.
+func (c *copier) findDamage(ctx context.Context, source *view) (err error) {
+	var damage []error
+	if source.hasBackup() {
+		copied := *source
+		copied.b = c.to
+		_, damage, err = copied.check(ctx)
+	}
+	incomplete := len(damage) > 0
+	for _, name := range slices.Sorted(maps.Keys(c.corrupt)) {
+		if incomplete || strings.HasPrefix(name, "segments/") { // manifests do not list the segments
+			damage = append(damage, objectError(name, bucket.ErrCorrupt))
+		}
+	}
+	for _, err := range damage {
+		c.result.Damage = append(c.result.Damage, err.Error())
+	}
+	return err
 }
 
 // begin marks the destination as an unfinished copy of id.
@@ -180,6 +205,12 @@ func (c *copier) pass(ctx context.Context) (same int64, changed bool, err error)
 			have, err, more = next()
 			continue
 		}
+		c.mu.Lock()
+		omitted := c.corrupt[name]
+		c.mu.Unlock()
+		if omitted {
+			continue
+		}
 		changed = true
 		all.Go(func() error { return c.object(ctx, name) })
 	}
@@ -233,6 +264,16 @@ func (c *copier) object(ctx context.Context, name string) (err error) {
 	if err != nil {
 		return objectError(name, err)
 	}
+	intact, err := isIntact(name, io.NewSectionReader(temp, 0, size))
+	if err != nil {
+		return err
+	}
+	if !intact && name != c.head.logName() { // without its head, the copy would pass for an earlier state
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.corrupt[name] = true
+		return nil
+	}
 	attempts := 0
 	err = bucket.Retry(ctx, func() error {
 		attempts++
@@ -248,6 +289,28 @@ func (c *copier) object(ctx context.Context, name string) (err error) {
 	c.result.Objects, c.result.Bytes = c.result.Objects+1, c.result.Bytes+size
 	c.progress(size)
 	return nil
+}
+
+// isIntact compares a log object with the checksum in its header, and a file or a segment with the checksum in its name.
+// Copy decodes the other objects anyway.
+func isIntact(name string, r *io.SectionReader) (bool, error) {
+	if _, _, ok := parseFileName(name); ok {
+		sum, err := checksum(r)
+		return strings.Contains(name, fmt.Sprintf("%08x", sum)), err
+	}
+	if _, ok := parseLogName(name); !ok {
+		return segments.IsIntact(name, r)
+	}
+	start, err := io.ReadAll(io.LimitReader(r, headerBytesMax))
+	var h header
+	rest, invalid := decode(name, start, &h)
+	if err != nil || invalid != nil {
+		return false, err
+	}
+	headerBytes := int64(len(start) - len(rest))
+	commits := io.NewSectionReader(r, headerBytes, r.Size()-headerBytes)
+	sum, err := checksum(commits)
+	return commits.Size() == int64(h.Size) && sum == h.Sum, err
 }
 
 func (c *copier) remove(ctx context.Context, name string) error {

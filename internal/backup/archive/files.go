@@ -270,7 +270,7 @@ func (u *upload) partBytes(f *file, at int64) int64 {
 
 func checksum(r *io.SectionReader) (uint32, error) {
 	sum := crc32.New(castagnoli)
-	_, err := io.CopyBuffer(sum, r, make([]byte, min(copyBytes, r.Size())))
+	_, err := io.CopyBuffer(sum, r, make([]byte, min(copyBytes, r.Size()+1))) // the buffer must not be empty
 	return sum.Sum32(), err
 }
 

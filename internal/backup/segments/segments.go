@@ -18,6 +18,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"strings"
 
@@ -46,6 +47,17 @@ func parseName(name string) (id base.PartitionID, end base.Offset, ok bool) {
 	var s layout.Segment
 	_, err := fmt.Sscanf(strings.TrimPrefix(name, prefix), "%d/%d-%x", &id, &s.End, &s.Hash)
 	return id, s.End, err == nil && name == Name(id, s)
+}
+
+// IsIntact compares an object with the hash in its name. It is true for an object that is not a segment.
+func IsIntact(name string, contents io.Reader) (bool, error) {
+	id, end, ok := parseName(name)
+	if !ok {
+		return true, nil
+	}
+	hash := xxhash.New()
+	_, err := io.Copy(hash, contents)
+	return name == Name(id, layout.Segment{End: end, Hash: hash.Sum64()}), err
 }
 
 // Get downloads and verifies a segment for a Log. Its errors match storetype.ErrRemote. With an error it may return the
