@@ -121,6 +121,8 @@ func TestProduceRejectsBytesThatAreInvalidInItsEncoding(t *testing.T) {
 		"iso-2022-jp": {"日a本", "\xe9\n"},
 		"euc-kr":      {"한", "\xfd\xff\n"},
 		"iso-8859-7":  {"α", "\xd2\n"},
+		"ascii":       {"a~", "p\xe4te\n"},
+		"US-ASCII":    {"a~", "\xc3\xa4\n"},
 	} {
 		e, err := htmlindex.Get(name)
 		require.NoError(t, err)

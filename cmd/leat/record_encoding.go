@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/htmlindex"
+	"golang.org/x/text/encoding/ianaindex"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
@@ -33,7 +34,7 @@ type textReader struct {
 
 // newTextReader returns a reader for encodingAuto or the name of an encoding.
 func newTextReader(r io.Reader, name string) (*textReader, error) {
-	e, err := htmlindex.Get(name)
+	e, err := findEncoding(name)
 	if err != nil && name != encodingAuto {
 		return nil, fmt.Errorf("%q must be %s, %s, or the name of an encoding, such as latin1, windows-1252, utf-16le or shift_jis", name, encodingAuto, encodingBinary)
 	}
@@ -41,6 +42,15 @@ func newTextReader(r io.Reader, name string) (*textReader, error) {
 		return nil, fmt.Errorf("%q is not supported", name)
 	}
 	return &textReader{buffered: bufio.NewReaderSize(r, 64<<10), name: name}, nil
+}
+
+// findEncoding returns the encoding with a WHATWG name. That standard reads ASCII as windows-1252, which accepts every byte.
+func findEncoding(name string) (encoding.Encoding, error) {
+	switch strings.ToLower(strings.TrimSpace(name)) {
+	case "ascii", "us-ascii", "ansi_x3.4-1968":
+		return ianaindex.IANA.Encoding("us-ascii")
+	}
+	return htmlindex.Get(name)
 }
 
 func (t *textReader) Read(b []byte) (int, error) {
@@ -54,7 +64,7 @@ func (t *textReader) Read(b []byte) (int, error) {
 			t.name = "utf-8"
 		}
 		t.decoded = t.buffered
-		if e, err := htmlindex.Get(t.name); err == nil && e != unicode.UTF8 {
+		if e, err := findEncoding(t.name); err == nil && e != unicode.UTF8 {
 			t.decoded = transform.NewReader(t.buffered, newStrictDecoder(e))
 		}
 	}
