@@ -212,6 +212,13 @@ func TestYAMLErrorNamesOnlyItsCause(t *testing.T) {
 	require.NoError(t, err)
 	_, err = configIn(t, "leat.yaml", "listen: b # a\tc\ndir:data\n")
 	require.ErrorContains(t, err, "a space after the colon")
+
+	for text, cause := range map[string]string{"listen: a: b\n": "quote", "dir:data\n": "a space", "rack: a\ndir=data\n": "*.properties"} {
+		_, err := configIn(t, "leat.yaml", text)
+		for _, advice := range []string{"quote", "a space", "*.properties"} {
+			require.Equal(t, advice == cause, strings.Contains(err.Error(), advice), "%q: %v", text, err)
+		}
+	}
 }
 
 // Worst-case files of the maximum size are parsed in linear time and get short errors.

@@ -49,7 +49,7 @@ func decodeYAML(file string, text []byte, names Names) ([]Setting, error) {
 		return nil, cli.Usagef("%s:%d: must be lines of the form \"name: value\" or one JSON object, not a YAML list or JSON array", file, m.Line)
 	}
 	if m.Kind != yaml.MappingNode {
-		return nil, cli.Usagef("%s:%d: %s", file, m.Line, adviceYAML)
+		return nil, cli.Usagef("%s:%d: %s", file, m.Line, cmp.Or(adviseYAML(text), adviceYAML))
 	}
 	var out []Setting
 	lines := make(map[string]int) // by name
@@ -80,15 +80,32 @@ func decodeYAML(file string, text []byte, names Names) ([]Setting, error) {
 	return out, nil
 }
 
-const adviceYAML = `YAML needs one "name: value" on each line, with a space after the colon; a file of name=value must be named *.properties`
+const adviceYAML = `YAML needs one "name: value" on each line`
 
-// notNameAndValue matches the lines that adviceYAML is about: name:value, name=value, and two settings on one line.
-var notNameAndValue = regexp.MustCompile(`(?m)^ *[\w.-]+(:\S| *=|: [^"'#\[{\n]*: )`)
+// yamlMistakes has the lines that adviceYAML is about, each with the rest of that advice.
+var yamlMistakes = []struct {
+	line   *regexp.Regexp
+	advice string
+}{
+	{regexp.MustCompile(`(?m)^ *[\w.-]+ *=`), "; a file of name=value must be named *.properties"},
+	{regexp.MustCompile(`(?m)^ *[\w.-]+:\S`), ", with a space after the colon"},
+	{regexp.MustCompile(`(?m)^ *[\w.-]+: [^"'#\[{\n]*: `), `; quote a value that contains ": "`},
+}
+
+// adviseYAML returns the advice for a mistake in text, or "" if text has none of yamlMistakes.
+func adviseYAML(text []byte) string {
+	for _, m := range yamlMistakes {
+		if m.line.Match(text) {
+			return adviceYAML + m.advice
+		}
+	}
+	return ""
+}
 
 func yamlError(file string, text []byte, err error) error {
 	message := Abridge(strings.TrimPrefix(err.Error(), "yaml: "), MessageRunesMax)
-	if notNameAndValue.Match(text) {
-		message += "; " + adviceYAML
+	if advice := adviseYAML(text); advice != "" {
+		message += "; " + advice
 	}
 	return cli.Usagef("%s: invalid YAML: %s", file, message)
 }
