@@ -39,13 +39,16 @@ func (b *kafkaBroker) readAccess(a *accessConfig, certificates bool) (on bool, e
 		}
 		b.setFlag(authorizer.Setting, "authorize", "true")
 	}
-	anonymousSuperUser := false
+	var named []string
 	for user := range strings.SplitSeq(superUsers.value, ";") {
 		user = strings.TrimPrefix(strings.TrimSpace(user), "User:")
 		if user != "" {
 			b.setFlag(superUsers.Setting, "super-user", user)
-			anonymousSuperUser = anonymousSuperUser || user == "ANONYMOUS"
+			named = append(named, user)
 		}
+	}
+	if superUsers.value != "" && len(named) == 0 {
+		return false, superUsers.Problem(b.file, "%v", settings.ErrEmpty)
 	}
 	// Unlike in Kafka, these settings enable authentication regardless of the listener's protocol.
 	expectsLogins := slices.ContainsFunc(accessFlags, func(f string) bool { return b.own[f] }) ||
@@ -57,7 +60,7 @@ func (b *kafkaBroker) readAccess(a *accessConfig, certificates bool) (on bool, e
 	case l.sasl && !b.own["require-sasl"]:
 		b.setFlag(*b.protocolSetting(), "require-sasl", "true")
 	case l.sasl, certificates, !l.stated, b.own["allow-anonymous"]:
-	case anonymousSuperUser || !expectsLogins:
+	case slices.Contains(named, "ANONYMOUS") || !expectsLogins:
 		b.setFlag(*b.protocolSetting(), "allow-anonymous", "true")
 	default:
 		b.notes = append(b.notes, "the listener has no SASL, but other settings require authentication; --allow-anonymous admits "+

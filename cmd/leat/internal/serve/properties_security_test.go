@@ -106,6 +106,10 @@ func TestConfigRejectsEmptySecuritySettings(t *testing.T) {
 			require.ErrorContains(t, err, ":1: "+name+": is empty", file[1])
 		}
 	}
+	for _, nobody := range []string{";", " ; ;", "User:", "User: ;"} {
+		_, err := configIn(t, "a.properties", "super.users="+nobody)
+		require.ErrorContains(t, err, ":1: super.users: is empty", nobody)
+	}
 	_, unused, err := effectOf(t, "ssl.endpoint.identification.algorithm=\nmetric.reporters=\nrack=\n")
 	require.NoError(t, err, "these protect nothing")
 	require.Len(t, unused, 2)
