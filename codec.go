@@ -40,7 +40,8 @@ func NewCodec[T any](encode func(T) ([]byte, error), decode func([]byte) (T, err
 //
 // The codec is invalid if JSON would omit data of T: a struct without exported fields that does not encode itself, two fields
 // with one JSON name, or a field beside an embedded type, such as [time.Time], whose marshaler the struct inherits. Encode
-// rejects such a type in an interface. Encode and Decode reject invalid UTF-8; store such data as a []byte.
+// rejects such a type in an interface. Decode fails if a struct has a field beside an embedded type whose unmarshaler it
+// inherits. Encode and Decode reject invalid UTF-8; store such data as a []byte.
 //
 // A number in an interface decodes as a float64. An integer of 2^53 or more in magnitude decodes as an int64, or else as a
 // uint64, or else as an [encoding/json.Number].
@@ -142,13 +143,14 @@ func (c Codec[T]) decodeWhole(b []byte) (v T, ok bool) {
 	return c.json.DecodeWhole(b)
 }
 
-// mayIgnoreMembers reports whether b may be JSON of which c decodes only a part. A codec from NewCodec may wrap JSON.
-func (c Codec[T]) mayIgnoreMembers(b []byte) bool {
-	return (c.json != nil || c.shape == "") && jsoncodec.MayHaveMembers(b)
-}
+// mayBeJSON reports whether c may store JSON. A codec from NewCodec may wrap JSON.
+func (c Codec[T]) mayBeJSON() bool { return c.json != nil || c.shape == "" }
 
 // checkWriteBack returns an error if replacing stored by next would erase a member that c ignores.
 func (c Codec[T]) checkWriteBack(stored, next []byte) error {
+	if c.json != nil {
+		return c.json.CheckWriteBack(stored, next)
+	}
 	return jsoncodec.CheckWriteBack(stored, next, c.Decode, c.Encode)
 }
 

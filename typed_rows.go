@@ -96,7 +96,14 @@ func (t *TypedTable[K, V]) decode(tx *Tx, row Record) (TypedRecord[K, V], error)
 
 // guardWriteBack keeps tx from writing a row back without the members that the codec ignores.
 func (t *TypedTable[K, V]) guardWriteBack(tx *Tx, row *Record) {
-	if !tx.inner.ReadOnly() && t.topic.values.mayIgnoreMembers(row.Value) {
-		tx.inner.GuardRow(t.table.rows, row.Key, t.topic.values.checkWriteBack)
+	if jsoncodec.MayHaveMembers(row.Value) {
+		t.guardKey(tx, row.Key)
+	}
+}
+
+// guardKey is guardWriteBack for a row whose value is not at hand.
+func (t *TypedTable[K, V]) guardKey(tx *Tx, key []byte) {
+	if !tx.inner.ReadOnly() && t.topic.values.mayBeJSON() {
+		tx.inner.GuardRow(t.table.rows, key, t.topic.values.checkWriteBack)
 	}
 }

@@ -162,8 +162,9 @@ func (t *TypedTable[K, V]) PutAll(ctx context.Context, rows iter.Seq2[K, V]) err
 
 // PutTx sets the value for key; see [Tx.Put]. A nil value does not delete the row.
 //
-// If the transaction has decoded the row, and the row is JSON with a non-zero member that the codec ignores, every write of
-// that row returns [ErrInvalidRecord], because it would erase the member. Deleting the row is allowed.
+// If the transaction has decoded the row or called ExpectRowTx for it, and the row is JSON with a non-zero member that the
+// codec ignores, every write of that row returns [ErrInvalidRecord], because it would erase the member. That includes a write
+// after DeleteTx, but not the deletion itself. To replace such a row, write it without either step, as Put does.
 func (t *TypedTable[K, V]) PutTx(tx *Tx, key K, value V) error {
 	r, err := t.encodeRow(key, value, t.table.scannerTx(tx))
 	if err != nil {
@@ -209,5 +210,9 @@ func (t *TypedTable[K, V]) ExpectRowTx(tx *Tx, key K, offset Offset) error {
 	if err != nil {
 		return tx.read(err)
 	}
-	return tx.ExpectRow(t.table, k, offset)
+	err = tx.ExpectRow(t.table, k, offset)
+	if err == nil && offset != NoOffset { // the program has decoded the row together with its offset
+		t.guardKey(tx, k)
+	}
+	return err
 }

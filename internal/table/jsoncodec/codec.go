@@ -83,7 +83,13 @@ func (c *Codec[T]) checkDynamic(v any) (err error) {
 }
 
 // Decode returns the value that b encodes. It ignores unknown members.
+//
+// It fails if an inherited unmarshaler would leave fields of T unset. Omission does not report that, because Encode stores
+// those fields, and a program may only write a T.
 func (c *Codec[T]) Decode(b []byte) (v T, err error) {
+	if c.survey.unread != nil {
+		return v, fmt.Errorf("JSONCodec %w", c.survey.unread)
+	}
 	err = json.Unmarshal(b, &v, c.options)
 	if err == nil {
 		return v, nil
@@ -101,7 +107,7 @@ func (c *Codec[T]) Decode(b []byte) (v T, err error) {
 
 // DecodeWhole is Decode for a value that is known to have no unknown member. It returns false for any other value.
 func (c *Codec[T]) DecodeWhole(b []byte) (v T, ok bool) {
-	if c.survey.decodesItself { // a method does not tell what it ignores
+	if c.survey.decodesItself || c.survey.unread != nil { // a method does not tell what it ignores
 		return v, false
 	}
 	err := json.Unmarshal(b, &v, c.strict)
@@ -110,14 +116,18 @@ func (c *Codec[T]) DecodeWhole(b []byte) (v T, ok bool) {
 
 // exactIntegers returns the option that decodes the numbers in an interface with parseNumber.
 func exactIntegers() json.Options {
-	return json.WithUnmarshalers(json.UnmarshalFromFunc(func(d *jsontext.Decoder, v *any) error {
-		if d.PeekKind() != '0' {
+	// pointer is not an *any, which would miss the named interface types.
+	return json.WithUnmarshalers(json.UnmarshalFromFunc(func(d *jsontext.Decoder, pointer any) error {
+		v := reflect.ValueOf(pointer).Elem()
+		if v.Kind() != reflect.Interface || v.NumMethod() > 0 || d.PeekKind() != '0' {
 			return errors.ErrUnsupported // selects the default
 		}
 		text, err := d.ReadValue()
-		if err == nil {
-			*v, err = parseNumber(text)
+		if err != nil {
+			return err
 		}
+		number, err := parseNumber(text)
+		v.Set(reflect.ValueOf(number))
 		return err
 	}))
 }

@@ -50,7 +50,8 @@ const (
 type survey struct {
 	root             *layout
 	seen             map[use]*layout
-	omission         error
+	omission         error // of encoding
+	unread           error // of decoding
 	partlyUnexported reflect.Type
 	hasInterface     bool
 	decodesItself    bool // a type has a method that may ignore members
@@ -72,18 +73,19 @@ func (s *survey) visit(t use) *layout {
 	}
 	l := &layout{use: t}
 	s.seen[t] = l
-	pointer := reflect.PointerTo(t.Type)
-	if pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) || pointer.Implements(reflect.TypeFor[json.UnmarshalerFrom]()) {
-		s.decodesItself = s.decodesItself || t.Type != reflect.TypeFor[time.Time]()
+	if m := methodOf(use{t.Type, true}, unmarshalers); m != nil && t.Kind() != reflect.Pointer { // a decoded value is addressable
+		mayIgnoreMembers := m.name != "UnmarshalText" && t.Type != reflect.TypeFor[time.Time]()
+		s.decodesItself = s.decodesItself || mayIgnoreMembers
+		s.unread = cmp.Or(s.unread, m.checkPromoted(t.Type, nil))
 	}
-	switch kind, m := t.Kind(), marshalerOf(t); {
+	switch kind, m := t.Kind(), methodOf(t, marshalers); {
 	case kind == reflect.Interface:
 		s.hasInterface = true
 	case kind == reflect.Pointer:
 		l.elem = s.visit(use{t.Elem(), true})
 	case m != nil:
 		l.encodesItself = true
-		s.checkPromoted(t, m)
+		s.omission = cmp.Or(s.omission, m.checkPromoted(t.Type, nil))
 	case kind == reflect.Slice, kind == reflect.Array:
 		l.elem = s.visit(use{t.Elem(), kind == reflect.Slice || t.addressable})
 	case kind == reflect.Map:
@@ -119,25 +121,48 @@ func (s *survey) visitStruct(l *layout) {
 	}
 }
 
-// checkPromoted checks a type that JSON encodes with m. A struct that embeds a time.Time, for example, inherits the
-// method that encodes only the time.
-func (s *survey) checkPromoted(t use, m *marshaler) {
-	if t.Kind() != reflect.Struct || m.isDeclaredBy(t.Type) {
-		return
+// checkPromoted returns an error if t inherits m, and has fields beside the embedded one. A struct that embeds a time.Time,
+// for example, inherits the methods that encode and decode only the time. enclosing has the types that embed t.
+func (m *marshaler) checkPromoted(t reflect.Type, enclosing []reflect.Type) (err error) {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	if t.Kind() != reflect.Struct || slices.Contains(enclosing, t) || m.isDeclaredBy(t) {
+		return nil
 	}
 	for embedded := range t.Fields() {
 		hasMethod := embedded.Type.Implements(m.iface) || reflect.PointerTo(embedded.Type).Implements(m.iface)
 		if !embedded.Anonymous || !hasMethod {
 			continue
 		}
-		s.visit(use{embedded.Type, t.addressable})
-		for _, f := range fieldsOf(field{use: t}, nil) {
+		for _, f := range fieldsOf(field{use: use{Type: t}}, nil) {
 			if f.index[0] != embedded.Index[0] && (f.role == stored || f.role == hollow) {
-				s.omits("would omit the field %s of %v, which inherits %s from its embedded %v: give the embedded field a name, or declare that method",
-					f.path, t.Type, m.name, embedded.Type)
+				return fmt.Errorf("would omit the field %s of %v, which inherits %s from its embedded %v: give the embedded field a name, or declare that method",
+					f.path, t, m.name, embedded.Type)
 			}
 		}
+		err = cmp.Or(err, m.checkPromoted(embedded.Type, append(enclosing, t)))
 	}
+	return err
+}
+
+// member returns the layout of a struct's member and true, if the struct declares it. Like encoding/json, it ignores the case
+// if no name matches exactly. For a map, a slice or an array, it returns the layout of the elements. A nil layout is unknown.
+func (l *layout) member(name string) (_ *layout, declared bool) {
+	switch {
+	case l == nil:
+		return nil, false
+	case l.Kind() == reflect.Pointer:
+		return l.elem.member(name)
+	}
+	i := slices.IndexFunc(l.members, func(f field) bool { return f.name == name })
+	if i < 0 {
+		i = slices.IndexFunc(l.members, func(f field) bool { return strings.EqualFold(f.name, name) })
+	}
+	if i < 0 {
+		return l.elem, false
+	}
+	return l.members[i].layout, true
 }
 
 // fieldsOf returns the fields of a struct, with those of the structs that JSON embeds in it. enclosing has the structs that
@@ -170,7 +195,7 @@ func fieldsOf(parent field, enclosing []reflect.Type) (fields []field) {
 		default:
 			promoted := fieldsOf(inner, enclosing)
 			// JSON calls no method of an embedded struct. That loses nothing of a sync.Mutex, but all of a time.Time.
-			needsMethod := marshalerOf(use{inner.Type, true}) != nil && !slices.ContainsFunc(promoted, func(g field) bool { return g.role == stored })
+			needsMethod := methodOf(use{inner.Type, true}, marshalers) != nil && !slices.ContainsFunc(promoted, func(g field) bool { return g.role == stored })
 			if !needsMethod {
 				fields = append(fields, promoted...)
 				continue
@@ -210,7 +235,7 @@ func (l *layout) eachInterface(v reflect.Value, fn func(any)) {
 	}
 }
 
-// marshaler is an interface by which a type encodes itself.
+// marshaler is an interface by which a type encodes or decodes itself.
 type marshaler struct {
 	name  string // of its method
 	iface reflect.Type
@@ -226,11 +251,18 @@ var marshalers = []marshaler{
 	{"MarshalText", reflect.TypeFor[encoding.TextMarshaler](), func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("MarshalText") }},
 }
 
-// marshalerOf returns the interface that JSON calls for t, or nil.
-func marshalerOf(t use) *marshaler {
-	for i, m := range marshalers {
+// unmarshalers are in JSON's order of precedence.
+var unmarshalers = []marshaler{
+	{"UnmarshalJSONFrom", reflect.TypeFor[json.UnmarshalerFrom](), func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("UnmarshalJSONFrom") }},
+	{"UnmarshalJSON", reflect.TypeFor[json.Unmarshaler](), func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("UnmarshalJSON") }},
+	{"UnmarshalText", reflect.TypeFor[encoding.TextUnmarshaler](), func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("UnmarshalText") }},
+}
+
+// methodOf returns the candidate that JSON calls for t, or nil.
+func methodOf(t use, candidates []marshaler) *marshaler {
+	for i, m := range candidates {
 		if t.Implements(m.iface) || (t.addressable && reflect.PointerTo(t.Type).Implements(m.iface)) {
-			return &marshalers[i]
+			return &candidates[i]
 		}
 	}
 	return nil

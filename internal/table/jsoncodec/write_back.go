@@ -17,37 +17,63 @@ func MayHaveMembers(b []byte) bool {
 	return len(b) > 0 && (b[0] == '{' || b[0] == '[')
 }
 
-// CheckWriteBack returns an error if stored is JSON with a non-zero member that a codec ignores, unless next has that member.
+// CheckWriteBack returns an error if stored is JSON with a non-zero member that c ignores, unless next has that member.
 // next is the value that replaces stored, or nil if it is not known. The error is worded to follow the name of the row.
-//
-// It works for any codec, because it only observes the two functions. A codec ignores a member that is missing once the value
-// is encoded again, and without which the value decodes the same. A codec that converts an old member therefore passes.
+func (c *Codec[T]) CheckWriteBack(stored, next []byte) error {
+	if _, whole := c.DecodeWhole(stored); whole {
+		return nil
+	}
+	return checkWriteBack(stored, next, c.Decode, c.Encode, c.survey.root)
+}
+
+// CheckWriteBack is Codec.CheckWriteBack for any codec. It passes decode only stored, and variants of it if it is JSON.
 func CheckWriteBack[T any](stored, next []byte, decode func([]byte) (T, error), encode func(T) ([]byte, error)) error {
+	return checkWriteBack(stored, next, decode, encode, nil)
+}
+
+// checkWriteBack observes the two functions. A codec ignores a member that is missing once the value is encoded again, and
+// without which the value decodes the same. A codec that converts an old member therefore passes. So does a member that
+// root declares, if root is not nil.
+func checkWriteBack[T any](stored, next []byte, decode func([]byte) (T, error), encode func(T) ([]byte, error), root *layout) error {
 	if !MayHaveMembers(stored) {
 		return nil
 	}
-	value, err := decode(stored)
-	if err != nil { // the program has not got its value from this row
+	value, ok := try(decode, stored)
+	if !ok { // the program has not got its value from this row
 		return nil
 	}
-	again, _ := encode(value) // after an error, every member is tried
+	again, _ := try(encode, value) // after a failure, every member is tried
 	if bytes.Equal(again, stored) {
 		return nil
 	}
 	tree := parseTree(stored)
-	decodeTree := func() T {
-		b, _ := jsonv1.Marshal(tree) // it came from JSON
-		value, _ := decode(b)        // a member without which decoding fails changes the value
-		return value
+	if tree == nil { // such as a ciphertext that starts with a bracket
+		return nil
 	}
-	whole := decodeTree()
-	search := memberSearch{converted: make(map[string]bool), changed: func() bool { return !reflect.DeepEqual(decodeTree(), whole) }}
-	name, found := search.ignored(tree, parseTree(again), parseTree(next))
+	decodeTree := func() (T, bool) {
+		b, _ := jsonv1.Marshal(tree) // it came from JSON
+		return try(decode, b)
+	}
+	whole, _ := decodeTree()
+	changed := func() bool {
+		altered, ok := decodeTree()
+		return !ok || !reflect.DeepEqual(altered, whole)
+	}
+	search := memberSearch{converted: make(map[string]bool), changed: changed}
+	name, found := search.ignored(root, tree, parseTree(again), parseTree(next))
 	if !found {
 		return nil
 	}
 	return fmt.Errorf("has the member %q, which %v lacks, so writing it back would erase that member: add a field with that JSON name, "+
 		"and to remove the member, tag the field omitzero and clear it", name, reflect.TypeFor[T]())
+}
+
+// try calls a function of the program with an argument that the program has not chosen. An error or a panic is thus an
+// observation, and no reason to fail the write.
+func try[In, Out any](f func(In) (Out, error), in In) (out Out, ok bool) {
+	defer func() { _ = recover() }()
+	out, err := f(in)
+	return out, err == nil
 }
 
 // parseTree returns the maps, slices and scalars of b, or nil if b is not JSON.
@@ -63,19 +89,22 @@ type memberSearch struct {
 	converted map[string]bool // the names that the codec reads and does not write; each is tried once
 }
 
-// ignored returns the first ignored member in a part of the stored tree. again and next are that part in the other trees.
-func (s *memberSearch) ignored(stored, again, next any) (name string, found bool) {
+// ignored returns the first ignored member in a part of the stored tree. again and next are that part in the other trees,
+// and l is its layout, or nil.
+func (s *memberSearch) ignored(l *layout, stored, again, next any) (name string, found bool) {
 	elements, _ := stored.([]any)
 	for i := 0; i < len(elements) && !found; i++ {
-		name, found = s.ignored(elements[i], element(again, i), element(next, i))
+		inner, _ := l.member("") // no field has this name
+		name, found = s.ignored(inner, elements[i], element(again, i), element(next, i))
 	}
 	object, _ := stored.(map[string]any)
 	for _, key := range slices.Sorted(maps.Keys(object)) {
 		value, kept, written := object[key], member(again, key), member(next, key)
+		inner, declared := l.member(key) // with omitzero, a declared member need not be kept
 		switch {
 		case found || isZero(value):
-		case kept != nil:
-			name, found = s.ignored(value, kept, written)
+		case kept != nil || declared:
+			name, found = s.ignored(inner, value, kept, written)
 		case isZero(written) && !s.converted[key]:
 			delete(object, key)
 			s.converted[key] = s.changed()

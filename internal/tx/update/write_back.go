@@ -1,7 +1,6 @@
 package update
 
 import (
-	"sync"
 	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/engine"
@@ -14,10 +13,8 @@ const guardedRowsMax = 100_000
 
 // rowGuards has the rows that the function may have decoded only in part.
 type rowGuards struct {
-	used atomic.Bool // guards is not nil; most transactions need none
-
-	mu     sync.Mutex
-	guards map[guardedRow]rowGuard
+	used   atomic.Bool             // guards is not nil; most transactions need none
+	guards map[guardedRow]rowGuard // needs Tx.use
 }
 
 type guardedRow struct {
@@ -26,19 +23,24 @@ type guardedRow struct {
 }
 
 type rowGuard struct {
-	table *table.Table
-	check func(stored, next []byte) error
+	table   *table.Table
+	records int // of the transaction when it read the row
+	check   func(stored, next []byte) error
 }
 
 // ReadOnly reports whether the transaction is a View.
 func (tx *Tx) ReadOnly() bool { return tx.readOnly }
 
-// GuardRow makes the transaction call check before it replaces the value of a row that it has read. An error of check
-// rejects the write, and is worded to follow "the row". A deletion is not checked.
+// GuardRow makes the transaction call check before it writes a row that it has just read. stored is the value that it has
+// read, even if it has deleted the row since. An error of check rejects the write, and is worded to follow "the row". A
+// deletion is not checked.
 func (tx *Tx) GuardRow(t *table.Table, key []byte, check func(stored, next []byte) error) {
+	if err := tx.enter(); err != nil {
+		_ = tx.FailCall(err) // so nothing commits without the guard
+		return
+	}
+	defer tx.use.Unlock()
 	g := &tx.guards
-	g.mu.Lock()
-	defer g.mu.Unlock()
 	if g.guards == nil {
 		g.guards = make(map[guardedRow]rowGuard)
 		g.used.Store(true)
@@ -47,27 +49,29 @@ func (tx *Tx) GuardRow(t *table.Table, key []byte, check func(stored, next []byt
 	if len(g.guards) >= guardedRowsMax {
 		row = guardedRow{topic: t.Topic.Name, all: true}
 	}
-	g.guards[row] = rowGuard{t, check}
+	g.guards[row] = rowGuard{t, tx.buf.Len(), check}
 }
 
-func (g *rowGuards) of(r *engine.Record) (rowGuard, bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	guard, ok := g.guards[guardedRow{topic: r.Topic, key: string(r.Key)}]
-	if !ok {
-		guard, ok = g.guards[guardedRow{topic: r.Topic, all: true}]
+func (tx *Tx) guardOf(r *engine.Record) (guard rowGuard, ok bool, err error) {
+	if err := tx.enter(); err != nil {
+		return guard, false, err
 	}
-	return guard, ok
+	defer tx.use.Unlock()
+	guard, ok = tx.guards.guards[guardedRow{topic: r.Topic, key: string(r.Key)}]
+	if !ok {
+		guard, ok = tx.guards.guards[guardedRow{topic: r.Topic, all: true}]
+	}
+	return guard, ok, nil
 }
 
 // checkWriteBack applies the guard of the row that r replaces. The caller must not hold tx.use, because a guard calls the
 // program's codec.
 func (tx *Tx) checkWriteBack(r *engine.Record) error {
-	guard, ok := tx.guards.of(r)
+	guard, ok, err := tx.guardOf(r)
 	if !ok || r.Value == nil {
-		return nil
+		return err
 	}
-	stored, ok, err := tx.GetRow(guard.table, r.Key, false)
+	stored, ok, err := tx.getRowBefore(guard.records, guard.table, r.Key, false, nil)
 	if err != nil || !ok {
 		return err
 	}

@@ -106,6 +106,51 @@ func TestJSONCodecRejectsTypeWithOmittedFields(t *testing.T) {
 	}
 }
 
+type (
+	// Each of these decodes only itself, also if a struct embeds it.
+	readsJSON   struct{ Version int }
+	readsStream struct{ Version int }
+	readsText   struct{ Version int }
+	// ledger declares the method that it would otherwise inherit.
+	ledger struct {
+		readsJSON
+		Balance int
+	}
+)
+
+func (*readsJSON) UnmarshalJSON([]byte) error                    { return nil }
+func (*readsStream) UnmarshalJSONFrom(d *jsontext.Decoder) error { return d.SkipValue() }
+func (*readsText) UnmarshalText([]byte) error                    { return nil }
+func (*ledger) UnmarshalJSON([]byte) error                       { return nil }
+
+func decodeError[T any](text string) error {
+	return fixture.OnlyError(leat.JSONCodec[T]().Decode([]byte(text)))
+}
+
+func TestJSONCodecDoesNotDecodeWithInheritedUnmarshaler(t *testing.T) {
+	type inherits struct {
+		readsJSON
+		Balance int
+	}
+	for name, err := range map[string]error{
+		"UnmarshalJSON":   decodeError[inherits](`{"Balance":1}`),
+		"inherited twice": decodeError[[]struct{ *inherits }](`[{"Balance":1}]`),
+		"UnmarshalJSONFrom": decodeError[struct {
+			readsStream
+			Balance int
+		}](`{"Balance":1}`),
+		"UnmarshalText": decodeError[struct {
+			readsText
+			Balance int
+		}](`"1"`),
+	} {
+		require.ErrorContains(t, err, "field Balance", name)
+	}
+	require.NoError(t, decodeError[ledger](`{}`), "declared method")
+	require.NoError(t, decodeError[struct{ readsJSON }](`{}`), "no other field")
+	require.NoError(t, jsonError[inherits](), "encoding loses nothing")
+}
+
 func TestJSONCodecRejectsValueThatItWouldAlter(t *testing.T) {
 	const latin1 = "M\xfcller"
 	declined := errors.New("card declined")
@@ -145,6 +190,11 @@ func TestJSONCodecWritesTheBytesOfEncodingJSON(t *testing.T) {
 }
 
 func TestJSONCodecKeepsIntegersInInterfaces(t *testing.T) {
+	type named any
+	one, err := leat.JSONCodec[[]named]().Decode([]byte(`[1152921504606846977]`))
+	require.NoError(t, err)
+	require.Equal(t, []named{int64(1<<60 + 1)}, one)
+
 	codec := leat.JSONCodec[struct{ Values []any }]()
 	const text = `{"Values":[7,1.5,1e+21,9007199254740991,-9007199254740993,18446744073709551615,{"n":18446744073709551617}]}`
 	got, err := codec.Decode([]byte(text))
@@ -220,6 +270,48 @@ func TestWriteBackRejectsOnlyIgnoredNonZeroMembers(t *testing.T) {
 	})
 }
 
+func TestWriteBackAcceptsDeclaredMemberThatIsOmitted(t *testing.T) {
+	type line struct {
+		Coupon [2]int `json:",omitzero"`
+		Units  int    `json:",string,omitempty"`
+	}
+	type order struct {
+		Total *big.Int // decodes itself, so the members of every row are examined
+		Lines map[string][]*line
+		Gift  line `json:",omitzero"`
+	}
+	synctest.Test(t, func(t *testing.T) {
+		l, codec := fixture.New(t), leat.JSONCodec[order]()
+		require.NoError(t, writeBack(t, l, codec, `{"Lines":{"a":[{"coupon":[0,0],"Units":"0"}]},"Gift":{"Units":"0"}}`))
+		require.ErrorContains(t, writeBack(t, l, codec, `{"Gift":{"Note":"hello"}}`), `the member "Note"`)
+		require.ErrorContains(t, writeBack(t, l, codec, `{"Units":"1"}`), `the member "Units"`, "declared at another place")
+	})
+}
+
+func TestWriteBackToleratesCodecThatNeedsItsOwnBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := fixture.New(t)
+		var foreign []string
+		accepting := func(stored string) leat.Codec[int] {
+			encode := func(int) ([]byte, error) { return []byte("{}"), nil }
+			return leat.NewCodec(encode, func(b []byte) (int, error) {
+				if string(b) != stored {
+					foreign = append(foreign, string(b))
+					panic("unexpected input")
+				}
+				return 0, nil
+			})
+		}
+		for _, stored := range []string{"{\x01\x02", "[1,"} {
+			require.NoError(t, writeBack(t, l, accepting(stored), stored))
+		}
+		require.Empty(t, foreign, "a value that is not JSON is never altered")
+		for _, stored := range []string{`{"Key":1}`, `{"Key": 1}`} {
+			require.NoError(t, writeBack(t, l, accepting(stored), stored))
+		}
+	})
+}
+
 func TestWriteBackIsCheckedOnEveryPath(t *testing.T) {
 	onNodes(t, func(t *testing.T, nodes []*leat.Log) {
 		ctx, l := t.Context(), nodes[0]
@@ -229,6 +321,9 @@ func TestWriteBackIsCheckedOnEveryPath(t *testing.T) {
 		putRaw(t, l, "ada", `{"Cents":50000}`)
 		get := func(tx *leat.Tx) error { return lastError(table.GetTx(tx, "ada")) }
 		put := func(tx *leat.Tx) error { return table.PutTx(tx, "ada", account{Balance: 100}) }
+		remove := func(tx *leat.Tx) error { return table.DeleteTx(tx, "ada") }
+		seen, _, err := table.GetRecord(ctx, "ada")
+		require.NoError(t, err)
 		putBytes := func(value string) func(*leat.Tx) error {
 			return func(tx *leat.Tx) error { return tx.Put(table.Untyped(), []byte("ada"), []byte(value)) }
 		}
@@ -243,6 +338,8 @@ func TestWriteBackIsCheckedOnEveryPath(t *testing.T) {
 			"index":        update(func(tx *leat.Tx) error { return scanPastErrors(index.All().ScanTx(tx)) }, put),
 			"PutWithTTLTx": update(get, func(tx *leat.Tx) error { return table.PutWithTTLTx(tx, "ada", account{}, time.Hour) }),
 			"ProduceTx":    update(get, func(tx *leat.Tx) error { return table.Topic().ProduceTx(tx, "ada", account{}) }),
+			"ExpectRowTx":  update(func(tx *leat.Tx) error { return table.ExpectRowTx(tx, "ada", seen.Offset) }, put),
+			"DeleteTx":     update(get, func(tx *leat.Tx) error { return errors.Join(remove(tx), put(tx)) }),
 			"Put":          update(get, putBytes(`{"Balance":100}`)),
 			"Process": table.Topic().Process(ctx, "g", func(tx *leat.Tx, _ leat.TypedRecord[string, account]) error {
 				return errors.Join(get(tx), put(tx))
@@ -252,7 +349,9 @@ func TestWriteBackIsCheckedOnEveryPath(t *testing.T) {
 		}
 		require.NoError(t, update(get, func(tx *leat.Tx) error { return table.PutTx(tx, "bob", account{}) }), "another row")
 		require.NoError(t, update(get, putBytes(`{"Cents":50100}`)), "a value that has the member")
-		require.NoError(t, update(get, func(tx *leat.Tx) error { return errors.Join(table.DeleteTx(tx, "ada"), put(tx)) }), "a deletion")
+		require.NoError(t, update(get, remove), "a deletion")
+		putRaw(t, l, "ada", `{"Cents":50000}`)
+		require.NoError(t, update(put, func(tx *leat.Tx) error { return errors.Join(get(tx), put(tx)) }), "a read of the new value")
 		putRaw(t, l, "ada", `{"Cents":50000}`)
 		require.NoError(t, l.Update(ctx, put), "a write without a read")
 	})
