@@ -3,6 +3,7 @@ package console
 import (
 	"bytes"
 	"context"
+	"errors"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/adminclient"
@@ -26,12 +27,31 @@ func (c *Console) parseKey(ctx context.Context, topic, text string, tombstone bo
 	if err != nil {
 		return nil, unavailable(err, "Nothing was changed: the key shape of topic %s is unknown.", topic)
 	}
-	key, err := shape.Key(text)
+	key, err := adminclient.ParseKey(shape, text)
 	if err != nil {
 		return nil, invalid("key", "The key %v.", err)
 	}
 	if shape.Check(key) != nil && !tombstone {
 		return nil, invalid("key", "The key must have the shape %s.", shape)
+	}
+	if tombstone && shape.String() == keyshape.JSON && text != string(key) {
+		return c.keyToDelete(ctx, topic, text, key)
+	}
+	return key, nil
+}
+
+// keyToDelete returns the JSON key as it was typed, if the topic is a table with a row under that spelling. Otherwise it returns key.
+func (c *Console) keyToDelete(ctx context.Context, topic, text string, key []byte) ([]byte, error) {
+	client, err := c.connect()
+	if err != nil {
+		return nil, err
+	}
+	row, err := adminclient.NewTable(client, topic, requestTimeout).Get(ctx, []byte(text))
+	switch {
+	case row != nil:
+		return row.Key, nil
+	case err != nil && !errors.Is(err, adminclient.ErrNotTable):
+		return nil, unavailable(err, "Nothing was changed: the row could not be read from topic %s.", topic)
 	}
 	return key, nil
 }

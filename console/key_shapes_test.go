@@ -55,6 +55,23 @@ func TestKeyShapeHoldsOnEveryPage(t *testing.T) {
 	require.Contains(t, words(body), "Canceled 1 ")
 }
 
+func TestJSONKeyIsSpelledAsTheCodecDoes(t *testing.T) {
+	ctx, log := t.Context(), leattest.New(t)
+	teams, err := leat.OpenTable(ctx, log, "teams", leat.JSONCodec[string](), leat.StringCodec(), leat.TopicConfig{})
+	require.NoError(t, err)
+	v := visit(t, "/", newConsole(t, log, console.WithSharedTemplates()))
+	const typed, lookup = `"R&D"`, "table?topic=teams&key=%22R%26D%22" // the codec escapes the ampersand
+	v.send("records?topic=teams", "topic", "teams", "key", typed, "value", "lamp")
+	value, _, err := teams.Get(ctx, "R&D")
+	require.NoError(t, err)
+	require.Equal(t, "lamp", value)
+
+	require.NoError(t, log.Update(ctx, func(tx *leat.Tx) error { return tx.Put(teams.Untyped(), []byte(typed), []byte("desk")) }))
+	require.Contains(t, v.see(lookup), "desk")
+	v.send("records?topic=teams", "topic", "teams", "key", typed, "tombstone", "on")
+	require.Contains(t, v.see(lookup), "lamp")
+}
+
 func TestSearchOfTupleKeys(t *testing.T) {
 	type key struct {
 		User string

@@ -102,7 +102,7 @@ func (c *Console) readKey(ctx context.Context, table *adminclient.Table, d *tabl
 	if !d.Exact {
 		return c.tableError(d.Topic, c.browse(ctx, table, d, keys, start))
 	}
-	row, err := table.Get(ctx, key)
+	row, err := table.Find(ctx, d.Keys, d.Key, key)
 	if row == nil {
 		return c.tableError(d.Topic, err)
 	}

@@ -49,6 +49,30 @@ func TestProduceParsesKeysByShape(t *testing.T) {
 	require.Empty(t, g.output(t, "table scan prices"))
 }
 
+func TestCommandsSpellJSONKeysAsTheCodecDoes(t *testing.T) {
+	t.Parallel()
+	type key struct{ Team string }
+	ctx, log := testContext(t), newLog(t)
+	teams, err := leat.OpenTable(ctx, log, "teams", leat.JSONCodec[key](), leat.StringCodec(), leat.TopicConfig{})
+	require.NoError(t, err)
+	g := target{addr: leattest.ServeKafka(t, log)}
+	const typed = `{"Team":"R&D"}` // the codec escapes the ampersand
+	for command, value := range map[string]string{"table put teams " + typed + " put": "", "produce teams --key " + typed: "key", "produce teams -K =": typed + "=line"} {
+		g.must(t, value, command)
+		_, found, err := teams.Get(ctx, key{"R&D"})
+		require.NoError(t, err)
+		require.True(t, found, command)
+		g.must(t, "", "table delete teams "+typed)
+		require.Empty(t, g.output(t, "table scan teams"))
+	}
+
+	require.NoError(t, teams.Put(ctx, key{"R&D"}, "own"))
+	g.must(t, "", "table put teams --key-encoding text "+typed+" foreign")
+	require.Equal(t, "foreign\n", g.output(t, "table get teams "+typed))
+	g.must(t, "", "table delete teams "+typed)
+	require.Equal(t, "own\n", g.output(t, "table get teams "+typed))
+}
+
 func TestProduceParsesKeysWithOnlyWrite(t *testing.T) {
 	t.Parallel()
 	root := withAccess(t)

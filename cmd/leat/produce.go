@@ -201,7 +201,7 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 		}
 		reader.shape = rules.shape
 	}
-	key, err := rules.shape.Key(c.key)
+	key, err := adminclient.ParseKey(rules.shape, c.key)
 	if c.hasKey && err != nil {
 		return cli.Usagef("--key %q %w", c.key, err)
 	}

@@ -116,7 +116,7 @@ func (a *app) scheduleSetCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			s.Key, err = shape.Key(key)
+			s.Key, err = adminclient.ParseKey(shape, key)
 			if err != nil {
 				return cli.Usagef("--key %q %w", key, err)
 			}

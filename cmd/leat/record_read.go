@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/adminclient/recordjson"
 	"github.com/leatlog/leat/internal/base/textfile"
 	"github.com/leatlog/leat/internal/table/keyshape"
@@ -160,8 +161,8 @@ func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
 			return nil, fmt.Errorf("has no key separator %q", r.separator)
 		}
 		rec.Key, rec.Value = key, value
-		if r.shape.Converts() {
-			encoded, err := r.shape.Key(string(key))
+		if r.shape.Restricts() {
+			encoded, err := adminclient.ParseKey(r.shape, string(key))
 			if err != nil {
 				return nil, fmt.Errorf("has the key %q, which %w", key, err)
 			}

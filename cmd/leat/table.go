@@ -189,7 +189,7 @@ func (a *app) tableGet(ctx context.Context, topic, keyText string, flags *tableF
 		}
 		ctx, cancel := a.withTimeout(ctx) // unlike a scan, a get does not wait out a longer throttle
 		defer cancel()
-		row, err := table.Get(ctx, key)
+		row, err := table.Find(ctx, keys, keyText, key)
 		if err != nil {
 			return err
 		}

@@ -68,7 +68,8 @@ func (a *app) tableWrite(ctx context.Context, topic, keyText string, value []byt
 	if err != nil {
 		return explainTableError(topic, err)
 	}
-	key, err := flags.encoding.Keys(shape).Key(keyText)
+	keys := flags.encoding.Keys(shape)
+	key, err := keys.Key(keyText)
 	if err != nil {
 		return cli.Usagef("key %q %w", keyText, err)
 	}
@@ -76,13 +77,14 @@ func (a *app) tableWrite(ctx context.Context, topic, keyText string, value []byt
 		return cli.Usagef("key %q: %w", keyText, err)
 	}
 	if value == nil {
-		row, err := table.Get(ctx, key)
+		row, err := table.Find(ctx, keys, keyText, key)
 		if err == nil && row == nil {
 			err = fmt.Errorf("%w with the key %q", errNoRow, keyText)
 		}
 		if err != nil {
 			return explainTableError(topic, err)
 		}
+		key = append([]byte{}, row.Key...) // nil would be a record without a key
 	}
 	r := &kgo.Record{Topic: topic, Key: key, Value: value}
 	done := make(chan error, 1)

@@ -3,6 +3,7 @@ package adminclient
 import (
 	"encoding/base64"
 	"encoding/hex"
+	"encoding/json/jsontext"
 	"fmt"
 
 	"github.com/leatlog/leat/internal/table/keyshape"
@@ -55,11 +56,22 @@ func (k Keys) Key(text string) (key []byte, err error) {
 	case Base64Keys:
 		key, err = base64.StdEncoding.DecodeString(text)
 	default:
-		return k.Shape.Key(text)
+		return ParseKey(k.Shape, text)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("is not valid %s", k.Encoding)
 	}
+	return key, nil
+}
+
+// ParseKey returns the key that a user has typed for a topic with a shape. JSON gets the spacing and the escapes that
+// leat.JSONCodec writes, because a program finds a row only under those bytes.
+func ParseKey(shape keyshape.Shape, text string) ([]byte, error) {
+	if shape.String() != keyshape.JSON {
+		return shape.Key(text)
+	}
+	key := jsontext.Value(text)
+	_ = key.Format(jsontext.EscapeForHTML(true), jsontext.EscapeForJS(true)) // leaves a prefix or an older key that is not JSON as it is
 	return key, nil
 }
 
@@ -79,7 +91,7 @@ func (k Keys) Bound(text string) ([]byte, error) {
 	return k.Key(text)
 }
 
-// Format is the inverse of Key.
+// Format is the inverse of Key, except that it keeps the spelling of JSON.
 func (k Keys) Format(key []byte) string {
 	switch k.Encoding {
 	case HexKeys:

@@ -85,6 +85,18 @@ func (t *Table) Get(ctx context.Context, key []byte) (*tableapi.Row, error) {
 	return &page.Rows[0], nil
 }
 
+// Find is Get for a key that keys has converted from text. It prefers a row that is stored under the text itself, because
+// another client may have spelled a JSON key in its own way.
+func (t *Table) Find(ctx context.Context, keys Keys, text string, key []byte) (*tableapi.Row, error) {
+	if keys.IsText() && text != string(key) {
+		row, err := t.Get(ctx, []byte(text))
+		if row != nil || err != nil {
+			return row, err
+		}
+	}
+	return t.Get(ctx, key)
+}
+
 // Scan calls each with the pages of a range, up to limit rows in all, or without a limit for 0. Each
 // page is from a separate snapshot. Scan stops at the first error, including one of each.
 func (t *Table) Scan(ctx context.Context, keys tableapi.Range, limit int64, each func([]tableapi.Row) error) error {
