@@ -11,8 +11,7 @@
 // waits for.
 //
 // While earlier records are uncommitted, any scan can fail. So can GetRecord or ExpectRow on a row that was written for
-// one of those records. Return the error from your function: Process then commits the earlier records and runs the
-// function again. For throughput, prefer GetTx.
+// one of those records. Process then commits the earlier records and runs the function again. For throughput, prefer GetTx.
 //
 // Process returns ErrInCallback if it is called from a callback or hook of the Log, such as a producer's callback.
 //
