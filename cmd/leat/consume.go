@@ -138,6 +138,9 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 	defer p.bar.end()
 	p.needed = make(neededTombstones)
 	ctx = kgo.PreCommitFnContext(ctx, p.needed.addMetadata)
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	p.starts = &groupStarts{group: c.group, fail: fail}
 	life, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
 	client, err := a.consumeClient(ctx, c, begin, p, kgo.WithContext(life))
@@ -145,6 +148,7 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 		return err
 	}
 	defer func() {
+		fail(nil)                                              // ends a commit of p.starts
 		defer time.AfterFunc(a.client.timeout, abandon).Stop() // leaving a group waits for a join in progress
 		client.CloseAllowingRebalance()
 	}()
@@ -158,6 +162,9 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 	}
 	if err = p.run(ctx, client); errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		err = errInterrupted // app.run would replace the whole message, with a failed commit
+	}
+	if cause := context.Cause(ctx); errors.Is(cause, errStartNotCommitted) {
+		err = cause
 	}
 	if c.group != "" {
 		within, cancel := a.withTimeout(context.WithoutCancel(ctx))
@@ -200,26 +207,30 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 	if c.committed {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
-	if c.exitAtEnd {
-		p.left, err = begin.resolve(within, client, chosen)
+	if c.exitAtEnd || c.group != "" {
+		opts = append(opts, kgo.ConsumeResetOffset(kgo.NoResetOffset())) // a reset would skip deleted records silently
+		left, err := begin.resolve(within, client, chosen)
 		if err != nil {
 			return nil, err
 		}
-		opts = append(opts, kgo.ConsumeResetOffset(kgo.NoResetOffset())) // a reset would skip deleted records silently
 		if c.group != "" {
-			if err := p.left.from(within, client, c.group); err != nil {
+			p.starts.offsets, err = left.from(within, client, c.group)
+			if err != nil {
 				return nil, err
 			}
-			opts = append(opts, p.left.groupOptions()...)
 		}
-		p.left.dropEmpty()
-		if len(p.left) == 0 {
-			return nil, nil // there is nothing to read
+		left.dropEmpty()
+		if c.exitAtEnd {
+			p.left = left
+		}
+		if c.exitAtEnd && len(left) == 0 && !p.starts.isPending() {
+			return nil, nil // there is nothing to read or to commit
 		}
 	}
 	switch {
 	case c.group != "":
 		opts = append(opts, kgo.ConsumerGroup(c.group), kgo.ConsumeTopics(c.topics...), kgo.AutoCommitMarks(), kgo.BlockRebalanceOnPoll())
+		opts = append(opts, p.starts.options(ctx)...)
 	case c.exitAtEnd:
 		opts = append(opts, kgo.ConsumePartitions(p.left.clientOffsets()))
 	case len(c.partitions) > 0:
@@ -280,6 +291,7 @@ type recordPrinter struct {
 
 	left    spans // offsets to read before exiting; nil means follow forever
 	needed  neededTombstones
+	starts  *groupStarts
 	printed int64
 }
 
@@ -325,15 +337,19 @@ func (p *recordPrinter) run(ctx context.Context, client *kgo.Client) error {
 		if done || ctx.Err() != nil {
 			return nil
 		}
-		if err := lossError(fetches); err != nil && p.left != nil {
+		if err := lossError(fetches); err != nil && (p.left != nil || p.config.group != "") {
 			return err
 		}
 		if err := fetchError(fetches); err != nil {
 			return err
 		}
 		if p.left != nil && time.Since(checked) >= endCheckInterval {
-			if atEnd, err := p.isAtEnd(ctx, client); atEnd || err != nil {
+			atEnd, err := p.isAtEnd(ctx, client)
+			if err != nil {
 				return err
+			}
+			if atEnd && !p.starts.isPending() {
+				return nil
 			}
 			checked = time.Now()
 		}
@@ -428,21 +444,23 @@ func (s spans) dropEmpty() {
 	}
 }
 
-// from starts each span at the group's committed offset, if there is one.
-func (s spans) from(ctx context.Context, client *kgo.Client, group string) error {
+// from starts each span at the group's committed offset. It returns the starts of the spans that have none.
+func (s spans) from(ctx context.Context, client *kgo.Client, group string) (uncommitted kadm.Offsets, _ error) {
 	commits, err := committed(ctx, client, group)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for topic, partitions := range s {
 		for n, sp := range partitions {
-			if o, ok := commits.Lookup(topic, n); ok && o.Err == nil && o.At >= 0 {
+			if o, ok := commits.Lookup(topic, n); ok && o.At >= 0 {
 				sp.from = o.At
 				partitions[n] = sp
+			} else {
+				uncommitted.AddOffset(topic, n, sp.from, -1)
 			}
 		}
 	}
-	return nil
+	return uncommitted, nil
 }
 
 func (s spans) clientOffsets() map[string]map[int32]kgo.Offset {
@@ -454,21 +472,4 @@ func (s spans) clientOffsets() map[string]map[int32]kgo.Offset {
 		}
 	}
 	return out
-}
-
-// groupOptions makes a group member start at s in partitions without a commit. A start relative to an end that moves
-// during the join would be later, and the member would wait forever for the skipped records.
-func (s spans) groupOptions() []kgo.Opt {
-	starts := s.clientOffsets()
-	pin := func(_ context.Context, assigned map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
-		for topic, partitions := range assigned {
-			for n, o := range partitions {
-				if from, ok := starts[topic][n]; ok && o.EpochOffset().Offset < 0 { // no commit
-					partitions[n] = from
-				}
-			}
-		}
-		return assigned, nil
-	}
-	return []kgo.Opt{kgo.AdjustFetchOffsetsFn(pin), kgo.ConsumeStartOffset(kgo.NewOffset().AtStart())}
 }

@@ -18,7 +18,7 @@ import (
 // API, it needs none that compaction had seen when it began to read the partition.
 type neededTombstones map[base.TopicPartition]int64
 
-// checkNoGap returns an error if consume would resume before deleted records or a removed tombstone. It fills n.
+// checkNoGap returns an error if consume would start or resume before deleted records or a removed tombstone. It fills n.
 func (n neededTombstones) checkNoGap(ctx context.Context, client *kgo.Client, group string, begin start, chosen map[string][]int32) (err error) {
 	if group == "" && begin.kind != fromOffset {
 		return nil
@@ -52,6 +52,9 @@ func (n neededTombstones) checkNoGap(ctx context.Context, client *kgo.Client, gr
 		case hasCommit && at < deleted.RecordsFrom:
 			gap := fmt.Errorf("topic %q partition %d: offsets [%d, %d) were deleted before group %q read them", tp.Topic, tp.Partition, at, listed.At, group)
 			return cli.Hintf(gap, `to skip them, run "leat group reset"`)
+		case resumes && at < deleted.RecordsFrom:
+			gap := fmt.Errorf("topic %q partition %d: offsets [%d, %d) were deleted", tp.Topic, tp.Partition, at, listed.At)
+			return cli.Hintf(gap, "to print the records that are left, use --offset earliest")
 		case !resumes || at <= listed.At:
 			n[tp] = deleted.CompactedTo
 		case max(at, n[tp]) < deleted.TombstonesFrom:

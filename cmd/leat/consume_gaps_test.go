@@ -69,3 +69,20 @@ func TestConsumeFailsOnlyAtNeededTombstone(t *testing.T) {
 	run("group", "reset", "stopped", "--all-topics", "--shift-by", "0", "--execute")
 	require.Equal(t, "3\n", run("consume", "t", "--group", "stopped", "--exit-at-end"))
 }
+
+func TestConsumeInGroupResumesAtItsStart(t *testing.T) {
+	t.Parallel()
+	log := newLog(t)
+	brokers := leattest.ServeKafka(t, log)
+	in, _ := leatOn(t, brokers)
+	_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 2})
+	require.NoError(t, err)
+	in("old\n", "produce", "t", "--partition", "0")
+	latest := []string{"consume", "t", "--group", "latest", "--offset", "latest", "--exit-at-end"}
+	require.Empty(t, in("", latest...))
+	require.Equal(t, "old\n", in("", "consume", "t", "--group", "tail", "--offset", "-1", "--count", "1"))
+
+	in("a\nb\n", "produce", "t", "--partition", "1")
+	require.Equal(t, "a\nb\n", in("", latest...))
+	require.Equal(t, "a\nb\n", in("", "consume", "t", "--group", "tail", "--offset", "-1", "--exit-at-end"))
+}

@@ -102,7 +102,7 @@ func deleteRecords(ctx context.Context, brokers string, to int64) error {
 
 func TestConsumeFailsAtRecordsThatAreDeletedWhileItRuns(t *testing.T) {
 	t.Parallel()
-	for _, group := range []string{"", "g"} {
+	for _, flags := range [][]string{{"--exit-at-end"}, {"--group", "g", "--exit-at-end"}, {"--group", "g", "--count", "1"}} {
 		c, brokers := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 		mustLeat(t, "a\nb\nc\n", "produce", "t", "--brokers", brokers)
 		ctx := testContext(t)
@@ -112,16 +112,21 @@ func TestConsumeFailsAtRecordsThatAreDeletedWhileItRuns(t *testing.T) {
 			return nil, nil, false
 		})
 		_, fail := leatOn(t, brokers)
-		require.Contains(t, fail(exitFailed, "consume", "t", "--group", group, "--exit-at-end"), `topic "t" partition 0 no longer has the next offset to print`)
+		require.Contains(t, fail(exitFailed, append([]string{"consume", "t"}, flags...)...), `topic "t" partition 0 no longer has the next offset to print`)
 	}
 }
 
-func TestConsumeInGroupStartsAtTheNearestOffset(t *testing.T) {
+func TestConsumeFailsAtDeletedStartOffset(t *testing.T) {
 	t.Parallel()
 	_, brokers := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	mustLeat(t, "a\nb\nc\n", "produce", "t", "--brokers", brokers)
 	require.NoError(t, deleteRecords(testContext(t), brokers, 2))
-	require.Equal(t, "c\n", mustLeat(t, "", "consume", "t", "--group", "g", "--offset", "1", "--exit-at-end", "--brokers", brokers))
+	in, fail := leatOn(t, brokers)
+	for _, group := range []string{"", "g"} {
+		require.Contains(t, fail(exitFailed, "consume", "t", "--group", group, "--offset", "1", "--exit-at-end"), "offsets [1, 2) were deleted")
+		require.Equal(t, "c\n", in("", "consume", "t", "--group", group, "--offset", "2", "--exit-at-end"))
+	}
+	require.Empty(t, in("", "consume", "t", "--group", "g", "--offset", "1", "--exit-at-end"), "the committed offset takes precedence")
 }
 
 // Records past the end are neither printed nor committed, so the next consumer gets them.
@@ -246,8 +251,11 @@ func TestInterruptedConsumeReportsAFailedCommit(t *testing.T) {
 		interrupt()
 		return r.ResponseKind(), nil, true
 	})
-	c.ControlKey(kmsg.OffsetCommit.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+	c.ControlKey(kmsg.OffsetCommit.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
+		if r.(*kmsg.OffsetCommitRequest).Topics[0].Partitions[0].Offset == 0 { // the start offset
+			return nil, nil, false
+		}
 		return nil, context.Canceled, true // closes the connection
 	})
 	got := leatIn(t, ctx, "", "consume", "t", "--group", "g", "--exit-at-end", "--timeout", "3s", "--brokers", brokers)
