@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
@@ -288,7 +289,8 @@ func TestMissingDeletionsCountByTheSourceClock(t *testing.T) {
 				w.source.alter("in", func(c *leat.TopicConfig) { c.DeleteRetention = day })
 				w.editState(func(s *mirrorstate.State) { s.Kept = day.Milliseconds() })
 				w.source.cfg.Clock.(*fakeclock.Shifted).Shift(tc.meanwhile)
-				m = w.start()
+				// Without tagged fields, the source cannot tell which tombstones it has removed.
+				m = w.startOver(&meter{site: w.source}, w.config(), upTo(kmsg.ListOffsets, 5))
 				m.flushMissing(tc.missing)
 				require.Equal(t, []string{"0", "1"}, w.target.copies(0), "the tombstone is gone")
 			})

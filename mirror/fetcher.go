@@ -51,8 +51,8 @@ type chunk struct {
 	data   *kmsg.FetchResponseTopicPartition
 	reader *reader
 	failed error // if not nil, data and reader are nil
-	// lacksTombstones reports that compaction may have removed a tombstone from the chunk, if it has a gap.
-	lacksTombstones bool
+	// gapChecked is set once the reader has passed its first gap, whose check covers the later ones.
+	gapChecked bool
 }
 
 func (c *chunk) isVoid() bool { return c.generation != c.cursor.generation }

@@ -45,6 +45,14 @@ func (c *copier) readCommits(ctx context.Context, cursors []*cursor) (all []*res
 			committed = new(mirrorstate.Decode(commit.offset, commit.metadata))
 			one.committed = *committed
 			if committed.Reset && committed.Synced == 0 && committed.Next > start.At { // later deletions count, also before it resumes
+				deleted, err := c.source.deletions(ctx, source, cur.Partition)
+				if err != nil {
+					c.fail(cur, err)
+					continue
+				}
+				if deleted != nil {
+					committed.NeedsTombstonesFrom = deleted.TombstonesFrom
+				}
 				committed.Synced = cur.route.sourceNow(c.wall)
 			}
 		}
@@ -232,13 +240,17 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends adminclient.Off
 	}
 
 	recordsFrom := r.start
-	if chosen.Next < r.start { // the deleted offsets may have had only transaction markers
+	isFresh := s.Synced == 0 && earlier < 0 && chosen.Next <= r.start && r.route.source.isCompacted()
+	if isFresh || chosen.Next < r.start {
 		deleted, err := c.source.deletions(ctx, r.route.source, r.Partition)
 		if err != nil {
 			return err
 		}
 		if deleted != nil {
-			recordsFrom = min(r.start, deleted.RecordsFrom)
+			recordsFrom = min(r.start, deleted.RecordsFrom) // the deleted offsets may have had only transaction markers
+		}
+		if deleted != nil && isFresh {
+			s.NeedsTombstonesFrom = deleted.CompactedTo
 		}
 	}
 

@@ -138,14 +138,16 @@ func (c *copier) take(ctx context.Context, ch *chunk, end int64) (ended bool, er
 	var target echoReader
 	if from.next == ch.from {
 		c.noteFetch(ch)
-		if err := c.checkTombstones(ctx, ch); err != nil {
-			return true, err
-		}
 	}
-	defer c.noteGap(ch)
 	for r.hasSpace(&c.window) && (end == 0 || from.next < end) {
 		passed := from.next
 		rec := from.read()
+		if from.gap && !ch.gapChecked { // before the round has an entry beyond the gap, in case the check fails
+			ch.gapChecked = true
+			if err := c.checkGap(ctx, ch, passed); err != nil {
+				return true, err
+			}
+		}
 		if rec == nil {
 			if from.next > passed {
 				r.add(cur, from.next)
@@ -246,7 +248,7 @@ func (c *copier) callMap(r *leat.Record) (keep bool, err error) {
 // noteFetch takes the bounds of a response.
 func (c *copier) noteFetch(ch *chunk) {
 	cur, source := ch.cursor, ch.cursor.route.source
-	// Renewing Synced costs a commit, so it is only as precise as noteGap needs.
+	// Renewing Synced costs a commit, so it is only as precise as checkGap needs.
 	if source.isCompacted() && cur.state.Next >= cur.markEnd {
 		kept, gained := max(source.bound(deleteRetention), 1), int64(cur.markAt-cur.state.Synced)
 		if gained > max(source.limit(deleteRetention)/16, watchInterval.Milliseconds()) || gained > 0 && kept != cur.state.Kept {
@@ -266,29 +268,29 @@ func (c *copier) noteFetch(ch *chunk) {
 	})
 }
 
-// checkTombstones sets ch.lacksTombstones. Tombstones can have expired if the mirror has been behind for long enough. A
-// source of leat usually keeps them for the mirror even then, and tells whether it has.
-func (c *copier) checkTombstones(ctx context.Context, ch *chunk) error {
+// checkGap sets DeletionsMissing if a tombstone that the mirror needs can be among the records that compaction has removed
+// from a chunk. at is the first of their offsets.
+func (c *copier) checkGap(ctx context.Context, ch *chunk, at int64) error {
 	cur := ch.cursor
-	behind := int64(cur.route.sourceNow(c.wall) - cur.state.Synced)
-	if !cur.route.source.isCompacted() || behind <= cur.tombstoneMillis() || cur.state.DeletionsMissing || ch.end == ch.from {
+	needed := max(at, cur.state.NeedsTombstonesFrom)
+	if !cur.route.source.isCompacted() || cur.state.DeletionsMissing || needed >= ch.end {
 		return nil
 	}
 	deleted, err := c.source.deletions(ctx, cur.route.source, cur.Partition)
 	if err != nil {
 		return err
 	}
-	ch.lacksTombstones = deleted == nil || ch.from < deleted.TombstonesFrom
-	return nil
-}
-
-// noteGap reports records that compaction has removed, if tombstones can be among them.
-func (c *copier) noteGap(ch *chunk) {
-	cur := ch.cursor
-	if ch.reader.gap && ch.lacksTombstones && !cur.state.DeletionsMissing {
+	// Kafka does not tell what it has removed. Its tombstones can have expired if the mirror has been behind for long enough.
+	behind := int64(cur.route.sourceNow(c.wall) - cur.state.Synced)
+	missing := behind > cur.tombstoneMillis()
+	if deleted != nil {
+		missing = needed < deleted.TombstonesFrom
+	}
+	if missing {
 		cur.state.DeletionsMissing = true
 		c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) { p.state.DeletionsMissing = true })
 		c.cfg.Logger.Error("mirror: deletions may be missing from the target, because the mirror was behind for longer than delete.retention.ms",
 			"topic", cur.Topic, "partition", cur.Partition, "offset", ch.from)
 	}
+	return nil
 }

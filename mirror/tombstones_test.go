@@ -1,6 +1,7 @@
 package mirror_test
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -40,6 +41,52 @@ func TestSourceKeepsTombstoneForStoppedMirror(t *testing.T) {
 		w.source.compact()
 		w.start().flushMissing(false)
 		assert.Equal(t, []string{"1", "", "2"}, w.target.copies(0))
+	})
+}
+
+func TestTombstoneRemovedDuringShortOutageIsReported(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact})
+		w.source.put("a", "1")
+		m := w.start()
+		m.flush()
+		m.stop()
+		w.source.write(leat.Record{Topic: "in", Key: []byte("a")})
+		w.source.put("b", "2")
+		require.NoError(t, w.source.AlterTopic(t.Context(), "in", func(c *leat.TopicConfig) { c.DeleteRetention = leat.AtOnce }))
+		w.source.compact()
+		time.Sleep(time.Second)
+		w.source.compact()
+		require.NoError(t, w.source.AlterTopic(t.Context(), "in", func(c *leat.TopicConfig) { c.DeleteRetention = 0 }))
+		w.start().flushMissing(true)
+		assert.Equal(t, []string{"1", "2"}, w.target.copies(0), "the tombstone is gone")
+	})
+}
+
+func TestInterruptedFirstCopyNeedsNoOlderTombstone(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact, DeleteRetention: time.Minute})
+		w.source.put("a", "1")
+		w.source.put("b", "2")
+		w.source.write(leat.Record{Topic: "in", Key: []byte("x")})
+		w.source.put("c", "3")
+		w.source.compact()
+		time.Sleep(2 * time.Minute)
+		w.source.compact()
+		interrupted := errors.New("interrupted")
+		m := w.start(func(c *mirror.Config) {
+			c.Map = func(r *leat.Record) (bool, error) {
+				if r.Offset > 0 {
+					return false, interrupted
+				}
+				return true, nil
+			}
+		})
+		require.ErrorIs(t, m.tryFlush(time.Minute), interrupted)
+		m.stop()
+		time.Sleep(2 * time.Minute)
+		w.start().flushMissing(false)
+		assert.Equal(t, []string{"1", "2", "3"}, w.target.copies(0))
 	})
 }
 

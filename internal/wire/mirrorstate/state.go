@@ -107,6 +107,9 @@ type State struct {
 	Synced Time `json:"synced,omitempty"`
 	// Kept is the delete.retention.ms that a compacted source had when Synced was set, at least 1, or 0 if that is unknown.
 	Kept int64 `json:"kept,omitempty"`
+	// NeedsTombstonesFrom is the first offset at which a removed tombstone counts as missing. The values of earlier ones
+	// were gone when the mirror began, or a reset has accepted their absence.
+	NeedsTombstonesFrom int64 `json:"tombstones_from,omitempty"`
 	// Lost counts the offsets that the source deleted before they were copied, most recently at LostAt.
 	Lost   int64 `json:"lost,omitempty"`
 	LostAt Time  `json:"lost_at,omitempty"`
