@@ -10,7 +10,7 @@ import (
 // All records of a partition that a topic gains are newer than the groups that already read the topic. Without an offset,
 // such a group would start there by its reset policy, and silently skip what was written or deleted while it was stopped.
 // So each offset stores how many partitions its topic had at the group's first commit, and the group's offset in any
-// further partition is 0 until it commits another.
+// further partition is 0 until it commits another. Deleting that offset stores base.NoOffset in its place.
 
 // tagFirstPartitions is leat's tagged field of OffsetCommitValue for offsetValue.firstPartitions.
 const tagFirstPartitions = 10_001
@@ -49,6 +49,18 @@ func (g *group) firstPartitionsAfter(k base.TopicPartition, topic Topic, counts 
 func isAdded(counts map[TopicID]int32, topic Topic, partition int32) bool {
 	count, ok := counts[topic.ID]
 	return ok && count <= partition && partition < topic.Partitions
+}
+
+// deletedAdded returns the record that keeps an added partition without an offset. It has no firstPartitions, so that it
+// implies no offsets once the topic's other offsets are deleted.
+func (t *tx) deletedAdded(g *group, k base.TopicPartition, topic Topic) *offsetRecord {
+	v := &offsetValue{offset: int64(base.NoOffset), leaderEpoch: -1, commitMs: t.nowMs(), topicID: topic.ID}
+	return &offsetRecord{g.id, k.Topic, k.Partition, v}
+}
+
+// isDeletedAdded reports whether v is the value of deletedAdded. v may be nil.
+func (v *offsetValue) isDeletedAdded() bool {
+	return v != nil && v.offset < 0 && v.firstPartitions == 0
 }
 
 // withAdded returns the partitions that have a stored offset, and those that were added to their topics, sorted.

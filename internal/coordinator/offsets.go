@@ -373,6 +373,9 @@ func (t *tx) fetch(req *FetchRequest) ([]CommittedOffset, error) {
 		all := t.withAdded(g.sortedOffsets(), counts())
 		out = slices.Grow(out, len(all))
 		for _, k := range all {
+			if g.offsets[k].isDeletedAdded() {
+				continue
+			}
 			topic, ok := t.opts.Topics.Topic(k.Topic)
 			if v := g.offsets[k]; ok && v != nil && v.of(topic.ID) {
 				add(k, topic, v)
@@ -438,10 +441,12 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, req DeleteRequest) ([]P
 		var out []PartitionResult
 		var records []*offsetRecord
 		size := 0
+		counts := g.firstPartitions()
 		for _, tp := range req.Partitions {
 			topic, _ := t.opts.Topics.Topic(tp.Topic)
 			for _, p := range tp.Partitions {
 				r := PartitionResult{Topic: tp.Topic, ID: tp.ID, Partition: p}
+				k := base.TopicPartition{Topic: tp.Topic, Partition: p}
 				switch {
 				case p < 0 || p >= topic.Partitions:
 					r.Err = &OffsetError{Group: g.id, Topic: tp.Topic, Partition: p, Err: ErrUnknownTopicOrPartition,
@@ -449,9 +454,13 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, req DeleteRequest) ([]P
 				case every || subscribed[tp.Topic]:
 					r.Err = &OffsetError{Group: g.id, Topic: tp.Topic, Partition: p, Err: ErrGroupSubscribedToTopic,
 						Detail: fmt.Sprintf("the group has %d members", g.size())}
-				case g.has(base.TopicPartition{Topic: tp.Topic, Partition: p}):
+				case g.has(k):
 					records = append(records, &offsetRecord{g.id, tp.Topic, p, nil})
 					size += len(req.Group) + len(tp.Topic) + 10 + recordOverheadBytes
+				}
+				if r.Err == nil && isAdded(counts, topic, p) {
+					records = append(records, t.deletedAdded(g, k, topic))
+					size += len(req.Group) + len(tp.Topic) + 72 + recordOverheadBytes
 				}
 				out = append(out, r)
 			}

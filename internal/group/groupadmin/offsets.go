@@ -152,7 +152,7 @@ func (a *Admin) DeleteOffsets(ctx context.Context, group string, tps []base.Topi
 		return err
 	}
 	var errs []error
-	n := max(1, coordinator.CommitBytesMax/(len(group)+catalog.TopicNameBytesMax+100))
+	n := max(1, coordinator.CommitBytesMax/(len(group)+catalog.TopicNameBytesMax+100)/2) // an added partition takes two records
 	for part := range slices.Chunk(slices.SortedFunc(slices.Values(tps), base.TopicPartition.Compare), n) {
 		req := coordinator.DeleteRequest{Group: group}
 		for _, tp := range part {
