@@ -122,6 +122,7 @@ func (c *conn) fetch(r *request, req *kmsg.FetchRequest) error {
 		f.release()
 		return err
 	}
+	f.reportGaps()
 	if len(f.parts) == 1 && wire.IsLookup(req) {
 		c.keepFirstRecord(&f.parts[0])
 	}
@@ -213,6 +214,24 @@ func (f *fetcher) await(minBytes int, wait time.Duration) (held int64, err error
 			return 0, c.ctx.Err()
 		}
 		c.resumeUse()
+	}
+}
+
+// gapReporter is a Backend that logs which groups have missed the records below a log start offset.
+type gapReporter interface {
+	ReportGaps(ctx context.Context, tp base.TopicPartition, logStart base.Offset)
+}
+
+// reportGaps lets the backend find the groups whose next records were deleted, before the response resets their clients.
+func (f *fetcher) reportGaps() {
+	for i := range f.parts {
+		one := &f.parts[i]
+		if one.code != kafkatype.OffsetOutOfRange || one.replica == nil {
+			continue
+		}
+		if r, ok := f.conn.server.backend.(gapReporter); ok {
+			r.ReportGaps(f.conn.ctx, base.TopicPartition{Topic: one.topic.Name(), Partition: one.number}, one.replica.LogStart())
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package groupadmin
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/leatlog/leat/internal/base"
@@ -49,7 +50,8 @@ func (a *Admin) Positions(ctx context.Context, found func(base.TopicPartition, b
 }
 
 // EachOffset calls found with the committed offsets of all consumer groups, in order. Unlike List, it changes no group.
-func (a *Admin) EachOffset(ctx context.Context, found func(group string, tp base.TopicPartition, at base.Offset)) error {
+// unsubscribed means that the group has members, and that they read only other topics.
+func (a *Admin) EachOffset(ctx context.Context, found func(group string, tp base.TopicPartition, at base.Offset, unsubscribed bool)) error {
 	c, err := a.Groups.Service(ctx, false)
 	if c == nil {
 		return err
@@ -66,11 +68,27 @@ func (a *Admin) EachOffset(ctx context.Context, found func(group string, tp base
 		if err != nil {
 			return err
 		}
+		var d coordinator.GroupDescription
+		if g.State != coordinator.StateEmpty && !mirrorstate.IsMirrorGroup(g.Group) { // a mirror's subscription only elects it
+			d, err = c.DescribeGroup(ctx, g.Group)
+		}
+		if err != nil && !errors.Is(err, coordinator.ErrGroupNotFound) {
+			return err
+		}
 		for _, tp := range sortedKeys(committed) {
-			found(g.Group, tp, committed[tp].Offset)
+			found(g.Group, tp, committed[tp].Offset, isUnsubscribed(d.Members, tp.Topic))
 		}
 	}
 	return nil
+}
+
+// isUnsubscribed reports whether there are members, and none of them may read a topic. A classic member has no Topics
+// during a rebalance.
+func isUnsubscribed(members []coordinator.MemberDescription, topic string) bool {
+	mayRead := func(m coordinator.MemberDescription) bool {
+		return len(m.Topics) == 0 || m.TopicRegex != "" || slices.Contains(m.Topics, topic)
+	}
+	return len(members) > 0 && !slices.ContainsFunc(members, mayRead)
 }
 
 // readsAtOffsets reports whether a group's offsets are the positions of readers. A queue has none, and those of a

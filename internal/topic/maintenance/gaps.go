@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 )
 
 const (
-	// gapCheckTimeout is how long Alerts waits for the offsets of groups. It is real time.
+	// gapCheckTimeout is how long Alerts and ReportGaps wait for the offsets of groups. It is real time.
 	gapCheckTimeout = time.Second
 	// gapPassTimeout is how long a retention pass waits for them.
 	gapPassTimeout = 10 * time.Second
@@ -27,6 +28,19 @@ type gaps struct {
 	alerts atomic.Pointer[[]string]
 	// checked is cleared when records are deleted.
 	checked atomic.Bool
+	// reported maps a partition to the log start offset for which ReportGaps has checked.
+	reported sync.Map
+
+	mu sync.Mutex
+	// logged has the gaps of the last check, with their ends.
+	logged map[gap]base.Offset
+}
+
+// gap is a committed offset whose record was deleted.
+type gap struct {
+	group string
+	base.TopicPartition
+	at base.Offset
 }
 
 func (g *gaps) current() []string {
@@ -49,6 +63,18 @@ func (m *Manager) gapAlerts() []string {
 	return m.gaps.current()
 }
 
+// ReportGaps logs the gaps that a partition's log start offset has caused, unless it has done so. A Kafka client that is
+// told of its gap resets and commits its offset, so the next retention pass would find nothing.
+func (m *Manager) ReportGaps(ctx context.Context, tp base.TopicPartition, logStart base.Offset) {
+	if last, _ := m.gaps.reported.Load(tp); last == logStart {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, gapCheckTimeout)
+	defer cancel()
+	m.checkGaps(ctx)
+	m.gaps.reported.Store(tp, logStart)
+}
+
 // renewGaps is checkGaps after a retention pass.
 func (m *Manager) renewGaps(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, gapPassTimeout)
@@ -69,14 +95,15 @@ func (m *Manager) checkGaps(ctx context.Context) {
 	}
 }
 
-// findGaps compares the committed offsets of all groups with the local replicas. It names one partition of each group.
+// findGaps compares the committed offsets of all groups with the local replicas. An alert names one partition of each group.
 func (m *Manager) findGaps(ctx context.Context) error {
 	var alerts []string
 	var unreadable error
 	behind := make(map[string]bool)
-	err := m.o.Groups.EachOffset(ctx, func(group string, tp base.TopicPartition, at base.Offset) {
+	found := make(map[gap]base.Offset)
+	err := m.o.Groups.EachOffset(ctx, func(group string, tp base.TopicPartition, at base.Offset, unsubscribed bool) {
 		p, err := m.o.Catalog.Find(tp)
-		if behind[group] || err != nil || !m.o.Engine.Stores(p.At) { // Find fails only for a deleted topic
+		if err != nil || !m.o.Engine.Stores(p.At) { // Find fails only for a deleted topic
 			return
 		}
 		gapEnd, err := m.gapEnd(p, at)
@@ -84,9 +111,13 @@ func (m *Manager) findGaps(ctx context.Context) error {
 		if gapEnd <= at {
 			return
 		}
+		found[gap{group, tp, at}] = gapEnd
+		if behind[group] || unsubscribed {
+			return
+		}
 		behind[group] = true
 		alerts = append(alerts, fmt.Sprintf("topic %q partition %d: offsets [%d, %d) were deleted before group %q read them; "+
-			"to skip them, reset the group's offsets, or delete the group if it is unused", tp.Topic, tp.Partition, at, gapEnd, group))
+			"to skip them, reset the group's offsets, or delete them if the group no longer reads the topic", tp.Topic, tp.Partition, at, gapEnd, group))
 	})
 	if err := cmp.Or(err, unreadable); err != nil {
 		return err
@@ -95,7 +126,22 @@ func (m *Manager) findGaps(ctx context.Context) error {
 		alerts = append(alerts[:gapAlertsMax], fmt.Sprintf("records were deleted before %d more groups read them", more))
 	}
 	m.gaps.alerts.Store(&alerts)
+	m.logNewGaps(found)
 	return nil
+}
+
+// logNewGaps logs the gaps that the last check has not found. A gap that only grows is not new.
+func (m *Manager) logNewGaps(found map[gap]base.Offset) {
+	m.gaps.mu.Lock()
+	logged := m.gaps.logged
+	m.gaps.logged = found
+	m.gaps.mu.Unlock()
+	for g, end := range found {
+		if _, ok := logged[g]; !ok {
+			m.o.Logger.Warn("records were deleted before a group committed them",
+				"group", g.group, "topic", g.Topic, "partition", g.Partition, "from", g.at, "to", end)
+		}
+	}
 }
 
 // gapEnd returns the offset after the deleted records that a reader at an offset has missed, or at most that offset. It

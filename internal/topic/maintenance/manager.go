@@ -75,7 +75,7 @@ type Policy interface {
 // Groups is the part of *groupadmin.Admin that tells where consumer groups read.
 type Groups interface {
 	Positions(ctx context.Context, found func(base.TopicPartition, base.Offset)) error
-	EachOffset(ctx context.Context, found func(group string, tp base.TopicPartition, at base.Offset)) error
+	EachOffset(ctx context.Context, found func(group string, tp base.TopicPartition, at base.Offset, unsubscribed bool)) error
 }
 
 // Queues is what maintenance needs from the queues that read a partition.

@@ -1,9 +1,11 @@
 package table
 
 import (
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -11,6 +13,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/leattest"
 )
 
 // gapAlerts returns the alerts of all nodes about deleted records.
@@ -38,6 +42,41 @@ func TestGapRaisesAlertUntilGroupIsReset(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, x.node(0).DeleteGroup(x.ctx, "idle"))
 		require.Empty(t, x.gapAlerts())
+	})
+}
+
+func TestGapRaisesNoAlertWhileGroupReadsOtherTopics(t *testing.T) {
+	withTableFixtures(t, func(t *testing.T, x *tableFixture) {
+		x.createTopic(leat.TopicConfig{})
+		fixture.CreateTopic(t, x.node(0), "other", leat.TopicConfig{})
+		x.requireKeys(0, "g", -1)
+		member, err := x.node(0).JoinGroup(x.ctx, "g", []string{"other"})
+		require.NoError(t, err)
+		x.produceKeys("a")
+		x.deleteRecords(1)
+		require.Empty(t, x.gapAlerts())
+		require.NoError(t, member.Close())
+	})
+}
+
+func TestGapIsLoggedOnceBeforeKafkaClientSkipsIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var logs fixture.LogBuffer
+		logger := leattest.WithConfig(func(c *leat.Config) { c.Logger = slog.New(slog.NewTextHandler(&logs, nil)) })
+		x := &tableFixture{t: t, ctx: t.Context(), log: leattest.New(t, logger)}
+		x.createTopic(leat.TopicConfig{})
+		x.requireKeys(0, "g", -1)
+		x.produceKeys("a", "b")
+		x.deleteRecords(1)
+
+		addr, dial := leattest.ServeKafkaInMemory(t, x.log)
+		atCommit := map[string]map[int32]kgo.Offset{"t": {0: kgo.NewOffset().At(0)}}
+		client := kafkatest.Client(t, addr, kgo.Dialer(dial), kgo.ConsumePartitions(atCommit), kgo.ConsumeResetOffset(kgo.NoResetOffset()))
+		require.Error(t, client.PollFetches(x.ctx).Err())
+		const warning = `msg="records were deleted before a group committed them" group=g topic=t partition=0 from=0 to=1`
+		require.Equal(t, 1, logs.Count(warning))
+		require.NotEmpty(t, x.gapAlerts())
+		require.Equal(t, 1, logs.Count(warning))
 	})
 }
 
