@@ -83,7 +83,7 @@ type TopicConfig struct {
 	// DeleteRetention is how long compaction keeps a tombstone, a record with a nil value: at least
 	// 1 ms, or AtOnce. To see every deletion, a reader must catch up within this time. By default a
 	// tombstone stays for 24 hours, and then until every group, queue and mirror has passed it or an
-	// erasure removes it. Kafka's delete.retention.ms.
+	// erasure removes it: Log.Erase, or one that MaxCompactionLag schedules. Kafka's delete.retention.ms.
 	DeleteRetention time.Duration `json:"delete_retention_ns,omitempty"`
 
 	// MinCleanableDirtyRatio is the fraction of a partition that must have been written since the
