@@ -57,6 +57,9 @@ type Reader interface {
 	// TombstonesFrom returns an offset from which compaction has removed no tombstone in the
 	// replica being read, or the maximum offset if unknown.
 	TombstonesFrom() base.Offset
+	// CompactedTo returns an offset below which compaction had seen every record of that replica at the last
+	// Read, or 0 if unknown.
+	CompactedTo() base.Offset
 	Close()
 }
 

@@ -68,6 +68,7 @@ type fetchState struct {
 	err     error
 	// tombstonesFrom is that of the replica that sent the chunk, or the maximum offset if unknown.
 	tombstonesFrom base.Offset
+	compactedTo    base.Offset // of the same replica, or 0 if unknown
 	logStart       base.Offset // in the last response
 
 	leaderOnly bool // a node lacked the offset or did not respond
@@ -95,7 +96,7 @@ type flight struct {
 	cancel  context.CancelFunc
 	joined  bool // canceled, to be resent merged or to another node
 
-	tombstonesFrom map[base.PartitionID]base.Offset // see askTombstones
+	tombstones tombstonesReply // see askTombstones
 }
 
 // accepts reports whether the request can serve r too.
@@ -214,6 +215,7 @@ func (x *Fetcher) take(r *reader, f *storetype.Fetch, from base.Offset) error {
 		return nil
 	}
 	r.tombstonesFrom.Store(int64(s.tombstonesFrom))
+	r.compactedTo.Store(int64(s.compactedTo))
 	if err := s.err; err != nil {
 		x.dropLocked(r)
 		return err
@@ -380,7 +382,7 @@ func (x *Fetcher) runFetch(ctx context.Context, f *flight) {
 	req := peer.FetchRequest{MaxWait: remoteWait, MinBytes: 1, MaxBytes: remoteFetchBytes, ReadCommitted: f.committed, Partitions: f.parts} // no rack, or leaders would redirect the fetch
 	got, err := x.core.Peers.Fetch(ctx, f.node, req)
 	if err == nil {
-		f.tombstonesFrom, err = x.askTombstones(f, got)
+		f.tombstones, err = x.askTombstones(f, got)
 	}
 	var checks errgroup.Group
 	checks.SetLimit(remoteChecksMax)
@@ -423,8 +425,9 @@ func (x *Fetcher) handleResponse(f *flight, got []peer.Fetched, err error) (outO
 			continue
 		}
 		one := &got[f.index[r.part]]
+		s.compactedTo = f.tombstones.CompactedTo[r.part.ID()]
 		s.tombstonesFrom = math.MaxInt64
-		if from, ok := f.tombstonesFrom[r.part.ID()]; ok {
+		if from, ok := f.tombstones.From[r.part.ID()]; ok {
 			s.tombstonesFrom = from
 		}
 		if one.Err == nil || errors.Is(one.Err, kerr.OffsetOutOfRange) {

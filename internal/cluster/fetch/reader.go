@@ -31,8 +31,8 @@ type reader struct {
 	bypassing atomic.Bool
 	// hole is the offset at which the local replica could not be read, until the reader moves on.
 	hole atomic.Pointer[base.Offset]
-	// tombstonesFrom is that of the replica that served the last Read.
-	tombstonesFrom atomic.Int64
+	// tombstonesFrom and compactedTo are those of the replica that served the last Read.
+	tombstonesFrom, compactedTo atomic.Int64
 
 	mu         sync.Mutex
 	closed     bool
@@ -189,6 +189,7 @@ func (r *reader) read(f *storetype.Fetch, from base.Offset, maxBytes int) error 
 		}
 		return err
 	}
+	r.compactedTo.Store(int64(p.CompactedTo()))
 	err := p.Read(f, from, maxBytes)
 	r.tombstonesFrom.Store(int64(p.TombstonesFrom()))
 	if errors.Is(err, storetype.ErrCorrupt) {
@@ -224,3 +225,6 @@ func (r *reader) NextBatch(after base.Offset) (base.Offset, error) {
 
 // TombstonesFrom implements engine.Reader.
 func (r *reader) TombstonesFrom() base.Offset { return base.Offset(r.tombstonesFrom.Load()) }
+
+// CompactedTo implements engine.Reader.
+func (r *reader) CompactedTo() base.Offset { return base.Offset(r.compactedTo.Load()) }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"math"
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
@@ -29,7 +30,7 @@ type reader struct {
 	offsets protocol.Offsets
 	visited uint64 // see starvesLocked
 	// These are from the last result that was read.
-	tombstonesFrom, skipTo base.Offset
+	tombstonesFrom, compactedTo, skipTo base.Offset
 }
 
 var _ engine.Reader = (*reader)(nil)
@@ -73,6 +74,7 @@ func (r *reader) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error 
 	}
 	got := &r.results[0]
 	r.tombstonesFrom, r.skipTo = got.TombstonesFrom, got.Next
+	r.compactedTo = compactedToOf(got)
 	r.f.progress++
 	if got.Err != nil {
 		r.want.Report = true
@@ -93,6 +95,17 @@ func (r *reader) Read(f *storetype.Fetch, from base.Offset, maxBytes int) error 
 		f.Batches, f.Bytes = append(f.Batches, b), f.Bytes+len(b)
 	}
 	return nil
+}
+
+// compactedToOf returns engine.Reader.CompactedTo for a result.
+func compactedToOf(got *protocol.Fetched) base.Offset {
+	to, ok := got.CompactedTo()
+	if !ok && got.TombstonesFrom == math.MaxInt64 {
+		// A node of 0.7.0 without a replica tells nothing about a read without a gap. Without this estimate, a first pass
+		// would fail at the first tombstone that was removed before it began.
+		return got.High
+	}
+	return to
 }
 
 // hasRecordsIn reports whether a result has a batch in [from, to) that is neither a transaction marker nor aborted.
@@ -116,6 +129,12 @@ func (r *reader) TombstonesFrom() base.Offset {
 	r.f.mu.Lock()
 	defer r.f.mu.Unlock()
 	return r.tombstonesFrom
+}
+
+func (r *reader) CompactedTo() base.Offset {
+	r.f.mu.Lock()
+	defer r.f.mu.Unlock()
+	return r.compactedTo
 }
 
 func (r *reader) NextBatch(after base.Offset) (base.Offset, error) {

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -155,6 +156,24 @@ type (
 
 // IsResult reports whether f answers its reader's request.
 func (f *Fetched) IsResult() bool { return f.Err != nil || f.Next > f.From }
+
+// compactedToID is the producer id of the entry of Fetched.Aborted that carries engine.Reader.CompactedTo. A new field would
+// need a new Version, whereas a client of 0.7.0 ignores this entry, because no transaction has that id.
+const compactedToID = -2
+
+// SetCompactedTo adds engine.Reader.CompactedTo to a result. It must follow the assignment of f.Aborted.
+func (f *Fetched) SetCompactedTo(to base.Offset) {
+	f.Aborted = append(slices.Clip(f.Aborted), storetype.AbortedTransaction{ProducerID: compactedToID, First: to})
+}
+
+// CompactedTo returns the offset of SetCompactedTo. A server of 0.7.0 sends none.
+func (f *Fetched) CompactedTo() (to base.Offset, ok bool) {
+	last := len(f.Aborted) - 1
+	if last < 0 || f.Aborted[last].ProducerID != compactedToID {
+		return 0, false
+	}
+	return f.Aborted[last].First, true
+}
 
 // The messages about transactions.
 type (

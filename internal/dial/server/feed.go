@@ -191,6 +191,7 @@ func (f *feed) readInto(result *protocol.Fetched, r *reader, maxBytes int) int {
 	got := storetype.Fetch{Committed: r.Committed}
 	err := r.at.Read(&got, r.From, maxBytes)
 	result.TombstonesFrom = r.at.TombstonesFrom()
+	compactedTo := r.at.CompactedTo()
 	switch bad, corrupt := errors.AsType[*storetype.CorruptBatchError](err); {
 	case len(got.Batches) > 0: // the next read has the error
 		for _, b := range got.Batches {
@@ -213,6 +214,7 @@ func (f *feed) readInto(result *protocol.Fetched, r *reader, maxBytes int) int {
 		}
 		base.Signal(f.wake)
 	}
+	result.SetCompactedTo(compactedTo)
 	return got.Bytes
 }
 

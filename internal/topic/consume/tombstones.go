@@ -35,11 +35,11 @@ func (c *Consumer) checkTombstones(p *Cursor, f *storetype.Fetch, at base.Offset
 		return nil
 	}
 	intactFrom := p.r.TombstonesFrom()
-	if intactFrom == math.MaxInt64 { // another node is asked only about a read that has a gap
+	if intactFrom == math.MaxInt64 { // another node is not asked about every read
 		intactFrom = 0
 	}
 	if fresh {
-		p.NeedsTombstonesFrom.Store(int64(max(p.compactedTo(), intactFrom)))
+		p.NeedsTombstonesFrom.Store(int64(max(p.r.CompactedTo(), intactFrom)))
 	}
 	needed := max(at, base.Offset(p.NeedsTombstonesFrom.Load()))
 	if needed >= intactFrom || !engine.HasGap(f, at) {
@@ -53,13 +53,4 @@ func (c *Consumer) checkTombstones(p *Cursor, f *storetype.Fetch, at base.Offset
 	return fmt.Errorf("%w: topic %q partition %d: compaction may have removed a tombstone after offset %d before %s read it; "+
 		"rebuild its state from the earliest offset, or skip the deletion with WithResetPolicy(ResetEarliest)",
 		engine.ErrOffsetOutOfRange, p.tp.Topic, p.tp.Partition, at, reader)
-}
-
-// compactedTo returns the offset below which compaction has seen every record. Only a local replica tells that offset, so
-// the end stands in for it otherwise.
-func (p *Cursor) compactedTo() base.Offset {
-	if local := p.part.At.Opened(); local != nil {
-		return local.CompactedTo()
-	}
-	return p.r.HighWatermark()
 }
