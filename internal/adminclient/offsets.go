@@ -147,6 +147,18 @@ func ListDeletions(ctx context.Context, client *kgo.Client, leaders iter.Seq2[ba
 	return out
 }
 
+// DeletionsAt returns what one broker has removed from a partition that it leads, or nil if the broker does not tell.
+// Unlike ListDeletions, it does not follow a change of the leader.
+func DeletionsAt(ctx context.Context, client *kgo.Client, broker int32, tp base.TopicPartition) (*wire.Deletions, error) {
+	out := Offsets{tp.Topic: {{Err: ErrNoResult, partition: tp.Partition, leader: broker, asksDeletions: true}}}
+	for req := range out.requests(Earliest, false, func(*Listed) bool { return true }) {
+		result, err := client.Broker(int(broker)).RetriableRequest(ctx, req)
+		out.add(req, result, err)
+	}
+	listed := out.Of(tp.Topic, tp.Partition)
+	return listed.Deletions, listed.Err
+}
+
 // newOffsets returns the partitions to list, without results.
 func newOffsets(leaders iter.Seq2[base.TopicPartition, int32]) Offsets {
 	out := make(Offsets)

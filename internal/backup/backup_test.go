@@ -123,19 +123,19 @@ func (c *cluster) Hold(_ context.Context, on bool) error {
 	return c.unheld
 }
 
-func (c *cluster) Fetch(_ context.Context, t *backup.Topic, partition int32, from base.Offset, _ int, in *backup.Memory) ([][]byte, error) {
+func (c *cluster) Fetch(_ context.Context, t *backup.Topic, partition int32, from base.Offset, _ int, in *backup.Memory) (backup.Fetched, error) {
 	if c.before != nil {
 		if err := c.before(t.Name); err != nil {
-			return nil, err
+			return backup.Fetched{}, err
 		}
 	}
 	batches := c.of(t).logs[partition].batches
 	for _, b := range batches {
 		if h := must(recordbatch.ParseHeader(b)); h.NextOffset() > from {
-			return [][]byte{append(in.Alloc(len(b))[:0], b...)}, nil // one at a time
+			return backup.Fetched{Batches: [][]byte{append(in.Alloc(len(b))[:0], b...)}}, nil // one at a time
 		}
 	}
-	return nil, nil
+	return backup.Fetched{}, nil
 }
 
 // disk is the file system that holds the backup, in directory "copy".

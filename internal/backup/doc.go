@@ -41,6 +41,10 @@
 // Tombstones expire. If a range has an offset gap, and the tombstone retention has elapsed since
 // the range's starting offset was listed, the next iteration copies the partition from the beginning.
 //
+// A reader of the restored backup must know whether a gap had a tombstone. Replicas compact independently, so each
+// fetch with a gap asks the replica that served it, and the backup keeps the highest such offset of all its runs. A gap
+// without an answer counts as a tombstone.
+//
 // # Queues
 //
 // Before it lists the end offsets, each iteration has the partition leaders pin a snapshot of their share

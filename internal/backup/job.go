@@ -62,8 +62,21 @@ type job struct {
 
 // fetched is the result of a Fetch.
 type fetched struct {
-	batches [][]byte
-	memory  *Memory
+	Fetched
+	memory *Memory
+	// tombstonesTo is above every gap in the batches, or between them and the end offset, that may have been a tombstone.
+	tombstonesTo base.Offset
+}
+
+// tombstonesIn returns an offset above the tombstones that the source may have removed from [lo, hi), or 0 if there are none.
+func (f *fetched) tombstonesIn(lo, hi base.Offset) base.Offset {
+	if f.TombstonesFrom != nil {
+		hi = min(hi, *f.TombstonesFrom)
+	}
+	if hi <= lo {
+		return 0
+	}
+	return hi
 }
 
 func (j *job) bounds() *Bounds { return &j.topic.Partitions[j.number] }
@@ -83,26 +96,36 @@ func (r *run) fetch(ctx context.Context, j *job) {
 	}
 	end := j.bounds().End
 	for resumed := from; ; {
-		n, gap, late := 0, false, from > resumed
-		for ; n < len(first.batches); n++ {
-			h, err := recordbatch.ParseHeader(first.batches[n])
+		n, late := 0, from > resumed
+		lo, gapsTo := from, from // all gaps of this fetch are in [lo, gapsTo)
+		for ; n < len(first.Batches); n++ {
+			h, err := recordbatch.ParseHeader(first.Batches[n])
 			if err != nil {
 				j.err = fmt.Errorf("%w: %w", storetype.ErrCorrupt, err)
 				return
 			}
 			if h.BaseOffset >= end { // appended after the end offset was listed
-				gap = gap || from < end
+				if from < end {
+					gapsTo = end
+				}
 				from = end
 				break
 			}
-			gap = gap || h.BaseOffset > from || h.NumRecords != h.LastOffsetDelta+1
+			if h.NumRecords != h.LastOffsetDelta+1 {
+				gapsTo = h.NextOffset()
+			} else if h.BaseOffset > from {
+				gapsTo = h.BaseOffset
+			}
 			from = h.NextOffset()
 		}
+		gap := gapsTo > lo
 		j.gap = j.gap || gap
 		j.lateGap = j.lateGap || (gap && late)
-		if n > 0 {
+		if n > 0 || gap {
+			first.Batches = first.Batches[:n]
+			first.tombstonesTo = first.tombstonesIn(lo, gapsTo)
 			select {
-			case j.batches <- fetched{first.batches[:n], first.memory}:
+			case j.batches <- first:
 			case <-ctx.Done():
 				j.err = context.Cause(ctx)
 				return
@@ -117,7 +140,7 @@ func (r *run) fetch(ctx context.Context, j *job) {
 		if j.err != nil {
 			return
 		}
-		if len(first.batches) == 0 {
+		if len(first.Batches) == 0 {
 			j.gap, j.stalled = true, true
 			j.lateGap = j.lateGap || from > resumed
 			return
@@ -132,9 +155,9 @@ func (r *run) await(ctx context.Context, j *job, from base.Offset, maxBytes int)
 		limit = tieredStallMax
 	}
 	for {
-		batches, err := r.src.Fetch(ctx, j.topic, j.number, from, maxBytes, memory)
-		if err != nil || len(batches) > 0 || r.Clock.Now().Sub(began) > limit {
-			return fetched{batches, memory}, err
+		got, err := r.src.Fetch(ctx, j.topic, j.number, from, maxBytes, memory)
+		if err != nil || len(got.Batches) > 0 || r.Clock.Now().Sub(began) > limit {
+			return fetched{Fetched: got, memory: memory}, err
 		}
 		if err := base.Sleep(ctx, r.Clock, stallPause); err != nil {
 			return fetched{}, err
@@ -172,9 +195,9 @@ func (r *run) resume(ctx context.Context, j *job) (from base.Offset, first fetch
 		if err != nil {
 			return 0, fetched{}, err
 		}
-		fits = len(first.batches) > 0 && bytes.Equal(first.batches[0], j.have.Last)
+		fits = len(first.Batches) > 0 && bytes.Equal(first.Batches[0], j.have.Last)
 		if fits {
-			first.batches = first.batches[1:]
+			first.Batches = first.Batches[1:]
 		}
 	}
 	if !fits {
@@ -209,7 +232,7 @@ func (r *run) write(ctx context.Context, j *job) error {
 		return j.failed()
 	}
 	b := j.bounds()
-	r.copier.Begin(j.have, b.LogStart)
+	r.copier.Begin(j.have, b.LogStart, b.DeletedMarkers)
 	left := b.Bytes
 	if r.iteration > 0 {
 		left = 0
@@ -222,8 +245,9 @@ func (r *run) write(ctx context.Context, j *job) error {
 		}
 	}
 	for list := range j.batches {
+		r.copier.RaiseTombstonesFrom(list.tombstonesTo)
 		n := int64(0)
-		for _, batch := range list.batches {
+		for _, batch := range list.Batches {
 			if err := r.copier.Add(batch); err != nil {
 				return err
 			}

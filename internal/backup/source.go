@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -32,11 +33,24 @@ type Source interface {
 	// Fetch returns complete batches as stored, in offset order, starting with the batch that
 	// contains from or the next existing one. It returns about maxBytes, and at least one batch
 	// unless none is available now. The caller owns the batches, which may be allocated from in.
-	Fetch(ctx context.Context, t *Topic, partition int32, from base.Offset, maxBytes int, in *Memory) ([][]byte, error)
+	Fetch(ctx context.Context, t *Topic, partition int32, from base.Offset, maxBytes int, in *Memory) (Fetched, error)
 	// Hold asks all nodes to pause transaction and update commits for txn.HoldMax or, if on is
 	// false, to resume them. The error names the first node that failed and the cause; the backup
 	// continues regardless.
 	Hold(ctx context.Context, on bool) error
+}
+
+// Fetched is the result of Source.Fetch.
+type Fetched struct {
+	Batches [][]byte
+	// TombstonesFrom is an offset from which the replica that served the batches had removed no tombstone after that read.
+	// It is nil if unknown, and matters only if NeedsTombstonesFrom.
+	TombstonesFrom *base.Offset
+}
+
+// NeedsTombstonesFrom reports whether compaction has left a gap in the batches of a Fetch from an offset.
+func (f Fetched) NeedsTombstonesFrom(t *Topic, from base.Offset) bool {
+	return t.Compacts && engine.HasGap(&storetype.Fetch{Batches: f.Batches}, from)
 }
 
 // Contents describes the data of a Source.
@@ -91,6 +105,8 @@ type Topic struct {
 type Bounds struct {
 	LogStart, End base.Offset
 	Bytes         int64 // approximate; 0 if unknown
+	// DeletedMarkers is the number of offsets before LogStart that had only transaction markers and aborted records; 0 if unknown.
+	DeletedMarkers base.Offset
 	// LocalStart is the offset below which the source has the records in tiered storage; 0 if none or unknown.
 	LocalStart base.Offset
 	// Gone reports that the topic was deleted after it was listed.
@@ -99,6 +115,9 @@ type Bounds struct {
 	// anything else was queried.
 	Before base.Offset
 }
+
+// SetRecordsFrom sets DeletedMarkers from store.Partition.RecordsFrom, which the replica that reported LogStart has read after it.
+func (b *Bounds) SetRecordsFrom(from base.Offset) { b.DeletedMarkers = max(b.LogStart-from, 0) }
 
 // Configured holds the configs of one resource.
 type Configured struct {

@@ -18,6 +18,10 @@ import (
 // Earlier versions trim without updating it, so it is valid only while to is the log start offset.
 type deletedMarkers struct{ from, to base.Offset }
 
+func (m *deletedMarkers) encode() []byte {
+	return binfmt.AppendUvarints(nil, uint64(m.from), uint64(m.to))
+}
+
 // markerBatchesMax limits the index entries that a trim reads to find its deletedMarkers.
 const markerBatchesMax = 1 << 16
 
@@ -72,7 +76,7 @@ func (p *Partition) storeDeletedMarkers(b *kv.Batch, m *deletedMarkers) error {
 		return nil
 	}
 	p.deletedMarkers.Store(m)
-	return b.Set(keys.DeletedMarkers(p.id), binfmt.AppendUvarints(nil, uint64(m.from), uint64(m.to)))
+	return b.Set(keys.DeletedMarkers(p.id), m.encode())
 }
 
 func (p *Partition) loadDeletedMarkers(db kv.Reader) error {

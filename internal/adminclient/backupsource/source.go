@@ -232,7 +232,7 @@ func (s *Source) addBounds(ctx context.Context, topics []*backup.Topic) error {
 	listing, cancel := adminclient.HalfOfRest(ctx) // leaves time for another attempt, with new leaders
 	defer cancel()
 	var bounds adminclient.Bounds
-	bounds.Starts = adminclient.ListOffsets(listing, s.client, maps.All(leaders), adminclient.Earliest, false) // first, so that end >= start
+	bounds.Starts = adminclient.ListDeletions(listing, s.client, maps.All(leaders)) // first, so that end >= start
 	bounds.Ends = adminclient.ListOffsets(listing, s.client, maps.All(leaders), adminclient.Latest, false)
 	var now *topicListing
 	for _, t := range topics {
@@ -240,6 +240,9 @@ func (s *Source) addBounds(ctx context.Context, topics []*backup.Topic) error {
 			low, end, failed := bounds.Of(base.TopicPartition{Topic: t.Name, Partition: int32(i)})
 			if failed == nil {
 				t.Partitions[i].LogStart, t.Partitions[i].End = base.Offset(low), base.Offset(end)
+				if d := bounds.Starts.Of(t.Name, int32(i)).Deletions; d != nil {
+					t.Partitions[i].SetRecordsFrom(base.Offset(d.RecordsFrom))
+				}
 				continue
 			}
 			if now == nil {
@@ -292,14 +295,14 @@ func (s *Source) leadersOf(topics []*backup.Topic) map[base.TopicPartition]int32
 
 // Fetch implements backup.Source. Transient errors, such as a leader change, are retried until
 // Options.Timeout.
-func (s *Source) Fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int, _ *backup.Memory) ([][]byte, error) {
+func (s *Source) Fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int, _ *backup.Memory) (backup.Fetched, error) {
 	within, cancel := s.o.WithTimeout(ctx)
 	defer cancel()
 	for pause := newRetryPause(); ; {
-		batches, err := s.fetch(within, t, number, from, maxBytes)
+		f, err := s.fetch(within, t, number, from, maxBytes)
 		switch {
 		case err == nil || ctx.Err() != nil:
-			return batches, err
+			return f, err
 		case errors.Is(err, kerr.OffsetOutOfRange): // retention has deleted the offset
 			low := adminclient.ListOffsets(within, s.client, adminclient.AtAnyLeader(map[string][]int32{t.Name: {number}}), adminclient.Earliest, false).Of(t.Name, number)
 			if low.Err != nil {
@@ -307,16 +310,16 @@ func (s *Source) Fetch(ctx context.Context, t *backup.Topic, number int32, from 
 				break
 			}
 			if base.Offset(low.At) <= from {
-				return nil, err
+				return backup.Fetched{}, err
 			}
 			from = base.Offset(low.At)
 			continue
 		}
 		if !isRetriable(err) {
-			return nil, err
+			return backup.Fetched{}, err
 		}
 		if pause.Wait(within, nil) != nil {
-			return nil, s.timedOut(within, err)
+			return backup.Fetched{}, s.timedOut(within, err)
 		}
 		found, merr := s.adm.ListTopicsWithInternal(within, t.Name)
 		if merr != nil {
@@ -325,41 +328,49 @@ func (s *Source) Fetch(ctx context.Context, t *backup.Topic, number int32, from 
 		if d := found[t.Name]; d.Err == nil && engine.TopicID(d.ID) == t.ID {
 			s.setLeaders(&d)
 		} else if now, err := s.list(within, nil); err == nil && !now.has(t) { // a single broker's metadata may be stale
-			return nil, backup.ErrGone
+			return backup.Fetched{}, backup.ErrGone
 		}
 	}
 }
 
-func (s *Source) fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int) ([][]byte, error) {
+func (s *Source) fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int) (backup.Fetched, error) {
 	leader := s.leader(t, number)
 	if leader < 0 {
-		return nil, kerr.LeaderNotAvailable
+		return backup.Fetched{}, kerr.LeaderNotAvailable
 	}
 	req := adminclient.Fetch{Topic: t.Name, TopicID: t.ID, From: []adminclient.Position{{Partition: number, Offset: int64(from)}},
 		MaxBytes: int32(maxBytes), PartitionMaxBytes: int32(maxBytes), MaxWait: 500 * time.Millisecond, Raw: true}
 	partitions, err := req.Send(ctx, s.client, leader)
 	if err != nil {
-		return nil, err
+		return backup.Fetched{}, err
 	}
 	if len(partitions) != 1 {
-		return nil, fmt.Errorf("broker %d: %w", leader, adminclient.ErrNoResult)
+		return backup.Fetched{}, fmt.Errorf("broker %d: %w", leader, adminclient.ErrNoResult)
 	}
 	got := &partitions[0]
 	if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
-		return nil, err
+		return backup.Fetched{}, err
 	}
 	var batches [][]byte
 	for rest := got.RecordBatches; len(rest) > 0; {
 		batch, more, err := recordbatch.Next(rest)
 		if err != nil {
 			if len(batches) == 0 {
-				return nil, fmt.Errorf("batch from broker %d at offset %d: %w", leader, from, err)
+				return backup.Fetched{}, fmt.Errorf("batch from broker %d at offset %d: %w", leader, from, err)
 			}
 			break // brokers may truncate the last batch
 		}
 		batches, rest = append(batches, batch), more
 	}
-	return batches, nil
+	f := backup.Fetched{Batches: batches}
+	if !f.NeedsTombstonesFrom(t, from) {
+		return f, nil
+	}
+	deleted, err := adminclient.DeletionsAt(ctx, s.client, leader, base.TopicPartition{Topic: t.Name, Partition: number})
+	if deleted != nil {
+		f.TombstonesFrom = new(base.Offset(deleted.TombstonesFrom))
+	}
+	return f, err
 }
 
 // pinQueues takes the snapshots of queue state for one iteration.

@@ -32,7 +32,7 @@ func (cp *Checkpointer) fetchBounds(ctx context.Context, into boundsByPartition)
 func (cp *Checkpointer) listOffsets(ctx context.Context, node base.NodeID, led []*core.Partition, timestamp int64) ([]peer.ListedOffset, error) {
 	parts := make([]peer.ListOffsetsPartition, len(led))
 	for i, p := range led {
-		parts[i] = peer.ListOffsetsPartition{PartitionRef: p.Ref(), Timestamp: timestamp, LeaderEpoch: -1}
+		parts[i] = peer.ListOffsetsPartition{PartitionRef: p.Ref(), Timestamp: timestamp, LeaderEpoch: -1, Deletions: timestamp == peer.OffsetEarliest}
 	}
 	return cp.core.Peers.ListOffsets(ctx, node, parts)
 }
@@ -54,6 +54,7 @@ func (cp *Checkpointer) localBounds(ctx context.Context, led []*core.Partition, 
 			errs[i] = cp.core.NotLeader(p.Shard)
 		} else if errs[i] == nil {
 			*into[p] = backup.Bounds{LogStart: r.LogStart(), End: r.HighWatermark(), Bytes: p.SizeBytes()}
+			into[p].SetRecordsFrom(r.RecordsFrom())
 		}
 	}
 	return errs
@@ -75,6 +76,9 @@ func (cp *Checkpointer) remoteBounds(ctx context.Context, node base.NodeID, led 
 		errs[i] = cmp.Or(ends[i].Err, starts[i].Err)
 		if errs[i] == nil {
 			*into[p] = backup.Bounds{LogStart: starts[i].Offset, End: ends[i].Offset, Bytes: p.SizeBytes()}
+			if d := starts[i].Deletions; d != nil {
+				into[p].SetRecordsFrom(base.Offset(d.RecordsFrom))
+			}
 		}
 	}
 	return errs, nil

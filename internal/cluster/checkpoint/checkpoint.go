@@ -214,22 +214,22 @@ func gone(err error) bool {
 }
 
 // Fetch implements backup.Source.
-func (s source) Fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int, in *backup.Memory) ([][]byte, error) {
+func (s source) Fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int, in *backup.Memory) (backup.Fetched, error) {
 	p, err := s.partition(t, number)
 	if err != nil {
-		return nil, err
+		return backup.Fetched{}, err
 	}
 	if r := p.Here(); r != nil && from < r.HighWatermark() {
 		// The local replica may be damaged or replaced during the read. The leader then has the batches, or the error.
-		batches, err := readFrom(ctx, r, from, maxBytes, in)
-		if err == nil && len(batches) > 0 {
-			return batches, nil
+		f, err := readFrom(ctx, r, from, maxBytes, in)
+		if err == nil && len(f.Batches) > 0 {
+			return f, nil
 		}
 	}
-	var batches [][]byte
+	var f backup.Fetched
 	err = p.AskLeader(ctx, func() (err error) {
 		if r := p.Here(); r != nil {
-			batches, err = readFrom(ctx, r, from, maxBytes, in)
+			f, err = readFrom(ctx, r, from, maxBytes, in)
 		}
 		return err
 	}, func(ctx context.Context, node base.NodeID) error {
@@ -240,14 +240,29 @@ func (s source) Fetch(ctx context.Context, t *backup.Topic, number int32, from b
 		got, err := s.core.Peers.Fetch(ctx, node, peer.FetchRequest{MinBytes: 1, Raw: true, Partitions: []peer.FetchPartition{
 			{PartitionRef: p.Ref(), Offset: max(from, low), LeaderEpoch: -1, MaxBytes: maxBytes}}})
 		if err == nil {
-			batches, err = got[0].Batches, got[0].Err
+			f, err = backup.Fetched{Batches: got[0].Batches}, got[0].Err
+		}
+		if err == nil && f.NeedsTombstonesFrom(t, from) {
+			f.TombstonesFrom, err = s.tombstonesFrom(ctx, node, p)
 		}
 		return err
 	})
 	if gone(err) {
-		return nil, backup.ErrGone
+		return backup.Fetched{}, backup.ErrGone
 	}
-	return batches, err
+	return f, err
+}
+
+// tombstonesFrom asks another node for backup.Fetched.TombstonesFrom.
+func (s source) tombstonesFrom(ctx context.Context, node base.NodeID, p *core.Partition) (*base.Offset, error) {
+	got, err := s.checkpointer.listOffsets(ctx, node, []*core.Partition{p}, peer.OffsetEarliest)
+	if err != nil {
+		return nil, err
+	}
+	if got[0].Err != nil || got[0].Deletions == nil {
+		return nil, got[0].Err
+	}
+	return new(base.Offset(got[0].Deletions.TombstonesFrom)), nil
 }
 
 // checkpointReadBytes is the approximate size of one replica read, during which a CPU is
@@ -255,7 +270,7 @@ func (s source) Fetch(ctx context.Context, t *backup.Topic, number int32, from b
 const checkpointReadBytes = 512 << 10
 
 // readFrom reads from an offset, or from the log start offset if that has moved past it.
-func readFrom(ctx context.Context, r *store.Partition, from base.Offset, maxBytes int, in *backup.Memory) ([][]byte, error) {
+func readFrom(ctx context.Context, r *store.Partition, from base.Offset, maxBytes int, in *backup.Memory) (backup.Fetched, error) {
 	for {
 		f := storetype.Fetch{Alloc: in.Alloc, Raw: true}
 		err := r.ReadWait(ctx, &f, max(from, r.LogStart()), min(maxBytes, checkpointReadBytes))
@@ -263,7 +278,7 @@ func readFrom(ctx context.Context, r *store.Partition, from base.Offset, maxByte
 		if outOfRange && beyond.Offset < beyond.LogStart {
 			continue // retention has advanced the log start offset since the line above read it
 		}
-		return slices.Clip(f.Batches), err
+		return backup.Fetched{Batches: slices.Clip(f.Batches), TombstonesFrom: new(r.TombstonesFrom())}, err
 	}
 }
 

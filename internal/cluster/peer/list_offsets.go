@@ -23,6 +23,8 @@ type ListOffsetsPartition struct {
 	// Timestamp is in Unix milliseconds, or is one of the special timestamps.
 	Timestamp   int64
 	LeaderEpoch base.LeaderEpoch // as in FetchPartition
+	// Deletions asks for ListedOffset.Deletions.
+	Deletions bool
 
 	from, to base.Offset // the range whose records to count, or an empty one
 }
@@ -57,6 +59,8 @@ type ListedOffset struct {
 	Offset    base.Offset // -1 if there is none
 	Timestamp int64       // of the record, in Unix milliseconds; -1 unless the lookup was by timestamp
 	Err       error       // an *Error
+	// Deletions is nil unless it was requested. A node of 0.7.0 sends none.
+	Deletions *wire.Deletions
 
 	records int64 // in the requested range
 }
@@ -84,6 +88,9 @@ func (p *Pool) listOffsets(ctx context.Context, id base.NodeID, parts []ListOffs
 			if parts[j].from < parts[j].to {
 				wire.AskCount(&o, int64(parts[j].from), int64(parts[j].to))
 			}
+			if parts[j].Deletions {
+				wire.AskDeletions(&o)
+			}
 			t.Partitions = append(t.Partitions, o)
 		}
 		req.Topics = append(req.Topics, t)
@@ -97,7 +104,7 @@ func (p *Pool) listOffsets(ctx context.Context, id base.NodeID, parts []ListOffs
 		for _, o := range t.Partitions {
 			if k := index.match(t.Topic, [16]byte{}, o.Partition, o.ErrorCode); k >= 0 {
 				out[k] = ListedOffset{Offset: base.Offset(o.Offset), Timestamp: o.Timestamp, Err: index.errs[k],
-					records: wire.Count(&o, int64(parts[k].to-parts[k].from))}
+					Deletions: wire.DeletionsOf(&o), records: wire.Count(&o, int64(parts[k].to-parts[k].from))}
 			}
 		}
 	}
