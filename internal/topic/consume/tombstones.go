@@ -46,11 +46,14 @@ func (c *Consumer) checkTombstones(p *Cursor, f *storetype.Fetch, at base.Offset
 		return nil
 	}
 	p.missedTombstone.Store(true)
+	// A consumer that starts at an offset may continue the first pass of another, and would fail again after a rebuild.
 	reader := "the consumer"
+	remedy := "rebuild its state from the earliest offset with a single Consumer, " +
+		"or use WithResetPolicy(ResetEarliest) if the program reads in pages or needs no deletions"
 	if c.opts.Group != "" {
 		reader = fmt.Sprintf("group %q", c.opts.Group)
+		remedy = "rebuild its state from the earliest offset, or skip the deletion with WithResetPolicy(ResetEarliest)"
 	}
-	return fmt.Errorf("%w: topic %q partition %d: compaction may have removed a tombstone after offset %d before %s read it; "+
-		"rebuild its state from the earliest offset, or skip the deletion with WithResetPolicy(ResetEarliest)",
-		engine.ErrOffsetOutOfRange, p.tp.Topic, p.tp.Partition, at, reader)
+	return fmt.Errorf("%w: topic %q partition %d: compaction may have removed a tombstone after offset %d before %s read it; %s",
+		engine.ErrOffsetOutOfRange, p.tp.Topic, p.tp.Partition, at, reader, remedy)
 }
