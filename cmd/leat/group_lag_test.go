@@ -35,7 +35,7 @@ func TestToolsAgreeOnLag(t *testing.T) {
 	cases := []struct {
 		group                   string
 		committed, lag, deleted int64
-	}{{"overtaken", 0, 1, 2}, {"behind", 1, 1, 0}, {"finished", 3, 0, 0}} // behind is at a deleted marker
+	}{{"overtaken", 0, 1, 1}, {"behind", 1, 1, 0}, {"finished", 3, 0, 0}} // behind is at a deleted marker
 	for _, c := range cases {
 		require.NoError(t, l.SetGroupOffsets(ctx, c.group, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {Offset: leat.Offset(c.committed)}}))
 	}
@@ -66,7 +66,7 @@ func TestToolsAgreeOnLag(t *testing.T) {
 		assert.Contains(t, page, fmt.Sprintf(`data-name="lag">%d<`, c.lag))
 	}
 	overview := get(ui, "/")
-	assert.Contains(t, overview, "Group overtaken has not read 2 offsets that the log no longer has.")
+	assert.Contains(t, overview, "Group overtaken has not read 1 offset that the log no longer has.")
 	assert.NotContains(t, overview, "Group behind has not read")
 	assert.NotContains(t, overview, "Group finished")
 }
