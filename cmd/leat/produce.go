@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/charset"
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/adminclient"
@@ -80,7 +81,7 @@ func (a *app) produceCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVarP(&c.input, "input", "i", "lines", "input format: lines or json")
-	f.StringVar(&c.encoding, "encoding", encodingAuto, "input encoding: auto (UTF-8, or as the byte-order mark indicates), a name such as latin1, or binary "+
+	f.StringVar(&c.encoding, "encoding", charset.Auto, "input encoding: auto (UTF-8, or as the byte-order mark indicates), a name such as latin1, or binary "+
 		"(raw bytes)")
 	f.StringVarP(&c.delimiter, "delimiter", "D", `\n`, `literal record delimiter; supports the escapes \n, \t, \0, \xHH (default line endings, including \r\n)`)
 	f.StringVarP(&c.keySeparator, "key-separator", "K", "", "split each line into key and value at this `text`")
@@ -127,12 +128,12 @@ func (c *produceConfig) reader(r io.Reader) (*recordReader, error) {
 	case c.rate < 0:
 		return nil, cli.Usagef("--rate must not be negative")
 	}
-	if !c.hasDelimiter && c.encoding != encodingBinary {
+	if !c.hasDelimiter && c.encoding != charset.Binary {
 		delimiter = "" // any line ending
 	}
-	var text *textReader
-	if c.encoding != encodingBinary {
-		text, err = newTextReader(r, c.encoding)
+	var text *charset.Reader
+	if c.encoding != charset.Binary {
+		text, err = charset.NewReader(r, c.encoding)
 		if err != nil {
 			return nil, cli.Usagef("--encoding %w", err)
 		}

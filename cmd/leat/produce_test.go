@@ -26,6 +26,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/charset"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/leattest"
@@ -95,7 +96,7 @@ func TestProduceConcatenatedFiles(t *testing.T) {
 	} {
 		file := func(e encoding.Encoding, n int) string { return encoded(t, e, "\ufeff"+fmt.Sprintf(format.record, n)) }
 		for name, first := range encodings {
-			for _, flag := range []string{encodingAuto, name} {
+			for _, flag := range []string{charset.Auto, name} {
 				c := format.config
 				c.encoding = flag
 				records, warning, err := readRecords(t, c, file(first, 1)+file(first, 2)+encoded(t, first, "\ufeff"))
@@ -147,7 +148,7 @@ func TestProduceHintsAtTheEncodingOfLinesWithNUL(t *testing.T) {
 
 // readRecords returns the records that produce finds in stdin, as key=value.
 func readRecords(t *testing.T, c produceConfig, stdin string) (records []string, warning string, err error) {
-	c.maxRecordBytes, c.delimiter, c.encoding = 100, cmp.Or(c.delimiter, `\n`), cmp.Or(c.encoding, encodingAuto)
+	c.maxRecordBytes, c.delimiter, c.encoding = 100, cmp.Or(c.delimiter, `\n`), cmp.Or(c.encoding, charset.Auto)
 	reader, err := c.reader(strings.NewReader(stdin))
 	require.NoError(t, err)
 	for {
@@ -180,7 +181,7 @@ func TestProduceBlankLines(t *testing.T) {
 		"empty spreadsheet row":   {produceConfig{input: "lines", keySeparator: `\t`}, "a\t1\n\t\n", "a=1", ""},
 		"JSON":                    {produceConfig{input: "json"}, `{"value":"a"}` + "\n\n \n", "=a", ""},
 		"after the delimiter":     {produceConfig{input: "lines", delimiter: ";", hasDelimiter: true}, "a;b;\n", "=a|=b", ""},
-		"binary":                  {produceConfig{input: "lines", encoding: encodingBinary}, "a\n\t\n\n", "=a|=\t", ""},
+		"binary":                  {produceConfig{input: "lines", encoding: charset.Binary}, "a\n\t\n\n", "=a|=\t", ""},
 		"no tombstone at the end": {nulls, "a\n\n", "=a", ""},
 		"a tombstone alone":       {nulls, "\n", "=", ""},
 	} {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/cmd/leat/internal/charset"
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/adminclient/recordjson"
@@ -22,14 +23,14 @@ type recordReader struct {
 	scanner   *bufio.Scanner
 	bytesMax  int
 	json      bool
-	lines     bool        // split at \n or \r\n
-	text      *textReader // the source of scanner; nil if the input is binary, in which byte-order marks are data
-	separator []byte      // between key and value; nil if there is no key
-	emptyNull bool        // an empty value is null
-	unit      string      // "line" or "record", for messages
-	partial   bool        // the last item has no delimiter
-	read      int64       // items read so far
-	warning   string      // warning about the first suspicious item
+	lines     bool            // split at \n or \r\n
+	text      *charset.Reader // the source of scanner; nil if the input is binary, in which byte-order marks are data
+	separator []byte          // between key and value; nil if there is no key
+	emptyNull bool            // an empty value is null
+	unit      string          // "line" or "record", for messages
+	partial   bool            // the last item has no delimiter
+	read      int64           // items read so far
+	warning   string          // warning about the first suspicious item
 
 	shape keyshape.Shape // converts the keys
 	// ahead has the items that were read but not returned: blank ones, and then the one that shows that they are not the last.
@@ -187,8 +188,8 @@ func (r *recordReader) checkEncoding(piece []byte) error {
 		if r.read == 1 && r.lines && bytes.IndexByte(piece, '\r') >= 0 {
 			r.warn(`contains carriage returns; if they are line endings, use --delimiter '\r'`)
 		}
-	case r.text.name != encodingAuto:
-		return cli.Hintf(fmt.Errorf("is not valid %s", r.text.name), "set --encoding to the input's encoding, or to binary to store the bytes unchanged")
+	case r.text.Encoding() != charset.Auto:
+		return cli.Hintf(fmt.Errorf("is not valid %s", r.text.Encoding()), "set --encoding to the input's encoding, or to binary to store the bytes unchanged")
 	case r.json:
 		return cli.Hintf(errors.New("is not UTF-8, which JSON requires"), "set --encoding, for example to latin1 or windows-1252")
 	default:

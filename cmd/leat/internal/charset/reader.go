@@ -1,4 +1,4 @@
-package main
+package charset
 
 import (
 	"bufio"
@@ -19,29 +19,29 @@ import (
 
 // Values of --encoding in addition to the WHATWG encoding names, such as latin1.
 const (
-	encodingAuto   = "auto"   // UTF-8, or as the byte-order mark indicates
-	encodingBinary = "binary" // raw bytes
+	Auto   = "auto"   // UTF-8, or as the byte-order mark indicates
+	Binary = "binary" // raw bytes
 )
 
-// textReader reads text as UTF-8, without its byte-order mark. Bytes that are invalid in the text's encoding become
+// Reader reads text as UTF-8, without its byte-order mark. Bytes that are invalid in the text's encoding become
 // invalid UTF-8, so that the caller can name their line.
-type textReader struct {
+type Reader struct {
 	buffered *bufio.Reader
-	// name is the encoding. A byte-order mark replaces it at the first read, except that the mark of UTF-8 leaves encodingAuto.
+	// name is the encoding. A byte-order mark replaces it at the first read, except that the mark of UTF-8 leaves Auto.
 	name    string
 	decoded io.Reader // nil before the first read
 }
 
-// newTextReader returns a reader for encodingAuto or the name of an encoding.
-func newTextReader(r io.Reader, name string) (*textReader, error) {
+// NewReader returns a reader for Auto or the name of an encoding.
+func NewReader(r io.Reader, name string) (*Reader, error) {
 	e, err := findEncoding(name)
-	if err != nil && name != encodingAuto {
-		return nil, fmt.Errorf("%q must be %s, %s, or the name of an encoding, such as latin1, windows-1252, utf-16le or shift_jis", name, encodingAuto, encodingBinary)
+	if err != nil && name != Auto {
+		return nil, fmt.Errorf("%q must be %s, %s, or the name of an encoding, such as latin1, windows-1252, utf-16le or shift_jis", name, Auto, Binary)
 	}
 	if e == encoding.Replacement {
 		return nil, fmt.Errorf("%q is not supported", name)
 	}
-	return &textReader{buffered: bufio.NewReaderSize(r, 64<<10), name: name}, nil
+	return &Reader{buffered: bufio.NewReaderSize(r, 64<<10), name: name}, nil
 }
 
 // findEncoding returns the encoding with a WHATWG name. That standard reads ASCII as windows-1252, which accepts every byte.
@@ -53,14 +53,18 @@ func findEncoding(name string) (encoding.Encoding, error) {
 	return htmlindex.Get(name)
 }
 
-func (t *textReader) Read(b []byte) (int, error) {
+// Encoding returns the name of the encoding in use, which a byte-order mark may have chosen at the first read.
+func (t *Reader) Encoding() string { return t.name }
+
+// Read implements io.Reader.
+func (t *Reader) Read(b []byte) (int, error) {
 	if t.decoded == nil {
 		switch {
 		case t.skip("\xff\xfe"):
 			t.name = "utf-16le"
 		case t.skip("\xfe\xff"):
 			t.name = "utf-16be"
-		case t.skip(textfile.ByteOrderMark) && t.name != encodingAuto:
+		case t.skip(textfile.ByteOrderMark) && t.name != Auto:
 			t.name = "utf-8"
 		}
 		t.decoded = t.buffered
@@ -73,7 +77,7 @@ func (t *textReader) Read(b []byte) (int, error) {
 
 // skip consumes a mark at the start of the input, and reports whether there was one. It compares byte by byte, so that
 // it does not block for more input from a terminal.
-func (t *textReader) skip(mark string) bool {
+func (t *Reader) skip(mark string) bool {
 	for n := range len(mark) {
 		start, err := t.buffered.Peek(n + 1)
 		if err != nil || !strings.HasPrefix(mark, string(start)) { // the next Read returns any error again
