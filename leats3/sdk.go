@@ -107,7 +107,7 @@ func (s sdk) send(ctx context.Context, in middleware.DeserializeInput, _ middlew
 	if hostUnknown && middleware.GetServiceID(ctx) == sts.ServiceID {
 		return out, md, denied{errors.New("the store is not Amazon S3, and no STS endpoint is configured; set AWS_ENDPOINT_URL_STS")}
 	}
-	out.RawResponse, md, err = smithyhttp.NewClientHandler(httpClient(s.transport)).Handle(ctx, in.Request)
+	out.RawResponse, md, err = smithyhttp.NewClientHandlerWithOptions(httpClient(s.transport)).Handle(ctx, in.Request)
 	return out, md, err
 }
 
