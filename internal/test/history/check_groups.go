@@ -72,7 +72,7 @@ func (c *checker) checkCommitted(k groupPartition, g *groupFacts) {
 				writers = append(writers, w)
 			}
 		}
-		if value != None && len(writers) == 0 {
+		if startAsNone(value) != None && len(writers) == 0 {
 			found = true
 			c.violated(13, []int{i}, "%s of group %s: offset %d was never committed", k.Partition, k.group, value)
 			continue
@@ -121,7 +121,7 @@ func (c *checker) checkCommitted(k groupPartition, g *groupFacts) {
 			if n < first && end < c.ops[events[first]].Start {
 				continue
 			}
-			piece = append(piece, porcupine.Operation{Input: registerInput{isCommit, a.Offset}, Output: o.Result.Offset, Call: int64(o.Start), Return: int64(end)})
+			piece = append(piece, porcupine.Operation{Input: registerInput{isCommit, startAsNone(a.Offset)}, Output: startAsNone(o.Result.Offset), Call: int64(o.Start), Return: int64(end)})
 		}
 		switch r, _ := porcupine.CheckOperationsVerbose(registerModel(state), piece, c.pieceTime); r {
 		case porcupine.Unknown:
@@ -130,6 +130,15 @@ func (c *checker) checkCommitted(k groupPartition, g *groupFacts) {
 			c.violated(13, []int{events[first], events[last-1]}, "%s of group %s: the %d commits and fetches between these calls are not linearizable", k.Partition, k.group, len(piece))
 		}
 	}
+}
+
+// startAsNone counts offset 0 as the initial state. A group has that offset without a commit of the program: in an added
+// partition, and where a member has started. It must still never return to it.
+func startAsNone(offset int64) int64 {
+	if offset == 0 {
+		return None
+	}
+	return offset
 }
 
 // nextQuiescent returns the index of the first event, at or after from, that starts while no
