@@ -280,7 +280,8 @@ func (a *app) verifyBucket(ctx context.Context, b leat.Bucket, at time.Time, scr
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	bars := a.stages()
 	defer bars.end()
-	target := archive.Target{FS: cryptfs.Temporary(db.Disk()), Dir: dir, Retrying: a.warnOfRetry, Progress: func(p archive.Progress) { showRestore(bars, p) }}
+	target := archive.Target{FS: cryptfs.Temporary(db.Disk()), Dir: dir, Retrying: a.warnOfRetry}
+	target.Progress = func(p archive.Progress) { showRestore(bars, p) }
 	return remote.Verify(ctx, b, target, at, func(bytes int64) { bars.add("tiered bytes", bytes, -1) })
 }
 

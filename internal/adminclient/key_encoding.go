@@ -71,7 +71,8 @@ func ParseKey(shape keyshape.Shape, text string) ([]byte, error) {
 		return shape.Key(text)
 	}
 	key := jsontext.Value(text)
-	_ = key.Format(jsontext.EscapeForHTML(true), jsontext.EscapeForJS(true)) // leaves a prefix or an older key that is not JSON as it is
+	// Format fails for a prefix, and for an older key that is not JSON. It then leaves the text as it was typed.
+	_ = key.Format(jsontext.EscapeForHTML(true), jsontext.EscapeForJS(true))
 	return key, nil
 }
 

@@ -199,7 +199,9 @@ func (v *view) describe(ctx context.Context) (d Description, err error) {
 			d.Ranges = append(d.Ranges, Range{From: p.from})
 		}
 		r := &d.Ranges[len(d.Ranges)-1]
-		r.To, r.Snapshots, r.Bytes = p.last(v.head), r.Snapshots+1, p.bytes
+		r.To = p.last(v.head)
+		r.Snapshots++
+		r.Bytes = p.bytes
 	}
 	return d, errors.Join(v.damaged, t.err)
 }

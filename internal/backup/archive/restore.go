@@ -52,7 +52,7 @@ type Target struct {
 	Strict bool
 	// Locked means that the caller holds the directory's lock.
 	Locked bool
-	// Logger is told of changed permissions. It may be nil.
+	// Logger logs changes of permissions. It may be nil.
 	Logger *slog.Logger
 }
 

@@ -32,7 +32,8 @@ func (cp *Checkpointer) fetchBounds(ctx context.Context, into boundsByPartition)
 func (cp *Checkpointer) listOffsets(ctx context.Context, node base.NodeID, led []*core.Partition, timestamp int64) ([]peer.ListedOffset, error) {
 	parts := make([]peer.ListOffsetsPartition, len(led))
 	for i, p := range led {
-		parts[i] = peer.ListOffsetsPartition{PartitionRef: p.Ref(), Timestamp: timestamp, LeaderEpoch: -1, Deletions: timestamp == peer.OffsetEarliest}
+		parts[i] = peer.ListOffsetsPartition{PartitionRef: p.Ref(), Timestamp: timestamp, LeaderEpoch: -1}
+		parts[i].Deletions = timestamp == peer.OffsetEarliest
 	}
 	return cp.core.Peers.ListOffsets(ctx, node, parts)
 }

@@ -28,7 +28,9 @@ func (m *Member) locate(ctx context.Context, o *Partition, committed coordhost.O
 			return nil, err
 		}
 		// Commit the start offset: a later start could be higher, and skip the records in between.
-		o.next, o.committed, o.epoch = at, -1, -1
+		o.next = at
+		o.committed = -1
+		o.epoch = -1
 		if m.opts.OnlyElects {
 			o.committed = at
 		}
