@@ -42,7 +42,8 @@ func TestPagesShowControlCharacters(t *testing.T) {
 
 	// Forms have the escaped names, and still reach the objects.
 	submit := func(page, form string) {
-		action := regexp.MustCompile(`<form method="post" action="([^"]*)"`).FindStringSubmatch(request{page: page}.to(t, c).Body.String())
+		forms := regexp.MustCompile(`<form method="post" action="([^"]*)"`).FindAllStringSubmatch(request{page: page}.to(t, c).Body.String(), -1)
+		action := forms[len(forms)-1] // the form that deletes
 		require.Equal(t, http.StatusSeeOther, request{html.UnescapeString(action[1]), form}.to(t, c).Code, page)
 	}
 	submit("quotas", "action=delete&client="+url.QueryEscape(shown))
