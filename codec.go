@@ -174,6 +174,14 @@ func (c Codec[T]) keyShape() string {
 	return c.shape
 }
 
+// valueShape returns the shape that a topic stores for values of c. It is "" unless they are numbers, times or tuples.
+func (c Codec[T]) valueShape() string {
+	if c.shape == keyshape.String || c.shape == keyshape.JSON {
+		return ""
+	}
+	return c.shape
+}
+
 func (c Codec[T]) validate() error {
 	if c.err == nil && (c.encode == nil || c.decode == nil) {
 		return &ConfigError{Property: "Codec", Value: reflect.TypeFor[T]().String(), Rule: "must have an encode and a decode function"}

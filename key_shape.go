@@ -13,10 +13,11 @@ import (
 // keyShapeTimeout bounds how long OpenTable waits to store a shape. The table opens without it.
 const keyShapeTimeout = 2 * time.Second
 
-// withKeyShape returns the config that creates a table with a shape.
-func (c TopicConfig) withKeyShape(shape string) TopicConfig {
+// withShapes returns the config that creates a topic with the shapes of its keys and values.
+func (c TopicConfig) withShapes(key, value string) TopicConfig {
 	inner := topicconfig.Config{Texts: c.texts}
-	inner.SetKeyShape(shape)
+	inner.SetKeyShape(key)
+	inner.SetValueShape(value)
 	c.texts = inner.Texts
 	return c
 }

@@ -254,7 +254,7 @@ func (c TopicConfig) internal() topicconfig.Config {
 	}
 }
 
-// publicTopicConfig omits the key shape, because a program may copy a table's config to a table with other keys.
+// publicTopicConfig omits the shapes, because a program may copy a table's config to a table with other keys or values.
 func publicTopicConfig(c *topicconfig.Config) TopicConfig {
 	return TopicConfig{
 		Partitions:                c.Partitions,
@@ -283,7 +283,7 @@ func publicTopicConfig(c *topicconfig.Config) TopicConfig {
 		RemoteCopyDisabled:        c.RemoteCopyDisabled,
 		RemoteDeleteOnDisable:     c.RemoteDeleteOnDisable,
 		texts:                     c.Texts,
-	}.withKeyShape("")
+	}.withShapes("", "")
 }
 
 // CleanupPolicy determines how a topic's old records are removed. Kafka's cleanup.policy.

@@ -44,6 +44,7 @@ func OpenTable[K, V any](ctx context.Context, l *Log, name string, keys Codec[K]
 	if err := l.declare(ctx, topic.topic, cfg); err != nil {
 		return nil, err
 	}
+	topic.adoptValueShape(ctx)
 	return &TypedTable[K, V]{table, topic}, nil
 }
 

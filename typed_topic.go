@@ -26,7 +26,8 @@ type TypedTopic[K, V any] struct {
 
 // OpenTopic returns a typed topic, and creates the topic with cfg if it does not exist. Several goroutines
 // and nodes may open a topic at once. A new topic stores the shape of keys that are numbers, times, tuples or JSON. If the
-// topic has a shape, OpenTopic checks it as [OpenTable] does.
+// topic has a shape, OpenTopic checks it as [OpenTable] does. A new or existing topic also stores the shape of values that are
+// numbers, times or tuples, by which the console and the CLI show them. Another built-in codec replaces that shape.
 //
 // An existing topic keeps its config, except for the fields that cfg.AlterExisting applies. Without AlterExisting, OpenTopic
 // returns a [*ConfigError] if cfg sets CleanupPolicy, Retention, RetentionBytes, DeleteRetention, MinCompactionLag or RowTTL to
@@ -52,6 +53,7 @@ func OpenTopic[K, V any](ctx context.Context, l *Log, name string, keys Codec[K]
 	if err := l.declare(ctx, t.topic, cfg); err != nil {
 		return nil, err
 	}
+	t.adoptValueShape(ctx)
 	return t, nil
 }
 
@@ -73,17 +75,18 @@ func (l *Log) declare(ctx context.Context, t *Topic, cfg TopicConfig) error {
 	return nil
 }
 
-// openTopic looks a topic up, or creates it with a key shape.
+// openTopic looks a topic up, or creates it with a key shape and the shape of values.
 func openTopic[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig, shape string) (*TypedTopic[K, V], error) {
 	if err := cmp.Or(keys.validate(), values.validate()); err != nil {
 		return nil, topicError(name, err)
 	}
 	t, err := l.Topic(ctx, name)
 	if errors.Is(err, ErrUnknownTopic) {
-		t, err = l.CreateTopic(ctx, name, cfg.withKeyShape(shape))
+		t, err = l.CreateTopic(ctx, name, cfg.withShapes(shape, values.valueShape()))
 	}
-	if errors.Is(err, ErrInvalidConfig) && keys.json != nil { // a server of 0.7.0 rejects the type of JSON keys; any other error recurs
-		t, err = l.CreateTopic(ctx, name, cfg.withKeyShape(keyshape.JSON))
+	if errors.Is(err, ErrInvalidConfig) { // a server of 0.7.0 rejects the type of JSON keys and a value shape; any other error recurs
+		bare, _ := keyshape.CutJSON(shape)
+		t, err = l.CreateTopic(ctx, name, cfg.withShapes(bare, ""))
 	}
 	if errors.Is(err, ErrTopicExists) { // created concurrently
 		t, err = l.Topic(ctx, name)

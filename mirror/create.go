@@ -28,7 +28,7 @@ func (c *copier) createTarget(ctx context.Context, r *route) (*topic, error) {
 			names = append(names, other)
 		}
 	}
-	described, err := c.source.describe(ctx, names, deleteRetention, minCompactionLag, maxCompactionLag, maxMessageBytes, leatTable, keyShape)
+	described, err := c.source.describe(ctx, names, deleteRetention, minCompactionLag, maxCompactionLag, maxMessageBytes, leatTable, keyShape, valueShape)
 	if err != nil {
 		return nil, err
 	}
@@ -75,13 +75,15 @@ func (c *cluster) create(ctx context.Context, name string, sources []*topic) (*t
 	err := create(true)
 	if err == nil {
 		maps.Copy(configs, deletionConfigs(sources, defaults))
-		shape := source.configs[keyShape]
-		if shape != "" && !slices.ContainsFunc(sources, func(s *topic) bool { return s.configs[keyShape] != shape }) {
-			configs[keyShape] = shape
+		for _, key := range []string{keyShape, valueShape} {
+			shape := source.configs[key]
+			if shape != "" && !slices.ContainsFunc(sources, func(s *topic) bool { return s.configs[key] != shape }) {
+				configs[key] = shape
+			}
 		}
 		err = create(false)
 	}
-	for _, key := range []string{keyShape, rowTTL, leatTable} { // Kafka has none of them, and gets the tombstones of expired rows
+	for _, key := range []string{valueShape, keyShape, rowTTL, leatTable} { // Kafka has none of them, and gets the tombstones of expired rows
 		if configs[key] != "" && errors.Is(err, kerr.InvalidConfig) {
 			delete(configs, key)
 			err = create(false)

@@ -29,6 +29,7 @@ const (
 	retentionBytes   = "retention.bytes"
 	retentionTime    = "retention.ms"
 	keyShape         = "leat.key.shape"
+	valueShape       = "leat.value.shape"
 	leatTable        = "leat.table"
 	minCompactionLag = "min.compaction.lag.ms"
 	maxCompactionLag = "max.compaction.lag.ms"

@@ -26,7 +26,7 @@ func KeyShape(ctx context.Context, client *kgo.Client, topic string, timeout tim
 	if err == nil {
 		var page tableapi.Page
 		page, err = NewTable(client, topic, timeout).ask(ctx, broker, tableapi.Request{Op: tableapi.Check})
-		shape, _ = keyshape.Parse(page.KeyShape)
+		shape, _ = keyshape.Parse(page.Layout.KeyShape)
 	}
 	hasNone := errors.Is(err, ErrNotTable) || errors.Is(err, ErrNoTables) || errors.Is(err, kerr.UnsupportedVersion) ||
 		errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.InvalidTopicException) || errors.Is(err, kerr.TopicAuthorizationFailed)

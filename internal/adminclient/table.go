@@ -63,7 +63,7 @@ func (t *Table) Check(ctx context.Context) error {
 // broker is too old to report it.
 func (t *Table) KeyShape(ctx context.Context) (keyshape.Shape, error) {
 	page, err := t.read(ctx, tableapi.Request{Op: tableapi.Check})
-	shape, _ := keyshape.Parse(page.KeyShape)
+	shape, _ := keyshape.Parse(page.Layout.KeyShape)
 	return shape, err
 }
 
@@ -188,7 +188,7 @@ func (t *Table) ask(ctx context.Context, broker *kgo.Broker, req tableapi.Reques
 	t.throttled = time.Now().Add(time.Duration(resp.ThrottleMillis) * time.Millisecond)
 	if field, ok := tableapi.Field(&resp.UnknownTags); ok {
 		page, err := tableapi.ParsePage(field)
-		page.KeyShape = tableapi.KeyShape(&resp.UnknownTags)
+		page.Layout = tableapi.ParseLayout(&resp.UnknownTags)
 		return page, err
 	}
 	if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
@@ -196,7 +196,7 @@ func (t *Table) ask(ctx context.Context, broker *kgo.Broker, req tableapi.Reques
 	}
 	p := &resp.Topics[0].Partitions[0]
 	if p.ErrorCode == kerr.InvalidConfig.Code {
-		return tableapi.Page{KeyShape: tableapi.KeyShape(&resp.UnknownTags)}, ErrNotTable
+		return tableapi.Page{Layout: tableapi.ParseLayout(&resp.UnknownTags)}, ErrNotTable
 	}
 	return tableapi.Page{}, cmp.Or(errortext.OfCode(p.ErrorCode, p.ErrorMessage), ErrNoResult)
 }

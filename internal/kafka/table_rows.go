@@ -30,7 +30,7 @@ func describeRows(ctx context.Context, c *conn, field []byte) kmsg.Response {
 	} else {
 		resp = c.extensionError(err)
 	}
-	page.AddKeyShape(resp)
+	page.AddLayout(resp)
 	return resp
 }
 
@@ -48,7 +48,7 @@ func (c *conn) readRows(ctx context.Context, field []byte) (*tableapi.Builder, e
 	if err != nil {
 		return nil, kafkatype.Errorf(kafkatype.InvalidRequest, "%v", err)
 	}
-	// A client that may only write needs the shape of the keys too.
+	// A client that may only write needs the shapes too.
 	if req.Op != tableapi.Check || !c.isAllowedQuietly(ctx, access.OnTopic(kmsg.ACLOperationWrite, req.Topic)) {
 		if err := c.authorize(ctx, access.OnTopic(kmsg.ACLOperationRead, req.Topic)); err != nil {
 			return nil, err

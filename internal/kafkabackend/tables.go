@@ -29,7 +29,10 @@ func (b *backend) readPage(ctx context.Context, req *tableapi.Request, page *tab
 		return err
 	}
 	if req.Op == tableapi.Check {
-		page.SetKeyShape(topic.Given().BareKeyShape())
+		cfg := topic.Given()
+		// A topic that grew before it became a table still has the earlier records of a key in another partition.
+		placed := topic.Config().Table && cfg.Placed && !cfg.KeysMoved
+		page.SetLayout(tableapi.Layout{KeyShape: cfg.BareKeyShape(), ValueShape: cfg.ValueShape(), Placed: placed})
 	}
 	t, err := b.o.Tables.Open(ctx, topic)
 	if err != nil {

@@ -1,5 +1,5 @@
 // Package keyshape describes the keys that leat's built-in codecs write, and converts such keys to and from text.
-// It does no I/O.
+// It does no I/O. Values that are numbers, times or tuples have the same shapes and texts.
 //
 // A table stores its shape in the topic property leat.key.shape, so the syntax never changes:
 //

@@ -129,7 +129,7 @@ func (s Shape) parse(text string, fieldsMin int) ([]byte, error) {
 		var ok bool
 		key, ok = f.append(key, value)
 		if !ok {
-			return nil, fmt.Errorf("must have the shape %s: %s must be %s", s, cmp.Or(f.name, "the key"), f.syntax())
+			return nil, fmt.Errorf("must have the shape %s: %s must be %s", s, cmp.Or(f.name, "it"), f.syntax())
 		}
 	}
 	return key, nil

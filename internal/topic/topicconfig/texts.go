@@ -136,11 +136,24 @@ func (c *Config) KeyShape() string {
 // SetKeyShape is the inverse of KeyShape. "" removes the shape.
 func (c *Config) SetKeyShape(full string) {
 	shape, keyType := keyshape.CutJSON(full)
-	for name, text := range map[string]string{KeyShapeProperty: shape, JSONKeyTypeProperty: keyType} {
-		c.Texts = c.Texts.with(name, nil)
-		if text != "" {
-			c.Texts = c.Texts.with(name, &text)
-		}
+	c.setText(KeyShapeProperty, shape)
+	c.setText(JSONKeyTypeProperty, keyType)
+}
+
+// ValueShapeProperty holds the shape of values that are numbers, times or tuples. Only tools use it: no write is checked.
+const ValueShapeProperty = "leat.value.shape"
+
+// ValueShape returns the value of ValueShapeProperty, or "".
+func (c *Config) ValueShape() string { return c.Texts.all()[ValueShapeProperty] }
+
+// SetValueShape sets ValueShapeProperty. "" removes it.
+func (c *Config) SetValueShape(shape string) { c.setText(ValueShapeProperty, shape) }
+
+// setText sets a property without a field, or removes it if text is "".
+func (c *Config) setText(name, text string) {
+	c.Texts = c.Texts.with(name, nil)
+	if text != "" {
+		c.Texts = c.Texts.with(name, &text)
 	}
 }
 

@@ -59,6 +59,8 @@ var Topics = []Property{
 			"only rows with that header expire. With 0, none do.").withDefault("0"),
 	used("leat.table", Boolean, "",
 		"Whether the topic is a table, in which the latest record of each key can be looked up as a row.").withDefault("false"),
+	stored("leat.value.shape", String, "", "",
+		"The type of the values, such as int64 or (Calls int64, Last time), by which leat's tools show and parse them.").old(),
 	used("local.retention.bytes", Long, "log.local.retention.bytes",
 		"With tiered storage, the size above which a partition's oldest records move to the bucket, or -2 for retention.bytes.").withDefault("-2"),
 	used("local.retention.ms", Long, "log.local.retention.ms",

@@ -13,8 +13,9 @@
 // left, the request gets THROTTLING_QUOTA_EXCEEDED. After the request's timeout, at most a minute, a
 // scan returns the rows that it has found.
 //
-// The response to [Check] has the table's property leat.key.shape, if it is set, in a second field with the
-// tag 1048592. A client that may read or write the rows thus needs no permission to describe the topic's configs.
+// The response to [Check] has the topic's [Layout] in further fields: leat.key.shape with the tag 1048592, leat.value.shape
+// with 1048594, and an empty field with 1048595 if the keys are placed. A client that may read or write the rows thus needs no permission
+// to describe the topic's configs.
 //
 // An error is reported as that of one partition, without the field. A broker keeps no state between
 // requests: the client asks for the next page with the bounds that follow the last key.

@@ -23,8 +23,8 @@ type Row struct {
 type Page struct {
 	Rows []Row
 	More bool // the range may continue after the last row; never set without a row
-	// KeyShape is the result of the function KeyShape. It is not part of the field that ParsePage decodes.
-	KeyShape string
+	// Layout is the result of ParseLayout. It is not part of the field that ParsePage decodes.
+	Layout Layout
 }
 
 // ParsePage decodes the field of a response.
@@ -71,7 +71,7 @@ type Builder struct {
 	rows     int64
 	lastKey  []byte
 	batch    recordbatch.Builder
-	keyShape string
+	layout   Layout
 }
 
 // NewBuilder returns an empty page that ends with the row that reaches either limit. A rowsMax of 0
@@ -112,27 +112,7 @@ func (b *Builder) Interrupt() bool {
 // Size returns the encoded size of the page.
 func (b *Builder) Size() int { return len(b.field) }
 
-// SetKeyShape sets the topic's property leat.key.shape, for AddKeyShape.
-func (b *Builder) SetKeyShape(shape string) { b.keyShape = shape }
-
 // Finish adds the page to a response.
 func (b *Builder) Finish(resp *kmsg.DescribeProducersResponse) {
 	resp.UnknownTags.Set(tag, b.field)
-}
-
-// AddKeyShape adds the shape to a response, even to the error of a topic that is not a table. b may be nil.
-func (b *Builder) AddKeyShape(resp *kmsg.DescribeProducersResponse) {
-	if b != nil && b.keyShape != "" {
-		resp.UnknownTags.Set(keyShapeTag, []byte(b.keyShape))
-	}
-}
-
-// KeyShape returns the shape among the tagged fields of a response, or "".
-func KeyShape(tags *kmsg.Tags) (shape string) {
-	tags.Each(func(n uint32, b []byte) {
-		if n == keyShapeTag {
-			shape = string(b)
-		}
-	})
-	return shape
 }

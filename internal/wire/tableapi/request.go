@@ -11,8 +11,10 @@ import (
 const (
 	// tag is the number of the field, in requests and responses.
 	tag = 1 << 20
-	// keyShapeTag is the number of the field with the shape of the keys, in the response to Check.
-	keyShapeTag = 1<<20 + 16
+	// The numbers of the fields that hold a Layout, in the response to Check.
+	keyShapeTag   = 1<<20 + 16
+	valueShapeTag = 1<<20 + 18
+	placedTag     = 1<<20 + 19
 	// requestBytesMax limits an encoded request, and so the memory for decoding it.
 	requestBytesMax = 8 << 20
 )
@@ -22,7 +24,7 @@ type Op string
 
 // The operations. Each fails with INVALID_CONFIG if the topic is not a table.
 const (
-	Check Op = "check" // no rows, but the shape of the keys; it needs no leader
+	Check Op = "check" // no rows, but the Layout; it needs no leader
 	Get   Op = "get"   // the row of Key, if there is one
 	Scan  Op = "scan"  // the first page of Range
 )

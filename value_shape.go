@@ -1,0 +1,26 @@
+package leat
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/topic/topicconfig"
+)
+
+// adoptValueShape makes the shape of the value codec the topic's. A program may change that codec, so unlike a key shape, the
+// stored one is replaced and never compared. A failure is only logged, because nothing but the tools needs the shape.
+func (t *TypedTopic[K, V]) adoptValueShape(ctx context.Context) {
+	l, stored, shape := t.topic.log, t.topic.entry.Given(), t.values.valueShape()
+	// BytesCodec reads any topic, and a codec from NewCodec may wrap the one that has stored the shape.
+	unknown := t.values.shape == ""
+	// Only an aggregate writes its rows, so a reader's codec says nothing about them.
+	if unknown || shape == stored.ValueShape() || stored.Aggregate || l.cfg.ReadOnly {
+		return
+	}
+	err := l.alterBriefly(ctx, t.topic, func(cfg *topicconfig.Config) error {
+		cfg.SetValueShape(shape)
+		return nil
+	})
+	if err != nil {
+		l.cfg.Logger.Warn("storing the value shape of a topic failed", "topic", t.topic.Name(), "shape", shape, "err", err)
+	}
+}
