@@ -142,7 +142,7 @@ func (c *Console) submit(w http.ResponseWriter, r *http.Request, page string, se
 	}
 	f := &form{name: name, err: asPageError(err), input: make(url.Values), exact: r.URL.Query()}
 	for field, values := range r.PostForm {
-		if !slices.Contains([]string{"password", "again", onceField, confirmedField}, field) {
+		if !slices.Contains([]string{"password", "again", onceField, confirmedField, shownField, growingField}, field) {
 			f.input[field] = values
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -194,6 +195,18 @@ type resetData struct {
 	Plan  string // the offsets that the form commits, as JSON
 	Again tally
 	Skips tally
+	// Question ties the plan to the state from which it was made, and Input plans again if that has changed.
+	Question *question
+	Input    url.Values
+}
+
+// groupQuestion returns a question about a group. A group has no id, so its offsets and their topics identify it.
+func groupQuestion(s *snapshot, g *group) *question {
+	q := &question{Back: link("group", "name", g.Name), Object: []any{g.commits}}
+	for _, name := range g.Topics {
+		q.Object = append(q.Object, s.topicID(name))
+	}
+	return q
 }
 
 func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *http.Request, s *snapshot, g *group) error {
@@ -210,10 +223,14 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 			todo: "Stop the members, then try again. Nothing was changed."}
 	}
 	f := r.PostForm
+	q := groupQuestion(s, g)
 	switch f.Get("action") {
 	case "preview":
 		return c.previewReset(ctx, w, r, s, g)
 	case "reset":
+		if q.isOutdated(r) {
+			return c.previewReset(ctx, w, r, s, g)
+		}
 		var moves []move
 		if err := json.Unmarshal([]byte(f.Get("plan")), &moves); err != nil || len(moves) == 0 {
 			return badRequest("The reset plan is missing or invalid.")
@@ -236,6 +253,11 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 	case "delete":
 		if typed := f.Get("confirm"); typed != g.Name && typed != oneLine(g.Name) {
 			return invalid("confirm", "Nothing was deleted: the confirmation does not match %s.", g.Name)
+		}
+		q.Title, q.Button = "Delete group "+g.Name+"?", "Delete the group"
+		q.Effects = []string{"This deletes its committed offsets in " + cmp.Or(abbreviateList(g.Topics), "all topics") + ". Its consumers will start over, and may reprocess or skip records."}
+		if !q.isAgreed(r) {
+			return c.ask(w, r, "groups", *q)
 		}
 		result, err := adm.DeleteGroup(ctx, g.Name)
 		if err = cmp.Or(err, result.Err); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
@@ -292,7 +314,8 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 			return unavailable(err, "The offsets at that time are unknown, so no reset can be planned.")
 		}
 	}
-	d := resetData{Group: g, Moves: []move{}}
+	d := resetData{Group: g, Moves: []move{}, Question: groupQuestion(s, g), Input: url.Values{"topic": f["topic"], "to": f["to"], "number": f["number"], "time": f["time"]}}
+	d.Question.prepare(r)
 	counting, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	for _, t := range topics {

@@ -66,7 +66,7 @@ func (c *Console) queue(w http.ResponseWriter, r *http.Request) error {
 	case q.Err != nil:
 		return unavailable(q.Err, "The state of queue %s is unknown.", name)
 	case r.Method == http.MethodPost:
-		return c.changeQueue(ctx, w, r, q)
+		return c.changeQueue(ctx, w, r, s, q)
 	}
 	d := queueData{Queue: q}
 	d.Partitions, d.Paging = paginate(r, q.Partitions)

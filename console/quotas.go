@@ -128,10 +128,21 @@ func (c *Console) changeQuotas(ctx context.Context, client *kgo.Client, w http.R
 	alter := access.OnCluster(kmsg.ACLOperationAlterConfigs)
 	entity := accessadmin.FormatEntity(e)
 	const unlimited = "a default quota applies, or else there is no limit"
+	all, err := accessadmin.Quotas(ctx, client)
+	if err != nil {
+		return c.explainDenied(err, alter)
+	}
+	q := question{Back: "quotas"}
+	for i := range all {
+		if accessadmin.FormatEntity(all[i].Entity) == entity {
+			q.Object = []any{newQuotaLine(&all[i])}
+		}
+	}
 	if f.Get("action") == "delete" {
-		if !isConfirmed(r) {
-			return c.ask(w, r, "quotas", question{Title: "Delete the quota of " + entity + "?", Button: "Delete the quota", Back: "quotas",
-				Effects: []string{"Its limits will no longer throttle these clients: " + unlimited + "."}})
+		q.Title, q.Button = "Delete the quota of "+entity+"?", "Delete the quota"
+		q.Effects = []string{"Its limits will no longer throttle these clients: " + unlimited + "."}
+		if !q.isAgreed(r) {
+			return c.ask(w, r, "quotas", q)
 		}
 		if _, err := accessadmin.DeleteQuotas(ctx, client, e); err != nil {
 			return changeError("Deleting the quota", c.explainDenied(err, alter), "")
@@ -164,8 +175,9 @@ func (c *Console) changeQuotas(ctx context.Context, client *kgo.Client, w http.R
 	if len(ops) == 0 {
 		return invalid(quotaLimits[0].Key, "Enter at least one limit.")
 	}
-	if !isConfirmed(r) {
-		return c.ask(w, r, "quotas", question{Title: "Set the quota of " + entity + "?", Effects: effects, Button: "Set the quota", Back: "quotas"})
+	q.Title, q.Button, q.Effects = "Set the quota of "+entity+"?", "Set the quota", effects
+	if !q.isAgreed(r) {
+		return c.ask(w, r, "quotas", q)
 	}
 	if err := accessadmin.AlterQuotas(ctx, client, e, ops); err != nil {
 		return changeError("Setting the quota", c.explainDenied(err, alter), "")

@@ -34,27 +34,41 @@ func (c *Console) changeSetting(ctx context.Context, w http.ResponseWriter, r *h
 	if r.PostForm.Get("action") == "inherit" {
 		change.Op, change.Value, did = kadm.DeleteConfig, nil, "inherited"
 	}
-	adm := kadm.NewClient(client)
-	alter := adm.ValidateAlterTopicConfigs
-	if isConfirmed(r) {
-		alter = adm.AlterTopicConfigs
-	}
-	results, err := alter(ctx, []kadm.AlterConfig{change}, t.Name)
-	may := access.OnTopic(kmsg.ACLOperationAlterConfigs, t.Name)
-	one := kadm.AlterConfigsResponse{Err: errIncomplete}
-	if len(results) > 0 {
-		one = results[0]
-	}
-	if err := changeError("Changing "+name, c.explainDenied(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
+	send := func(alter func(context.Context, []kadm.AlterConfig, ...string) (kadm.AlterConfigsResponses, error)) error {
+		results, err := alter(ctx, []kadm.AlterConfig{change}, t.Name)
+		may := access.OnTopic(kmsg.ACLOperationAlterConfigs, t.Name)
+		one := kadm.AlterConfigsResponse{Err: errIncomplete}
+		if len(results) > 0 {
+			one = results[0]
+		}
+		err = changeError("Changing "+name, c.explainDenied(cmp.Or(err, one.Err), may), one.ErrMessage)
 		return blame(err, "value", kerr.InvalidConfig, kerr.InvalidRequest, kerr.PolicyViolation)
 	}
-	if isConfirmed(r) {
-		return redirect(w, r, "topic", "name", t.Name, "did", did)
+	adm := kadm.NewClient(client)
+	if !isConfirmed(r) {
+		if err := send(adm.ValidateAlterTopicConfigs); err != nil {
+			return err
+		}
 	}
+	q, err := c.settingQuestion(ctx, client, t, change)
+	if err != nil {
+		return err
+	}
+	if !q.isAgreed(r) {
+		return c.ask(w, r, "topics", q)
+	}
+	if err := send(adm.AlterTopicConfigs); err != nil {
+		return err
+	}
+	return redirect(w, r, "topic", "name", t.Name, "did", did)
+}
 
+// settingQuestion names what a change of a config deletes.
+func (c *Console) settingQuestion(ctx context.Context, client *kgo.Client, t *topic, change kadm.AlterConfig) (question, error) {
+	name := change.Name
 	settings, err := c.settings(ctx, t.Name)
 	if err != nil {
-		return c.explainDenied(err, access.OnTopic(kmsg.ACLOperationDescribeConfigs, t.Name))
+		return question{}, c.explainDenied(err, access.OnTopic(kmsg.ACLOperationDescribeConfigs, t.Name))
 	}
 	q := question{Title: fmt.Sprintf("Change %s of topic %s?", name, t.Name), From: "not set", Button: "Change the config", Back: link("topic", "name", t.Name)}
 	after, value := make(map[string]string), change.Value
@@ -64,9 +78,10 @@ func (c *Console) changeSetting(ctx context.Context, w http.ResponseWriter, r *h
 			q.From, value = describeValue(name, s.Value), cmp.Or(value, s.inherited)
 		}
 	}
+	q.Object = []any{t.ID, after} // what one config deletes depends on the others
 	if value == nil {
 		q.To, q.Effects = "unknown", []string{"The brokers do not report the default of this config, so it is unknown whether the change deletes records."}
-		return c.ask(w, r, "topics", q)
+		return q, nil
 	}
 	before := after[name]
 	q.To, after[name] = describeValue(name, *value), strings.ToLower(*value)
@@ -74,7 +89,7 @@ func (c *Console) changeSetting(ctx context.Context, w http.ResponseWriter, r *h
 	if len(q.Effects) == 0 {
 		q.Effects, q.Harmless = []string{"This change deletes no records."}, true
 	}
-	return c.ask(w, r, "topics", q)
+	return q, nil
 }
 
 // addDeletions adds to q what a topic deletes once the config name has changed from before, and all configs are as in after.
@@ -87,6 +102,7 @@ func (c *Console) addDeletions(ctx context.Context, client *kgo.Client, q *quest
 	deleteBefore := func(timestamp int64, rule string) {
 		doomed := c.countBefore(ctx, client, t, timestamp)
 		say("%s. Right now, that applies to %s. Deleted records cannot be restored.", rule, doomed)
+		q.Amount = sum(q.Amount, doomed.N)
 		if doomed.N != 0 {
 			q.Button = "Change it and delete " + doomed.String()
 		}

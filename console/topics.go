@@ -281,9 +281,10 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		if err != nil || int(n) <= len(t.Partitions) {
 			return invalid("partitions", "The topic has %s, and the count can only be increased; got %q.", plural(len(t.Partitions), "partition", "partitions"), f.Get("partitions"))
 		}
-		if !isConfirmed(r) {
-			return c.ask(w, r, "topics", question{Title: "Add partitions to topic " + t.Name + "?", From: formatCount(len(t.Partitions)), To: formatCount(n), Button: "Add the partitions", Back: back,
-				Effects: []string{"Most keys will map to another partition, so their new records can be consumed before their old ones. Partitions cannot be removed."}})
+		q := question{Title: "Add partitions to topic " + t.Name + "?", From: formatCount(len(t.Partitions)), To: formatCount(n), Button: "Add the partitions", Back: back, Object: []any{t.ID},
+			Effects: []string{"Most keys will map to another partition, so their new records can be consumed before their old ones. Partitions cannot be removed."}}
+		if !q.isAgreed(r) {
+			return c.ask(w, r, "topics", q)
 		}
 		results, err := adm.UpdatePartitions(ctx, int(n), t.Name)
 		may := access.OnTopic(kmsg.ACLOperationAlter, t.Name)
@@ -300,10 +301,11 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		if f.Get("confirm") != t.Name {
 			return invalid("confirm", "Nothing was deleted: the confirmation does not match %s.", t.Name)
 		}
-		if !isConfirmed(r) {
-			records := c.countAll(ctx, t).String()
-			return c.ask(w, r, "topics", question{Title: "Delete topic " + t.Name + "?", Button: "Delete the topic and " + records, Back: back,
-				Effects: []string{"This deletes its configs and all its records, including any that arrive before you confirm. It cannot be undone."}})
+		records := c.countAll(ctx, t)
+		q := question{Title: "Delete topic " + t.Name + "?", Button: "Delete the topic and " + records.String(), Back: back, Object: []any{t.ID}, Amount: records.N,
+			Effects: []string{"This deletes its configs and all its records. It cannot be undone."}}
+		if !q.isAgreed(r) {
+			return c.ask(w, r, "topics", q)
 		}
 		result, err := adm.DeleteTopic(ctx, t.Name)
 		may := access.OnTopic(kmsg.ACLOperationDelete, t.Name)
