@@ -191,11 +191,11 @@ func decodeEach[E, T any](invalid error, seq iter.Seq2[E, error], decode func(E)
 
 // Produce produces a record and blocks until it is durable, like [Producer.ProduceSync]. Concurrent
 // calls are batched: all typed topics of a Log share one Producer with default options. On error,
-// the offset is -1.
+// the offset is -1. The record gets the given headers, such as [NotBefore].
 //
 // A loop of calls waits for one fsync each. Use [TypedTopic.ProduceAll] instead.
-func (t *TypedTopic[K, V]) Produce(ctx context.Context, key K, value V) (RecordMetadata, error) {
-	stored, err := t.ProduceRecords(ctx, TypedRecord[K, V]{Key: key, Value: value})
+func (t *TypedTopic[K, V]) Produce(ctx context.Context, key K, value V, headers ...Header) (RecordMetadata, error) {
+	stored, err := t.ProduceRecords(ctx, TypedRecord[K, V]{Key: key, Value: value, Headers: headers})
 	if err != nil {
 		return RecordMetadata{Topic: t.topic.entry.Name, Offset: -1}, err
 	}
@@ -307,9 +307,9 @@ func (l *Log) sharedProducer(ctx context.Context) (*Producer, error) {
 	return p, err
 }
 
-// ProduceTx adds a record to a transaction; see [Tx.Produce].
-func (t *TypedTopic[K, V]) ProduceTx(tx *Tx, key K, value V) error {
-	return t.ProduceRecordsTx(tx, TypedRecord[K, V]{Key: key, Value: value})
+// ProduceTx adds a record with the given headers, such as [NotBefore], to a transaction; see [Tx.Produce].
+func (t *TypedTopic[K, V]) ProduceTx(tx *Tx, key K, value V, headers ...Header) error {
+	return t.ProduceRecordsTx(tx, TypedRecord[K, V]{Key: key, Value: value, Headers: headers})
 }
 
 // ProduceRecordsTx is [TypedTopic.ProduceRecords] in a transaction.

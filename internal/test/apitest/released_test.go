@@ -16,7 +16,7 @@ import (
 )
 
 // broken lists the names of the last release that have been changed or removed since. The changelog has an upgrade step for each.
-var broken = []string{}
+var broken = []string{"leat.TypedTopic.Produce", "leat.TypedTopic.ProduceTx"}
 
 func TestReleasedAPIIsKept(t *testing.T) {
 	now := readListing(t, listing) // TestAPI checks that it is current

@@ -28,8 +28,7 @@ func testGetMany(t *testing.T) {
 	table := openCounts(t, l, "t")
 	synctest.Wait() // the first sweep would delete the expired row, and cause a further conflict
 	require.NoError(t, table.PutAll(ctx, maps.All(map[string]int{"": 0, "a": 1, "b": 2})))
-	require.NoError(t, fixture.OnlyError(table.Topic().ProduceRecords(ctx,
-		leat.TypedRecord[string, int]{Key: "expired", Value: 3, Record: leat.Record{Headers: []leat.Header{leat.ExpiresAt(time.Unix(1, 0))}}})))
+	require.NoError(t, fixture.OnlyError(table.Topic().Produce(ctx, "expired", 3, leat.ExpiresAt(time.Unix(1, 0)))))
 	keys := []string{"b", "new", "", "expired", "b", "a"}
 	values, found, err := table.GetMany(ctx, keys...)
 	require.NoError(t, err)
@@ -131,6 +130,23 @@ func TestTypedBatches(t *testing.T) {
 		got = append(got, fmt.Sprint(r.Key, r.Value, r.Tombstone, r.Timestamp.Equal(at), len(r.Headers)))
 	}
 	require.Equal(t, []string{"0 1 false false 0", "1 4 false true 1", "2 0 true false 0", "3 5 false true 1"}, got)
+}
+
+func TestTypedProduceTakesHeaders(t *testing.T) {
+	l, ctx := fixture.Open(t, leat.Config{}), t.Context()
+	topic, err := leat.OpenTopic(ctx, l, "t", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})
+	require.NoError(t, err)
+	headers := []leat.Header{leat.NotBefore(time.UnixMilli(4e12)), {Key: "trace", Value: []byte("7")}}
+
+	require.NoError(t, fixture.OnlyError(topic.Produce(ctx, "k", "alone", headers...)))
+	require.NoError(t, l.Update(ctx, func(tx *leat.Tx) error { return topic.ProduceTx(tx, "k", "in a transaction", headers...) }))
+
+	var got [][]leat.Header
+	for r, err := range fixture.NewConsumer(t, l, leat.Assign("t")).RecordsToEnd(ctx) {
+		require.NoError(t, err)
+		got = append(got, r.Headers)
+	}
+	require.Equal(t, [][]leat.Header{headers, headers}, got)
 }
 
 // Consumers resolve the built-in Starts concurrently, but a program's function need not be safe for that.
