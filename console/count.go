@@ -3,8 +3,6 @@ package console
 import (
 	"context"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -60,25 +58,4 @@ func (c *Console) countRecords(ctx context.Context, t *topic, bounds func(*parti
 		return offsets, all
 	}
 	return each, tally{N: records}
-}
-
-// countAll counts the records of t.
-func (c *Console) countAll(ctx context.Context, t *topic) tally {
-	_, all := c.countRecords(ctx, t, func(*partition) (from, to int64) { return 0, forever })
-	return all
-}
-
-// countBefore counts the records of t before the offsets that ListOffsets returns for a timestamp.
-func (c *Console) countBefore(ctx context.Context, client *kgo.Client, t *topic, timestamp int64) tally {
-	ends := listOffsets(ctx, client, []*topic{t}, timestamp, false)
-	if ends.Err() != nil {
-		return tally{N: unknown}
-	}
-	_, all := c.countRecords(ctx, t, func(p *partition) (from, to int64) {
-		if at := ends.Of(t.Name, p.Number).At; at >= 0 {
-			return 0, at
-		}
-		return 0, forever
-	})
-	return all
 }

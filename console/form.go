@@ -110,8 +110,10 @@ func postedForm(page string, r *http.Request) (name string, query url.Values) {
 	case page == "records":
 		return "produce", url.Values{"topic": f["topic"]}
 	case page == "topic" && action != "inherit", page == "group" && action != "reset",
-		page == "queue" && (action == "set" || action == "detach" || action == "delete"), page == "schedules" && action == "set":
+		page == "queue" && (action == "set" || action == "detach" || action == "delete"):
 		return action, url.Values{"name": f["name"]}
+	case page == "schedules" && action == "set": // the typed name may be a new one
+		return action, url.Values{"name": exact["name"]}
 	case page == "jobs" && action == "reschedule":
 		return action, url.Values{"name": f["name"], "state": f["state"], "search": f["search"]}
 	case page == "job" && action == "reschedule":

@@ -43,6 +43,8 @@ type jobData struct {
 	Unknown bool
 	// Confirming replaces the actions with the question whether to cancel or discard the job.
 	Confirming bool
+	Question   *question
+	Paused     bool // the queue is
 	LastError  multiline
 	Record     *recordData
 	RecordErr  string // why Record is nil
@@ -71,7 +73,7 @@ func (c *Console) job(w http.ResponseWriter, r *http.Request) error {
 		return c.withJobRecord(ctx, at.ID, lookup.job, func(rec *recordbatch.Record) { c.sendAttachment(w, at.ID.Topic, at.ID.Partition, rec, "value") })
 	}
 
-	d := jobData{jobAddress: at, Unknown: lookup.gap != nil}
+	d := jobData{jobAddress: at, Unknown: lookup.gap != nil, Paused: describeQueue(ctx, client, at.List.Queue).Paused}
 	p := page{Title: "Job " + at.ID.String(), Section: "queues", Data: &d, Done: jobChanged(q.Get("did"), q.Get("job"), q.Get("was"))}
 	if lookup.job != nil {
 		d.ID, d.SeenState, d.SeenPage = lookup.job.JobID, lookup.job.State, lookup.job.Page
@@ -82,6 +84,12 @@ func (c *Console) job(w http.ResponseWriter, r *http.Request) error {
 	}
 	mayExist := d.Job != nil || d.Unknown
 	d.Confirming = q.Has("confirm") && mayExist && !c.readOnly
+	if d.Confirming {
+		d.Question, err = c.jobQuestion(r, at.ID)
+		if err != nil {
+			return err
+		}
+	}
 
 	err = c.withJobRecord(ctx, at.ID, lookup.job, func(rec *recordbatch.Record) {
 		d.Record = newRecordData(&topic{Name: at.ID.Topic}, at.ID.Partition, c.newRecordReader().read(ctx, at.ID.Topic, rec), q.Get("view"))

@@ -72,6 +72,16 @@ func (c *Console) changeJob(r *http.Request) (id queueapi.JobID, was queue.State
 		return id, "", invalid("job", "The %v.", err)
 	}
 	id.Dead = f.Has("dead")
+	if f.Has(shownField) {
+		q, err := c.jobQuestion(r, id)
+		if err != nil {
+			return id, "", err
+		}
+		if q.isOutdated(r) {
+			return id, "", &pageError{status: http.StatusConflict, text: "Nothing was changed: topic " + id.Topic + " has been replaced, so this is no longer the job that the question showed.",
+				todo: "Open the job from the job list again."}
+		}
+	}
 	req := queueapi.Request{Op: action.op, Group: f.Get("name"), Job: id}
 	if req.Op == queueapi.RescheduleJob {
 		at, err := parseTimeOrDelay(f.Get("time"))
@@ -82,6 +92,18 @@ func (c *Console) changeJob(r *http.Request) (id queueapi.JobID, was queue.State
 	}
 	result, err := c.operate(r, "Changing the job", &req)
 	return id, result.State, err
+}
+
+// jobQuestion ties the question on a job's page to the job's topic. A new topic with the same name reuses the offsets.
+func (c *Console) jobQuestion(r *http.Request, id queueapi.JobID) (*question, error) {
+	ctx, cancel := requestContext(r)
+	defer cancel()
+	c.invalidateUpTo(time.Now())
+	s, err := c.loadSnapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &question{Object: []any{s.topicID(id.Topic)}}, nil
 }
 
 func parseTimeOrDelay(text string) (time.Time, error) {

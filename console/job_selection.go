@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/wire/errortext"
@@ -45,24 +47,22 @@ func (c *Console) changeSelection(w http.ResponseWriter, r *http.Request) error 
 	if name := f.Get("confirm"); name != req.Group && name != oneLine(req.Group) {
 		return invalid("confirm", "Nothing was changed: the confirmation does not match %s.", req.Group)
 	}
-	if req.Op == queueapi.CancelJobs && req.Page == "" && !isConfirmed(r) {
-		jobs := "all jobs and dead letters"
-		if req.State != "" {
-			jobs = "all " + stateLabel(req.State) + " jobs"
+	client, err := c.connect()
+	if err != nil {
+		return err
+	}
+	if req.Page == "" {
+		q, err := c.selectionQuestion(r, client, &req)
+		if err != nil {
+			return err
 		}
-		if req.Key != nil {
-			jobs += " with the key " + string(req.Key)
+		if !q.isAgreed(r) {
+			return c.ask(w, r, "queues", q)
 		}
-		return c.ask(w, r, "queues", question{Title: "Cancel " + jobs + " of queue " + req.Group + "?", Button: "Cancel the jobs", Back: link("jobs", "name", req.Group, "state", f.Get("state")),
-			Effects: []string{"The queue will never run these jobs again. This cannot be undone."}})
 	}
 	var totals queueapi.Totals
 	if f.Has("totals") && json.Unmarshal([]byte(f.Get("totals")), &totals) != nil {
 		return badRequest("The form has no valid totals.")
-	}
-	client, err := c.connect()
-	if err != nil {
-		return err
 	}
 	began := time.Now()
 	now, err := adminclient.ChangeJobs(r.Context(), client, &req, func(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -91,4 +91,37 @@ func (c *Console) changeSelection(w http.ResponseWriter, r *http.Request) error 
 	}
 	c.submissions.keepSelection(id, result, f.Get("result"))
 	return redirect(w, r, "jobs", "name", req.Group, "state", string(req.State), "result", id)
+}
+
+// selectionQuestion counts the jobs that a selection changes.
+func (c *Console) selectionQuestion(r *http.Request, client *kgo.Client, req *queueapi.Request) (question, error) {
+	ctx, cancel := requestContext(r)
+	defer cancel()
+	s, err := c.loadSnapshot(ctx)
+	if err != nil {
+		return question{}, err
+	}
+	verb, effect := "Cancel ", "The queue will never run these jobs again. This cannot be undone."
+	if req.Op == queueapi.RunJobs {
+		verb, effect = "Run ", "These jobs become ready at once. Dead letters start again at attempt 1."
+	}
+	jobs := "all jobs and dead letters"
+	if req.State != "" {
+		jobs = "all " + stateLabel(req.State) + " jobs"
+	}
+	if req.Key != nil {
+		jobs += " with the key " + string(req.Key)
+	}
+	selected := adminclient.CountSelected(ctx, client, req, jobSearchTime)
+	q := question{Title: verb + jobs + " of queue " + req.Group + "?", Effects: append(selected.Describe(), effect), Button: verb + selected.String(),
+		Back: link("jobs", "name", req.Group, "state", r.PostForm.Get("state")), Harmless: req.Op == queueapi.RunJobs, Amount: selected.Sum()}
+	described := describeQueue(ctx, client, req.Group)
+	for _, p := range described.Partitions {
+		q.Object = append(q.Object, s.topicID(p.Topic))
+	}
+	if selected.Uncertain { // only the size of the queue bounds the selection
+		q.Amount = sum(described.Depth, sum(described.Dead, described.DeadLetters))
+		q.Effects = append(q.Effects, "The queue has "+plural(q.Amount, "job", "jobs")+" in all.")
+	}
+	return q, nil
 }

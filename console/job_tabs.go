@@ -16,11 +16,15 @@ type jobTab struct {
 	Count int64       // may be unknown
 }
 
-// jobTabs returns the tabs of a queue's jobs page, and the reasons for their unknown counts.
-func jobTabs(ctx context.Context, client *kgo.Client, name string) (tabs []jobTab, gaps []string) {
+// describeQueue returns the state of a queue for the pages of its jobs, which do not wait long for it.
+func describeQueue(ctx context.Context, client *kgo.Client, name string) *adminclient.Queue {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	q := adminclient.DescribeQueues(ctx, client, []string{name})[0]
+	return adminclient.DescribeQueues(ctx, client, []string{name})[0]
+}
+
+// jobTabs returns the tabs of a queue's jobs page, and the reasons for their unknown counts.
+func jobTabs(q *adminclient.Queue) (tabs []jobTab, gaps []string) {
 	dead := sum(q.Dead, q.DeadLetters) // the tab also lists the jobs on their way to the dead letter topic
 	counts := map[queue.State]int64{queue.InFlight: q.InFlight, queue.Retrying: q.Retrying, queue.Dead: dead,
 		queue.Blocked: q.Blocked, queue.Scheduled: q.Scheduled, queue.Ready: q.Ready}

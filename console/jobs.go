@@ -40,6 +40,7 @@ type jobsData struct {
 	jobList
 	States     []queue.State
 	Tabs       []jobTab
+	Paused     bool
 	Jobs       []jobRow
 	Rows       []row // those of Jobs
 	Next       string
@@ -118,8 +119,10 @@ func (c *Console) showJobs(w http.ResponseWriter, r *http.Request, q url.Values,
 		d.Jobs, d.Rows = append(d.Jobs, line), append(d.Rows, line.row)
 	}
 	d.Next, d.Examined, d.Stopped, d.Incomplete = found.Next, found.Examined, found.Stopped, err != nil
-	tabs, gaps := jobTabs(ctx, client, d.Queue)
+	described := describeQueue(ctx, client, d.Queue)
+	tabs, gaps := jobTabs(described)
 	d.Tabs, p.Gaps = tabs, append(p.Gaps, gaps...)
+	d.Paused = described.Paused
 	return c.render(w, r, "jobs", http.StatusOK, p)
 }
 

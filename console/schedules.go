@@ -100,12 +100,54 @@ func (c *Console) changeSchedule(w http.ResponseWriter, r *http.Request) (err er
 		} else if s.Every, err = parseDuration(cmp.Or(every, "0")); err != nil {
 			return invalid("every", "%q is not an interval, such as 5m or 7d.", every)
 		}
-	} else if !isConfirmed(r) {
-		return c.ask(w, r, "queues", question{Title: "Delete schedule " + req.Schedule.Name + "?", Button: "Delete the schedule", Back: "schedules",
-			Effects: []string{"It will produce no more records, and its timing, key and value are lost. A program that declares the schedule sets it again when it starts."}})
+	}
+	old := r.URL.Query().Get("name") // of the schedule that the form changes
+	renames := req.Op == queueapi.SetSchedule && old != "" && old != req.Schedule.Name
+	q, err := c.scheduleQuestion(r, &req, old, renames)
+	if err != nil {
+		return err
+	}
+	if len(q.Effects) > 0 && !q.isAgreed(r) {
+		return c.ask(w, r, "queues", q)
 	}
 	if _, err := c.operate(r, what, &req); err != nil {
 		return err
 	}
+	if renames { // the old schedule is deleted last, so that one of the two always exists
+		what = "Schedule " + req.Schedule.Name + " was set, but deleting " + old
+		if _, err := c.operate(r, what, &queueapi.Request{Op: queueapi.DeleteSchedule, Schedule: queueapi.Schedule{Name: old}}); err != nil {
+			return err
+		}
+	}
 	return redirect(w, r, "schedules", "did", f.Get("action"))
+}
+
+// scheduleQuestion names the schedules that a request deletes or replaces. It has no effects if the request only
+// creates a schedule, or changes the one with the name old.
+func (c *Console) scheduleQuestion(r *http.Request, req *queueapi.Request, old string, renames bool) (question, error) {
+	ctx, cancel := requestContext(r)
+	defer cancel()
+	client, err := c.connect()
+	if err != nil {
+		return question{}, err
+	}
+	name := req.Schedule.Name
+	found, err := adminclient.FindSchedules(ctx, client, name, old)
+	if err != nil {
+		return question{}, unavailable(err, "Nothing was changed: the schedules are unknown.")
+	}
+	q := question{Title: "Replace schedule " + name + "?", Button: "Replace the schedule", Back: "schedules", Object: []any{found}}
+	taken, isTaken := found[name]
+	switch {
+	case req.Op == queueapi.DeleteSchedule:
+		q.Title, q.Button = "Delete schedule "+name+"?", "Delete the schedule"
+		q.Effects = []string{"It will produce no more records, and its timing, key and value are lost. A program that declares the schedule sets it again when it starts."}
+	case isTaken && name != old:
+		q.Effects = []string{adminclient.ScheduleReplaced(taken)}
+	}
+	if renames {
+		q.Title, q.Button, q.Harmless = "Rename schedule "+old+" to "+name+"?", "Rename the schedule", !isTaken
+		q.Effects = append(q.Effects, "Schedule "+old+" will be deleted. If a program declares it, the program sets it again when it starts, and both then run.")
+	}
+	return q, nil
 }

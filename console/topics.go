@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
@@ -154,8 +155,6 @@ type setting struct {
 	Name, Value string
 	Set         bool   // overridden for this topic, not inherited
 	From        string // source of an inherited value
-
-	inherited *string // see inheritedValue
 }
 
 // topicData is the data of the topic page.
@@ -241,7 +240,7 @@ func (c *Console) settings(ctx context.Context, name string) (out []setting, err
 	}
 	for i := range rc.Configs {
 		p := &rc.Configs[i]
-		s := setting{Name: p.Key, Value: p.MaybeValue(), Set: p.Source == kmsg.ConfigSourceDynamicTopicConfig, From: "default", inherited: inheritedValue(p)}
+		s := setting{Name: p.Key, Value: p.MaybeValue(), Set: p.Source == kmsg.ConfigSourceDynamicTopicConfig, From: "default"}
 		if !s.Set && p.Source != kmsg.ConfigSourceDefaultConfig {
 			s.From = "broker"
 		}
@@ -264,7 +263,7 @@ func (c *Console) settings(ctx context.Context, name string) (out []setting, err
 
 func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	f := r.PostForm
-	_, t, err := c.topicOf(ctx, f.Get("name"))
+	s, t, err := c.topicOf(ctx, f.Get("name"))
 	if err != nil {
 		return err
 	}
@@ -275,7 +274,7 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 	back := link("topic", "name", t.Name)
 	switch f.Get("action") {
 	case "set", "inherit":
-		return c.changeSetting(ctx, w, r, t)
+		return c.changeSetting(ctx, w, r, s, t)
 	case "partitions":
 		n, err := strconv.ParseInt(f.Get("partitions"), 10, 32)
 		if err != nil || int(n) <= len(t.Partitions) {
@@ -301,9 +300,10 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		if f.Get("confirm") != t.Name {
 			return invalid("confirm", "Nothing was deleted: the confirmation does not match %s.", t.Name)
 		}
-		records := c.countAll(ctx, t)
+		_, records := c.countRecords(ctx, t, func(*partition) (from, to int64) { return 0, forever })
 		q := question{Title: "Delete topic " + t.Name + "?", Button: "Delete the topic and " + records.String(), Back: back, Object: []any{t.ID}, Amount: records.N,
 			Effects: []string{"This deletes its configs and all its records. It cannot be undone."}}
+		q.addSourceLoss(adminclient.SourceDeleted, s, t)
 		if !q.isAgreed(r) {
 			return c.ask(w, r, "topics", q)
 		}

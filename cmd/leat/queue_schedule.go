@@ -122,7 +122,14 @@ func (a *app) scheduleSetCommand() *cobra.Command {
 			}
 		}
 		return a.changeEach("schedule", names, "set", func(name string) error {
-			_, err := a.change(ctx, client, &queueapi.Request{Op: queueapi.SetSchedule, Schedule: s})
+			found, err := adminclient.FindSchedules(ctx, client, name)
+			if err != nil {
+				return annotate(err, "", "schedule %q", name)
+			}
+			if old, ok := found[name]; ok {
+				a.announce("schedule", name, adminclient.ScheduleReplaced(old))
+			}
+			_, err = a.change(ctx, client, &queueapi.Request{Op: queueapi.SetSchedule, Schedule: s})
 			return annotate(err, "", "schedule %q", name)
 		})
 	})

@@ -93,6 +93,11 @@ func (a *app) withSelection(cmd *cobra.Command, op queueapi.Op, verb, deadVerb s
 
 // changeJobs changes a selection, and prints the totals also after an error.
 func (a *app) changeJobs(ctx context.Context, client *kgo.Client, req *queueapi.Request, verb string) error {
+	counting, cancel := a.withTimeout(ctx)
+	defer cancel()
+	if selected := adminclient.CountSelected(counting, client, req, a.previewTime()); selected.Sum() > 0 {
+		a.announce("queue", req.Group, selected.Describe()...)
+	}
 	a.changes.sent.Store(true)
 	bar, shown := a.progress(-1, "jobs"), int64(0)
 	t, err := adminclient.ChangeJobs(ctx, client, req, a.withTimeout, func(t queueapi.Totals) bool {

@@ -361,7 +361,7 @@ func (a *app) topicAlterCommand() *cobra.Command {
 	f.IntVarP(&partitions, "partitions", "p", 0, "increase the partition count to this `number`; changes the mapping of keys to partitions")
 	f.StringArrayVarP(&set, "config", "c", nil, "set `property=value`; may be repeated")
 	f.StringArrayVar(&remove, "delete-config", nil, "reset a `property` to its default; may be repeated")
-	f.BoolVar(&dryRun, "dry-run", false, "validate the request without applying it")
+	f.BoolVar(&dryRun, "dry-run", false, "validate the request and show what it would delete, without applying it")
 	var changes []kadm.AlterConfig
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if !f.Changed("partitions") && len(set)+len(remove) == 0 {
@@ -379,10 +379,17 @@ func (a *app) topicAlterCommand() *cobra.Command {
 		}
 		return nil
 	}
-	cmd.RunE = a.withAdmin(func(ctx context.Context, adm *kadm.Client, topics []string) error {
+	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, topics []string) error {
+		adm := kadm.NewClient(client)
 		var failed error
 		if len(changes) > 0 {
-			topics, failed = alterConfigs(ctx, adm, changes, dryRun, topics)
+			topics, failed = alterConfigs(ctx, adm, changes, true, topics)
+			a.announceConfigs(ctx, client, changes, topics)
+			if !dryRun && len(topics) > 0 {
+				var rejected error
+				topics, rejected = alterConfigs(ctx, adm, changes, false, topics)
+				failed = errors.Join(failed, rejected)
+			}
 			if len(topics) == 0 {
 				return failed
 			}
@@ -493,7 +500,9 @@ func (a *app) topicDeleteCommand() *cobra.Command {
 		ValidArgsFunction: a.completeTopics,
 	}
 	cmd.Flags().BoolVar(&ifExists, "if-exists", false, "succeed if a topic does not exist")
-	cmd.RunE = a.withAdmin(func(ctx context.Context, adm *kadm.Client, topics []string) error {
+	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, topics []string) error {
+		a.announceSources(ctx, client, adminclient.SourceDeleted, topics)
+		adm := kadm.NewClient(client)
 		results, err := adm.DeleteTopics(ctx, topics...)
 		if err != nil {
 			return err
