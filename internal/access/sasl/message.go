@@ -88,9 +88,13 @@ func parseHeader(header string) (user string, err error) {
 	return parseName(name)
 }
 
-// parseName decodes a SCRAM user name: ASCII without NUL, with "=2C" for a comma and "=3D" for an
-// equals sign.
+// parseName decodes a SCRAM user name: UTF-8 without NUL, with "=2C" for a comma and "=3D" for an
+// equals sign. RFC 5802 allows UTF-8, and clients send it, although Kafka's brokers accept only ASCII.
+// The name is not normalized.
 func parseName(s string) (string, error) {
+	if !utf8.ValidString(s) {
+		return "", errors.New("user name is not UTF-8")
+	}
 	var name strings.Builder
 	for i := 0; i < len(s); i++ {
 		switch c := s[i]; {
@@ -100,7 +104,7 @@ func parseName(s string) (string, error) {
 		case c == '=' && strings.HasPrefix(s[i:], "=3D"):
 			name.WriteByte('=')
 			i += 2
-		case c == '=' || c == ',' || c == 0 || c >= 0x80:
+		case c == '=' || c == ',' || c == 0:
 			return "", errors.New("user name has characters that SCRAM does not allow")
 		default:
 			name.WriteByte(c)
