@@ -124,7 +124,8 @@ var errSilentLeader = errors.New("the partition's leader did not respond in time
 const listedAtOnce = 1000
 
 // ListOffsets lists one offset for each partition: the first at or after time, or the one that a special
-// timestamp selects. If committed is set, Latest means the last stable offset.
+// timestamp selects. If committed is set, Latest means the last stable offset. On leat's brokers, no
+// transaction marker matches a time.
 //
 // leaders yields each partition with its leader, or -1; see also [AtAnyLeader]. A partition without a leader
 // gets an error at once, and one whose leader does not respond gets an error when ctx ends. Neither affects
@@ -248,6 +249,9 @@ func (o Offsets) requests(time int64, committed bool, wanted func(*Listed) bool)
 				}
 				rp := kmsg.NewListOffsetsRequestTopicPartition()
 				rp.Partition, rp.Timestamp = l.partition, time
+				if time >= 0 {
+					wire.SkipMarkers(&rp)
+				}
 				if l.count != nil {
 					wire.AskCount(&rp, l.count.from, l.count.to)
 				}

@@ -77,7 +77,7 @@ func (r *fakeReplica) Read(f *storetype.Fetch, from base.Offset, maxBytes int) e
 	return r.Partition.Read(f, from, maxBytes)
 }
 
-func (r *fakeReplica) RecordForTime(_ *recordbatch.Decompressor, ms int64) (base.Offset, int64, bool, error) {
+func (r *fakeReplica) RecordForTime(_ *recordbatch.Decompressor, ms int64, _ bool) (base.Offset, int64, bool, error) {
 	r.cluster.mu.Lock()
 	lookUp := r.cluster.lookUp
 	r.cluster.mu.Unlock()

@@ -72,20 +72,21 @@ func listOffsets(ctx context.Context, c *conn, req *kmsg.ListOffsetsRequest) kms
 	for _, one := range lead.all {
 		o := &resp.Topics[one.topic].Partitions[one.partition]
 		err := one.err
-		timestamp := req.Topics[one.topic].Partitions[one.partition].Timestamp
+		asked := &req.Topics[one.topic].Partitions[one.partition]
+		timestamp := asked.Timestamp
 		if since := listOffsetsSince[timestamp]; err == nil && req.Version < since {
 			err = kafkatype.Errorf(kafkatype.UnsupportedVersion, "timestamp %d requires version %d or later", timestamp, since)
 		}
 		if err == nil && (timestamp != offsetPendingUpload || isTiered(c.server.backend.Topic(req.Topics[one.topic].Topic))) {
-			err = c.listOffset(ctx, one.at.Replica, timestamp, one.at.Epoch, o)
+			err = c.listOffset(ctx, one.at.Replica, asked, one.at.Epoch, o)
 			if req.IsolationLevel == isolationCommitted && err == nil && timestamp != offsetEarliest && timestamp != offsetEarliestLocal {
 				onlyStable(one.at.Replica, timestamp, o)
 			}
 		}
 		if err == nil {
-			err = countRecords(one.at.Replica, &req.Topics[one.topic].Partitions[one.partition], req.IsolationLevel, o)
+			err = countRecords(one.at.Replica, asked, req.IsolationLevel, o)
 		}
-		if err == nil && wire.AskedDeletions(&req.Topics[one.topic].Partitions[one.partition]) {
+		if err == nil && wire.AskedDeletions(asked) {
 			setDeletions(c.server.backend.Topic(req.Topics[one.topic].Topic), one.at.Replica, o)
 		}
 		o.ErrorCode = int16(c.code(err))
@@ -140,8 +141,8 @@ func listUnopened(t Topic, p *kmsg.ListOffsetsRequestTopicPartition, isolation i
 
 // listOffset fills in the offset for a timestamp and the leader epoch of its record. At the end of
 // the log it uses epoch, the current leader epoch.
-func (c *conn) listOffset(ctx context.Context, r kafkatype.Replica, timestamp int64, epoch base.LeaderEpoch, o *kmsg.ListOffsetsResponseTopicPartition) error {
-	switch timestamp {
+func (c *conn) listOffset(ctx context.Context, r kafkatype.Replica, p *kmsg.ListOffsetsRequestTopicPartition, epoch base.LeaderEpoch, o *kmsg.ListOffsetsResponseTopicPartition) error {
+	switch timestamp := p.Timestamp; timestamp {
 	case offsetLatest:
 		o.Offset, o.LeaderEpoch = int64(r.HighWatermark()), int32(epoch)
 	case offsetEarliest:
@@ -162,7 +163,7 @@ func (c *conn) listOffset(ctx context.Context, r kafkatype.Replica, timestamp in
 		if timestamp < 0 {
 			return kafkatype.Errorf(kafkatype.UnsupportedVersion, "unknown special timestamp %d", timestamp)
 		}
-		return c.offsetForTime(ctx, r, timestamp, o)
+		return c.offsetForTime(ctx, r, timestamp, wire.SkipsMarkers(p), o)
 	}
 	return nil
 }
@@ -208,14 +209,14 @@ func setOffset(r kafkatype.Replica, at base.Offset, now base.LeaderEpoch, o *kms
 
 // offsetForTime looks up the first offset at or after ms. It waits for a decompressor to search the
 // batch, and for the download of a tiered one.
-func (c *conn) offsetForTime(ctx context.Context, r kafkatype.Replica, ms int64, o *kmsg.ListOffsetsResponseTopicPartition) error {
+func (c *conn) offsetForTime(ctx context.Context, r kafkatype.Replica, ms int64, skipMarkers bool, o *kmsg.ListOffsetsResponseTopicPartition) error {
 	return storetype.AwaitDownloads(ctx, r, func() error {
 		d, err := c.server.acquireDecompressor(ctx)
 		if err != nil {
 			return err
 		}
 		defer c.server.releaseDecompressor(d)
-		at, timestamp, found, err := r.RecordForTime(d, ms)
+		at, timestamp, found, err := r.RecordForTime(d, ms, skipMarkers)
 		if err == nil && found {
 			o.Timestamp = timestamp
 			return setOffset(r, at, base.LeaderEpoch(noEpoch), o)
@@ -232,7 +233,7 @@ func (c *conn) offsetOfMaxTimestamp(ctx context.Context, r kafkatype.Replica, o 
 		if err != nil || ms == -1 || ms == tried {
 			return err
 		}
-		if err := c.offsetForTime(ctx, r, ms, o); err != nil {
+		if err := c.offsetForTime(ctx, r, ms, false, o); err != nil {
 			return err
 		}
 		tried = ms

@@ -20,7 +20,7 @@ const (
 // ListOffsetsPartition requests the offset for a timestamp in a partition.
 type ListOffsetsPartition struct {
 	PartitionRef // must have a name; the API has no topic IDs
-	// Timestamp is in Unix milliseconds, or is one of the special timestamps.
+	// Timestamp is in Unix milliseconds, or is one of the special timestamps. No transaction marker matches a time.
 	Timestamp   int64
 	LeaderEpoch base.LeaderEpoch // as in FetchPartition
 	// Deletions asks for ListedOffset.Deletions.
@@ -87,6 +87,9 @@ func (p *Pool) listOffsets(ctx context.Context, id base.NodeID, parts []ListOffs
 			o.Partition, o.Timestamp, o.CurrentLeaderEpoch = parts[j].Partition, parts[j].Timestamp, int32(parts[j].LeaderEpoch)
 			if parts[j].from < parts[j].to {
 				wire.AskCount(&o, int64(parts[j].from), int64(parts[j].to))
+			}
+			if o.Timestamp >= 0 {
+				wire.SkipMarkers(&o)
 			}
 			if parts[j].Deletions {
 				wire.AskDeletions(&o)

@@ -29,8 +29,9 @@ type Replica interface {
 	CountRecords(from, to base.Offset, committed bool) (n, open int64, err error)
 	Row(key []byte) (r storetype.Row, ok bool, err error)
 	// RecordForTime returns the first record whose timestamp is ms or later, and whether such a
-	// record exists. It decompresses with d and does not retain d.
-	RecordForTime(d *recordbatch.Decompressor, ms int64) (at base.Offset, timestamp int64, found bool, err error)
+	// record exists. A transaction marker counts as a record unless skipMarkers is set. It decompresses with d and does
+	// not retain d.
+	RecordForTime(d *recordbatch.Decompressor, ms int64, skipMarkers bool) (at base.Offset, timestamp int64, found bool, err error)
 	// EpochEnd returns the largest leader epoch up to epoch that has records, and that epoch's end
 	// offset (KIP-101). If there is no such epoch, it returns the given epoch and the offset at
 	// which the log continues. For a negative epoch it returns -1 and -1.

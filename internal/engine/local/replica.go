@@ -13,24 +13,29 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// AwaitOffsetForTime is OffsetForTime, but waits for a download from remote storage.
+// AwaitOffsetForTime finds the first record with a timestamp at or after ms. No transaction marker matches.
+// It waits for a download from remote storage.
 func AwaitOffsetForTime(ctx context.Context, r *store.Partition, d *recordbatch.Decompressor, ms int64) (at base.Offset, t time.Time, err error) {
 	err = storetype.AwaitDownloads(ctx, r, func() (err error) {
-		at, t, err = OffsetForTime(r, d, ms)
+		at, t, err = offsetForTime(r, d, ms, true)
 		return err
 	})
 	return at, t, err
 }
 
-// OffsetForTime finds the first record with a timestamp at or after ms.
-func OffsetForTime(r *store.Partition, d *recordbatch.Decompressor, ms int64) (base.Offset, time.Time, error) {
+// offsetForTime finds the first record with a timestamp at or after ms.
+func offsetForTime(r *store.Partition, d *recordbatch.Decompressor, ms int64, skipMarkers bool) (base.Offset, time.Time, error) {
+	findBatch := r.OffsetForTime
+	if skipMarkers {
+		findBatch = r.DataOffsetForTime
+	}
 	end := r.HighWatermark()
 	f := storetype.Fetch{Lookup: true, Raw: true}
 	var it recordbatch.Iterator
 	// The record is in the first batch that the index finds, unless a trim or compaction removed it. The
 	// result is then in a later batch, or does not exist.
 	for from := r.LogStart(); ; {
-		at, found, err := r.OffsetForTime(from, ms)
+		at, found, err := findBatch(from, ms)
 		if err != nil {
 			return 0, time.Time{}, err
 		}
@@ -75,12 +80,12 @@ type Replica struct{ *store.Partition }
 
 var _ kafkatype.Replica = Replica{}
 
-func (r Replica) RecordForTime(d *recordbatch.Decompressor, ms int64) (at base.Offset, timestamp int64, found bool, err error) {
-	at, t, err := OffsetForTime(r.Partition, d, ms)
+func (r Replica) RecordForTime(d *recordbatch.Decompressor, ms int64, skipMarkers bool) (at base.Offset, timestamp int64, found bool, err error) {
+	at, t, err := offsetForTime(r.Partition, d, ms, skipMarkers)
 	if errors.Is(err, recordbatch.ErrDecompressedTooLarge) {
 		// The application wrote this batch directly: the listener rejects batches that d cannot
 		// decompress.
-		at, t, err = OffsetForTime(r.Partition, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
+		at, t, err = offsetForTime(r.Partition, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms, skipMarkers)
 	}
 	if err != nil || t.IsZero() {
 		return 0, 0, false, err
