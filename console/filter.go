@@ -9,13 +9,12 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/leatlog/leat/internal/adminclient/recordjson"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 // filter selects the records of a search.
 type filter struct {
-	Where string // key, value, header, json or keyjson; "" means anywhere
+	Where string // key, exactkey, value, header, json or keyjson; "" means anywhere
 	Name  string // a header name (empty for any), or a JSON path
 	Text  string
 	text  []byte
@@ -44,7 +43,8 @@ func parsePath(s string) string {
 
 // Empty reports whether the filter matches all records.
 func (f *filter) Empty() bool {
-	return f.Text == "" && (f.Name == "" || f.Where == "" || f.Where == "key" || f.Where == "value")
+	usesName := f.Where == "header" || f.Where == "json" || f.Where == "keyjson"
+	return f.Text == "" && (f.Name == "" || !usesName)
 }
 
 func (f *filter) match(r *readable) bool {
@@ -54,16 +54,18 @@ func (f *filter) match(r *readable) bool {
 	switch f.Where {
 	case "key":
 		return r.key.contains(f.text)
+	case "exactkey":
+		return r.key.isKey(f.Text)
 	case "value":
-		return containsText(r.Value, r.value, f.text)
+		return r.value.contains(f.text)
 	case "header":
 		return f.matchHeader(r.Record)
 	case "json":
-		return f.matchJSON(r.value.Or(r.Value))
+		return r.value.hasField(f)
 	case "keyjson":
-		return r.key.shape.HasField(r.Key, f.Name, f.Text) || f.matchJSON(r.key.Or(r.Key))
+		return r.key.hasField(f)
 	}
-	return containsText(r.Value, r.value, f.text) || r.key.contains(f.text) || f.matchHeader(r.Record)
+	return r.value.contains(f.text) || r.key.contains(f.text) || f.matchHeader(r.Record)
 }
 
 // undecoded returns why a part of the record that the filter searches was not decoded, or nil.
@@ -71,7 +73,7 @@ func (f *filter) undecoded(r *readable) error {
 	switch {
 	case f.Empty(), f.Where == "header":
 		return nil
-	case f.Where == "key", f.Where == "keyjson":
+	case f.Where == "key", f.Where == "exactkey", f.Where == "keyjson":
 		return r.key.Err
 	case f.Where == "value", f.Where == "json":
 		return r.value.Err
@@ -79,8 +81,9 @@ func (f *filter) undecoded(r *readable) error {
 	return cmp.Or(r.value.Err, r.key.Err)
 }
 
-func containsText(b []byte, d recordjson.Decoded, text []byte) bool {
-	return bytes.Contains(b, text) || d.JSON != nil && (bytes.Contains(d.JSON, text) || containsUnescaped(d.JSON, text))
+// containsText reports whether b contains text, as it is or with the escapes of JSON, such as AT\u0026T for AT&T.
+func containsText(b, text []byte) bool {
+	return bytes.Contains(b, text) || bytes.IndexByte(b, '\\') >= 0 && containsUnescaped(b, text)
 }
 
 func (f *filter) matchHeader(r *recordbatch.Record) bool {
@@ -88,7 +91,7 @@ func (f *filter) matchHeader(r *recordbatch.Record) bool {
 		if f.Where == "header" && f.Name != "" && string(key) != f.Name {
 			continue
 		}
-		if bytes.Contains(value, f.text) || f.Name == "" && bytes.Contains(key, f.text) {
+		if containsText(value, f.text) || f.Name == "" && bytes.Contains(key, f.text) {
 			return true
 		}
 	}

@@ -115,9 +115,9 @@ func postedForm(page string, r *http.Request) (name string, query url.Values) {
 	case page == "schedules" && action == "set": // the typed name may be a new one
 		return action, url.Values{"name": exact["name"]}
 	case page == "jobs" && action == "reschedule":
-		return action, url.Values{"name": f["name"], "state": f["state"], "search": f["search"]}
+		return action, url.Values{"name": f["name"], "state": f["state"], "search": f["search"], "exact": f["exact"]}
 	case page == "job" && action == "reschedule":
-		return action, url.Values{"name": f["name"], "state": f["state"], "search": f["search"], "page": f["page"], "job": f["job"], "in": f["in"], "at": f["at"]}
+		return action, url.Values{"name": f["name"], "state": f["state"], "search": f["search"], "exact": f["exact"], "page": f["page"], "job": f["job"], "in": f["in"], "at": f["at"]}
 	case page == "jobs" && selectionActions[action].op != "":
 		return "select", url.Values{"name": f["name"], "state": f["state"]}
 	case page == "users":
@@ -164,7 +164,7 @@ func (c *Console) submit(w http.ResponseWriter, r *http.Request, page string, se
 func (f *form) entered() map[string]typed {
 	fields := make(map[string]typed)
 	for field := range f.input {
-		if v := f.Value(field, ""); v != "" && !slices.Contains([]string{"action", "rule", "had", "search", "empty-key", "null-value"}, field) {
+		if v := f.Value(field, ""); v != "" && !slices.Contains([]string{"action", "rule", "had", "search", "exact", "empty-key", "null-value"}, field) {
 			fields[field] = v
 		}
 	}

@@ -49,6 +49,9 @@ func (c *Console) listJobs(ctx context.Context, client *kgo.Client, l jobList) (
 	search := c.newJobSearch(l.Queue, rowsMax, func(j *queueapi.Job) bool {
 		key := reader.key(ctx, j.Topic, j.Key)
 		unknown = cmp.Or(unknown, reader.shapes[j.Topic].err)
+		if l.Exact != "" {
+			return key.isKey(l.Search)
+		}
 		return key.contains(text)
 	})
 	search.State, search.Page = l.State, l.Page
@@ -111,5 +114,5 @@ func (c *Console) findJob(ctx context.Context, client *kgo.Client, at jobAddress
 // isJobListRejected reports whether a listing failed as a whole, and would fail again.
 func isJobListRejected(err error) bool {
 	return isDenied(err) || errors.Is(err, kerr.GroupIDNotFound) || errors.Is(err, kerr.InvalidGroupID) || errors.Is(err, kerr.InvalidConfig) ||
-		errors.Is(err, adminclient.ErrNoQueueOperations)
+		errors.Is(err, adminclient.ErrInvalidPage) || errors.Is(err, adminclient.ErrNoQueueOperations)
 }

@@ -20,16 +20,17 @@ type jobList struct {
 	Queue  string
 	State  queue.State // "" for all
 	Search string      // a part of the key; "" for all
+	Exact  string      // not "" if Search is the whole key
 	Page   string
 }
 
 func parseJobList(q url.Values) jobList {
-	return jobList{Queue: q.Get("name"), State: queue.State(q.Get("state")), Search: q.Get("search"), Page: q.Get("page")}
+	return jobList{Queue: q.Get("name"), State: queue.State(q.Get("state")), Search: q.Get("search"), Exact: q.Get("exact"), Page: q.Get("page")}
 }
 
 // query returns the list's parameters for link, followed by more.
 func (l jobList) query(more ...string) []string {
-	return append([]string{"name", l.Queue, "state", string(l.State), "search", l.Search, "page", l.Page}, more...)
+	return append([]string{"name", l.Queue, "state", string(l.State), "search", l.Search, "exact", l.Exact, "page", l.Page}, more...)
 }
 
 // Link returns the URL of the list.
@@ -137,8 +138,10 @@ func jobListError(name string, err error) error {
 			todo: "It needs describe on the group, and read on the queue's topics. Dead letters also need read on their topic.", err: err}
 	case errors.Is(err, kerr.GroupIDNotFound), errors.Is(err, kerr.InvalidGroupID):
 		return noQueue(name)
+	case errors.Is(err, adminclient.ErrInvalidPage):
+		return badRequest("The address has no valid position to continue from. Open the first page of the jobs.")
 	case errors.Is(err, kerr.InvalidConfig):
-		return badRequest("The address names no valid state or page.")
+		return badRequest("The address names no valid state.")
 	}
 	return unavailable(err, "The jobs of queue %s are unknown.", name)
 }

@@ -48,8 +48,7 @@ func jsonHas(v gjson.Result, text string) bool {
 	return found
 }
 
-// containsUnescaped reports whether valid JSON, or the content of a string in it, contains text once its
-// escapes are decoded.
+// containsUnescaped reports whether b contains text once the escapes of JSON are decoded. b need not be JSON.
 func containsUnescaped(b, text []byte) bool {
 	if len(text) == 0 || bytes.IndexByte(b, '\\') < 0 {
 		return bytes.Contains(b, text)
@@ -70,33 +69,37 @@ func containsUnescaped(b, text []byte) bool {
 	return bytes.Contains(window, text)
 }
 
-// nextJSONRune decodes the character or escape that valid JSON text begins with.
+// nextJSONRune decodes the character or escape that b begins with. A backslash that starts no escape is a character.
 func nextJSONRune(b []byte) (r rune, size int) {
-	if b[0] != '\\' {
+	if b[0] != '\\' || len(b) == 1 {
 		return utf8.DecodeRune(b)
 	}
 	if i := strings.IndexByte(`"\/bfnrt`, b[1]); i >= 0 {
 		return rune("\"\\/\b\f\n\r\t"[i]), 2
 	}
-	r = utf16Escape(b)
+	r, ok := utf16Escape(b)
+	if !ok {
+		return '\\', 1
+	}
 	if !utf16.IsSurrogate(r) {
 		return r, 6
 	}
-	r = utf16.DecodeRune(r, utf16Escape(b[6:]))
+	low, _ := utf16Escape(b[6:])
+	r = utf16.DecodeRune(r, low)
 	if r != utf8.RuneError {
 		return r, 12
 	}
 	return r, 6
 }
 
-// utf16Escape returns the code unit of the \uXXXX that b begins with, or utf8.RuneError.
-func utf16Escape(b []byte) rune {
+// utf16Escape returns the code unit of the \uXXXX that b begins with, or 0 and false.
+func utf16Escape(b []byte) (rune, bool) {
 	var unit [2]byte
 	if len(b) < 6 || b[0] != '\\' || b[1] != 'u' {
-		return utf8.RuneError
+		return 0, false
 	}
 	if _, err := hex.Decode(unit[:], b[2:6]); err != nil {
-		return utf8.RuneError
+		return 0, false
 	}
-	return rune(unit[0])<<8 | rune(unit[1])
+	return rune(unit[0])<<8 | rune(unit[1]), true
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/adminclient/recordjson"
@@ -58,8 +59,7 @@ type topicDecoders struct{ key, value Decoder }
 // readable is a record with its decoded key and value. It is valid as long as the record.
 type readable struct {
 	*recordbatch.Record
-	key   readableKey
-	value recordjson.Decoded
+	key, value readablePart
 }
 
 func (f *formats) decode(ctx context.Context, d Decoder, b []byte) (out recordjson.Decoded) {
@@ -97,10 +97,7 @@ func (d Decoder) toJSON(b []byte) ([]byte, error) {
 
 // row returns the record as the list shows it.
 func (r *readable) row(partition int32) row {
-	out := newRow(partition, r.Record)
-	out.Key.decoded(r.key.shown())
-	out.Value.decoded(r.value)
-	return out
+	return row{partition, int64(r.Offset), time.UnixMilli(r.Timestamp), r.key.preview(newKeyPreview), r.value.preview(newPreview), r.NumHeaders}
 }
 
 // origin says how a key or value was decoded.
@@ -118,13 +115,12 @@ func originOf(d recordjson.Decoded) origin {
 	return o
 }
 
-// decoded replaces the bytes of a preview with their JSON, if they have any.
-func (p *preview) decoded(d recordjson.Decoded) {
-	p.origin = originOf(d)
-	if p.Decoded {
-		text := newPreview(d.JSON)
-		p.Text, p.Cut = text.Text, text.Cut
-	}
+// preview returns the beginning of the form that pages show, with the size of the bytes.
+func (p *readablePart) preview(of func([]byte) preview) preview {
+	shown := p.shown()
+	out := of(shown.Or(p.bytes))
+	out.Bytes, out.origin = len(p.bytes), originOf(shown)
+	return out
 }
 
 // undecoded returns the reason of the first row whose key or value was not decoded, or "".

@@ -43,13 +43,15 @@ type recordData struct {
 	Key       preview
 	KeyHex    string // of a key that is decoded, or should be
 	Value     origin
+	Shape     string // by which the text view shows the value; "" for none
 	Headers   []headerText
 	Command   string // shell command that produces the record again; "" if it is too large
 	View      string // of the value: text, json or hex
 	IsJSON    bool
 	Tree      *jsonNode // nil if the JSON is too large
 	Text      multiline
-	Cut       bool // the value is truncated
+	Cut       bool   // the value is truncated
+	Notice    string // why Previous or Next has stayed at this record
 	// job is set on a job's page. The links then lead there, because the topic may no longer have the record.
 	job *jobAddress
 }
@@ -90,7 +92,7 @@ func clipped(b []byte, most int) multiline {
 // newRecordData copies the bounded part of a record that its page shows.
 func newRecordData(t *topic, partition int32, rec readable, view string) *recordData {
 	d := &recordData{Topic: t, Partition: partition, Offset: int64(rec.Offset), Stamp: time.UnixMilli(rec.Timestamp), Bytes: len(rec.Value), Key: newPreview(rec.Key), View: view}
-	d.Key.Text, d.Key.origin, d.Value = clipped(rec.Key, hexBytes), originOf(rec.key.shown()), originOf(rec.value)
+	d.Key.Text, d.Key.origin, d.Value = clipped(rec.Key, hexBytes), originOf(rec.key.shown()), originOf(rec.value.Decoded)
 	if d.Key.Decoded {
 		d.Key.Text = clipped(rec.key.shown().JSON, hexBytes)
 	}
@@ -98,9 +100,9 @@ func newRecordData(t *topic, partition int32, rec readable, view string) *record
 		d.KeyHex = string(clipped(hex.AppendEncode(nil, rec.Key[:min(len(rec.Key), hexBytes)]), hexBytes))
 	}
 	fits := len(rec.Key)+len(rec.Value) <= commandBytes && len(rec.RawHeaders) <= 4*commandBytes && rec.NumHeaders <= headersMax
-	again := &kgo.Record{Topic: t.Name, Key: rec.Key, Value: rec.Value}
-	if rec.key.text != nil && !rec.key.foreign {
-		again.Key = rec.key.text // as leat produce reads it
+	again := &kgo.Record{Topic: t.Name}
+	if fits {
+		again.Key, again.Value = rec.key.typed(), rec.value.typed()
 	}
 	for key, value := range rec.AllHeaders() {
 		if len(d.Headers) == headersMax {
@@ -114,7 +116,11 @@ func newRecordData(t *topic, partition int32, rec readable, view string) *record
 	if fits {
 		d.Command = produceCommand(again)
 	}
-	text := rec.value.Or(rec.Value)
+	plain := rec.Value
+	if rec.value.text != nil {
+		plain, d.Shape = rec.value.text, rec.value.shape.String()
+	}
+	text := rec.value.Or(plain)
 	if d.Value.Decoded || looksLikeJSON(text) {
 		tree, err := newTree(text)
 		d.Tree, d.IsJSON = tree, err == nil || d.Value.Decoded
@@ -123,7 +129,7 @@ func newRecordData(t *topic, partition int32, rec readable, view string) *record
 		switch {
 		case d.IsJSON:
 			d.View = "json"
-		case mostlyText(rec.Value) && d.Value.SchemaID == 0:
+		case mostlyText(plain) && d.Value.SchemaID == 0:
 			d.View = "text"
 		default:
 			d.View = "hex"
@@ -135,7 +141,7 @@ func newRecordData(t *topic, partition int32, rec readable, view string) *record
 			d.Text, d.Cut = visible(text[:min(len(text), shownBytes)]), len(text) > shownBytes
 		}
 	case "text":
-		d.Text, d.Cut = visible(rec.Value[:min(len(rec.Value), shownBytes)]), len(rec.Value) > shownBytes
+		d.Text, d.Cut = visible(plain[:min(len(plain), shownBytes)]), len(plain) > shownBytes
 	case "hex":
 		d.Text, d.Cut = multiline(hex.Dump(rec.Value[:min(len(rec.Value), hexBytes)])), len(rec.Value) > hexBytes
 	}
@@ -146,6 +152,14 @@ func (c *Console) record(w http.ResponseWriter, r *http.Request) error {
 	ctx, cancel := requestContext(r)
 	defer cancel()
 	q := r.URL.Query()
+	var notice string
+	if q.Has("at") {
+		var err error
+		notice, err = c.moveToAdjacent(ctx, q)
+		if err != nil {
+			return err
+		}
+	}
 	var d *recordData
 	err := c.withRecord(ctx, q, func(t *topic, partition int32, rec *recordbatch.Record) {
 		d = newRecordData(t, partition, c.newRecordReader().read(ctx, t.Name, rec), q.Get("view"))
@@ -154,7 +168,9 @@ func (c *Console) record(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if q.Get("part") == "" {
-		return c.render(w, r, "record", http.StatusOK, page{Title: fmt.Sprintf("%s: record %d of partition %d", d.Topic.Name, d.Offset, d.Partition), Section: "topics", Data: d})
+		p := page{Title: fmt.Sprintf("%s: record %d of partition %d", d.Topic.Name, d.Offset, d.Partition), Section: "topics", Data: d}
+		d.Notice = notice
+		return c.render(w, r, "record", http.StatusOK, p)
 	}
 	tmpl, err := c.template("record")
 	if err != nil {

@@ -47,6 +47,8 @@ type recordsQuery struct {
 	offset     int64
 	since      time.Time
 	after      *position
+	reader     *recordReader
+	Shapes     adminclient.Shapes // zero if they are unknown, which the rows report
 }
 
 func parseRecordsQuery(q url.Values) recordsQuery {
@@ -83,8 +85,15 @@ func (q *recordsQuery) partitionsMax() int {
 }
 
 // resolve validates the query for a topic, and parses its fields.
-func (q *recordsQuery) resolve(t *topic) (err error) {
+func (q *recordsQuery) resolve(ctx context.Context, c *Console, t *topic) (err error) {
+	q.reader = c.newRecordReader()
+	q.Shapes = q.reader.ask(ctx, t.Name).Shapes
 	q.partitions = t.Partitions
+	if q.Where == "exactkey" && !q.Empty() {
+		if err := q.narrowToKey(t, &c.formats); err != nil {
+			return err
+		}
+	}
 	if q.Partition != "" {
 		n, err := strconv.ParseInt(q.Partition, 10, 32)
 		at := slices.IndexFunc(t.Partitions, func(p *partition) bool { return int64(p.Number) == n })
@@ -118,6 +127,22 @@ func (q *recordsQuery) resolve(t *topic) (err error) {
 	return nil
 }
 
+// narrowToKey validates the key of an exact search, and selects only its partition if that is known.
+func (q *recordsQuery) narrowToKey(t *topic, f *formats) error {
+	hasDecoder := f.topics[t.Name].key != nil
+	hasRegistry := f.registry != nil && !q.Shapes.Key.Converts()
+	if hasDecoder || hasRegistry { // the text may be a decoded key, whose bytes are unknown
+		return nil
+	}
+	if _, err := q.Shapes.Key.Key(q.Text); err != nil {
+		return invalid("text", "The key %v.", err)
+	}
+	if n, known := q.Shapes.KeyPartition(q.Text, len(t.Partitions)); known {
+		q.partitions = slices.DeleteFunc(slices.Clone(t.Partitions), func(p *partition) bool { return p.Number != n })
+	}
+	return nil
+}
+
 // topicOf returns the current snapshot and the named topic, or a pageError.
 func (c *Console) topicOf(ctx context.Context, name string) (*snapshot, *topic, error) {
 	s, err := c.loadSnapshot(ctx)
@@ -144,10 +169,13 @@ func (c *Console) scanOf(ctx context.Context, t *topic, q *recordsQuery) (*scan,
 		return nil, err
 	}
 	partitions := q.partitions
-	s := &scan{console: c, reader: c.newRecordReader(), topic: t, filter: q.filter, back: q.From == "newest", since: q.since}
+	s := &scan{console: c, reader: q.reader, topic: t, filter: q.filter, back: q.From == "newest", since: q.since}
 	var places map[int32]int64
 	if q.after == nil {
-		places = parseCursors(q.At)
+		places, err = parseCursors(q.At)
+		if err != nil {
+			return nil, err
+		}
 	}
 	var starts, ends map[int32]int64
 	switch {
@@ -227,10 +255,11 @@ func (c *Console) records(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	rejected := q.resolve(ctx, c, t)
 	d := recordsData{Query: q, Topic: t, IsTable: c.isTable(ctx, t)}
 	p := page{Title: t.Name + ": records", Section: "topics", Data: &d, Done: producedWhere(r.URL.Query())}
-	if err := q.resolve(t); err != nil {
-		p.failed = &form{name: "query", err: asPageError(err)}
+	if rejected != nil {
+		p.failed = &form{name: "query", err: asPageError(rejected)}
 		return c.render(w, r, "records", http.StatusOK, p)
 	}
 	if most := q.partitionsMax(); len(t.Partitions) > most && q.Partition == "" {
@@ -300,7 +329,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := q.resolve(t); err != nil {
+	if err := q.resolve(asked, c, t); err != nil {
 		return err
 	}
 	back, err := c.acquireReader(asked)
@@ -485,9 +514,12 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 	}
 	// Browsers submit line endings as CRLF.
 	text := func(name string) string { return strings.ReplaceAll(f.Get(name), "\r\n", "\n") }
-	rec := &kgo.Record{Topic: t.Name, Partition: -1, Value: []byte(text("value"))}
-	if f.Get("tombstone") != "" {
-		rec.Value = nil
+	rec := &kgo.Record{Topic: t.Name, Partition: -1}
+	if f.Get("tombstone") == "" {
+		rec.Value, err = c.parseValue(ctx, t.Name, text("value"))
+		if err != nil {
+			return err
+		}
 	}
 	if key := text("key"); key != "" {
 		rec.Key, err = c.parseKey(ctx, t.Name, key, rec.Value == nil)

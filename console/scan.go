@@ -54,8 +54,11 @@ func newPreview(b []byte) preview {
 	return p
 }
 
-func newRow(partition int32, r *recordbatch.Record) row {
-	return row{partition, int64(r.Offset), time.UnixMilli(r.Timestamp), newPreview(r.Key), newPreview(r.Value), r.NumHeaders}
+// newKeyPreview keeps all white space, because keys that differ in it are different keys.
+func newKeyPreview(b []byte) preview {
+	p := newPreview(b)
+	p.Text = multiline(oneLine(string(b[:min(len(b), previewBytes)])))
+	return p
 }
 
 // scan iterates over partitions of a topic, backward from the newest record or forward.
@@ -163,7 +166,7 @@ func (s *scan) topicOf(places []*cursor) []*topic {
 	return []*topic{t}
 }
 
-// unread returns a message that lists the skipped partitions, or "".
+// unread returns a message that lists the skipped partitions or reports unknown shapes, or "".
 func (s *scan) unread() string {
 	var numbers []string
 	var err error
@@ -171,6 +174,9 @@ func (s *scan) unread() string {
 		if p.err != nil {
 			numbers, err = append(numbers, strconv.Itoa(int(p.partition.Number))), p.err
 		}
+	}
+	if unknown := s.reader.shapes[s.topic.Name].err; err == nil && unknown != nil {
+		return oneLine(fmt.Sprintf("The result is incomplete. Keys and values are read as bytes, because their shapes are unknown (%v)", errortext.Wrap(unknown, "")))
 	}
 	if err == nil {
 		return ""
@@ -338,19 +344,20 @@ func (s *scan) rest() string {
 	return b.String()
 }
 
-// parseCursors parses partition:offset,partition:offset, and skips invalid entries.
-func parseCursors(s string) map[int32]int64 {
+// parseCursors parses partition:offset,partition:offset. It returns nil for "".
+func parseCursors(s string) (map[int32]int64, error) {
 	if s == "" {
-		return nil
+		return nil, nil
 	}
 	out := make(map[int32]int64)
 	for one := range strings.SplitSeq(s, ",") {
 		number, offset, _ := strings.Cut(one, ":")
 		n, err := strconv.ParseInt(number, 10, 32)
 		at, err2 := strconv.ParseInt(offset, 10, 64)
-		if err == nil && err2 == nil && n >= 0 && at >= 0 && len(out) < partitionsMax {
-			out[int32(n)] = at
+		if err != nil || err2 != nil || n < 0 || at < 0 || len(out) == partitionsMax {
+			return nil, badRequest("%q is not a valid position to continue from. Search again.", s)
 		}
+		out[int32(n)] = at
 	}
-	return out
+	return out, nil
 }

@@ -30,14 +30,11 @@ type scheduleRow struct {
 	EmptyKey, NullValue bool
 }
 
-func newScheduleRow(s *queueapi.ScheduleInfo, key readableKey) scheduleRow {
-	typed := s.Key
-	if key.text != nil {
-		typed = key.text
-	}
+func newScheduleRow(s *queueapi.ScheduleInfo, key, value readablePart) scheduleRow {
+	keyText, valueText := key.typed(), value.typed()
 	fits := func(b []byte) bool { return utf8.Valid(b) && oneLine(string(b)) == string(b) }
 	r := scheduleRow{ScheduleInfo: *s, Ticks: adminclient.FormatTiming(s.Schedule), LastTick: adminclient.FormatMillis(s.Last), NextTick: adminclient.FormatMillis(s.Next),
-		Preview: newPreview(s.Value), Editable: fits(typed) && fits(s.Value) && len(s.Headers) == 0, KeyText: string(typed), ValueText: string(s.Value)}
+		Preview: value.preview(newPreview), Editable: fits(keyText) && fits(valueText) && len(s.Headers) == 0, KeyText: string(keyText), ValueText: string(valueText)}
 	r.EmptyKey, r.NullValue = s.Key != nil && len(s.Key) == 0, s.Value == nil
 	if s.CatchUp {
 		r.Missed = "all"
@@ -69,7 +66,7 @@ func (c *Console) schedules(w http.ResponseWriter, r *http.Request) error {
 	}
 	reader := c.newRecordReader()
 	for _, s := range listed.Schedules {
-		d.Schedules = append(d.Schedules, newScheduleRow(&s, reader.key(ctx, s.Topic, s.Key)))
+		d.Schedules = append(d.Schedules, newScheduleRow(&s, reader.key(ctx, s.Topic, s.Key), reader.value(ctx, s.Topic, s.Value)))
 	}
 	if i := slices.IndexFunc(d.Schedules, func(s scheduleRow) bool { return s.Name == q.Get("name") && s.Editable }); i >= 0 {
 		d.Change = d.Schedules[i]
@@ -85,15 +82,18 @@ func (c *Console) changeSchedule(w http.ResponseWriter, r *http.Request) (err er
 	if f.Get("action") != "delete" {
 		s := &req.Schedule
 		req.Op, what = queueapi.SetSchedule, "Setting the schedule"
-		s.Topic, s.Cron, s.TimeZone, s.CatchUp, s.Value = text("topic"), trimmed(r, "cron"), text("zone"), f.Get("missed") == "all", []byte(f.Get("value"))
+		s.Topic, s.Cron, s.TimeZone, s.CatchUp = text("topic"), trimmed(r, "cron"), text("zone"), f.Get("missed") == "all"
 		if key := f.Get("key"); key != "" || f.Has("empty-key") {
 			s.Key, err = c.parseKey(r.Context(), s.Topic, key, false)
 			if err != nil {
 				return err
 			}
 		}
-		if len(s.Value) == 0 && f.Has("null-value") {
-			s.Value = nil
+		if value := f.Get("value"); value != "" || !f.Has("null-value") {
+			s.Value, err = c.parseValue(r.Context(), s.Topic, value)
+			if err != nil {
+				return err
+			}
 		}
 		if every := text("every"); (every == "") == (s.Cron == "") {
 			return invalid("every", "Enter either an interval or a cron expression.")

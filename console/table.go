@@ -24,9 +24,10 @@ type tableData struct {
 	Topic    *topic
 	Key      string // as typed
 	Encoding adminclient.KeyEncoding
-	Keys     adminclient.Keys // set once the table is known
-	Exact    bool             // Key is a whole key, and not a prefix
-	Row      *recordData      // of a whole key; nil if it has none
+	Keys     adminclient.Keys   // set once the table is known
+	Shapes   adminclient.Shapes // likewise
+	Exact    bool               // Key is a whole key, and not a prefix
+	Row      *recordData        // of a whole key; nil if it has none
 
 	Rows           []row
 	Previous, Next string // URLs of the adjacent pages; "" for none
@@ -76,10 +77,11 @@ func (c *Console) readRows(ctx context.Context, d *tableData, q url.Values) (rej
 		return nil, err
 	}
 	table := adminclient.NewTable(client, d.Topic.Name, requestTimeout)
-	d.Keys, err = table.Keys(ctx, d.Encoding)
+	d.Shapes, err = table.Shapes(ctx)
 	if err != nil {
 		return nil, c.tableError(d.Topic, err)
 	}
+	d.Keys = d.Encoding.Keys(d.Shapes.Key)
 	key, rejected := d.key()
 	if rejected != nil {
 		return rejected, nil
@@ -110,12 +112,10 @@ func (c *Console) readKey(ctx context.Context, table *adminclient.Table, d *tabl
 	return nil
 }
 
-// rowReader returns a reader that does not ask again for a shape that the page has.
+// rowReader returns a reader that does not ask again for the shapes that the page has.
 func (c *Console) rowReader(d *tableData) *recordReader {
 	reader := c.newRecordReader()
-	if d.Encoding == adminclient.AutoKeys {
-		reader.shapes[d.Topic.Name] = askedShape{shape: d.Keys.Shape}
-	}
+	reader.shapes[d.Topic.Name] = askedShapes{Shapes: d.Shapes}
 	return reader
 }
 

@@ -49,7 +49,7 @@ func (c *Console) browse(ctx context.Context, table *adminclient.Table, d *table
 			r := reader.read(ctx, d.Topic.Name, &rows[i].Record)
 			shown := r.row(rows[i].Partition)
 			if d.Encoding != adminclient.AutoKeys { // as the user types keys
-				shown.Key = newPreview([]byte(d.Keys.Format(r.Key)))
+				shown.Key = newKeyPreview([]byte(d.Keys.Format(r.Key)))
 				shown.Key.Bytes = len(r.Key)
 			}
 			d.Rows, last = append(d.Rows, shown), r.Key

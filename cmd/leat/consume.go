@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"syscall"
 	"time"
 
@@ -26,6 +27,7 @@ type consumeConfig struct {
 	offset     string
 	since      string
 	group      string
+	key        *string // nil for all keys
 	count      int64
 	exitAtEnd  bool
 	follow     bool
@@ -39,15 +41,17 @@ type consumeConfig struct {
 
 func (a *app) consumeCommand() *cobra.Command {
 	var c consumeConfig
+	var key string
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC...",
 		Short: "Print the records of topics",
 		Long: "Consume prints committed records from the earliest offset and follows new records until it is interrupted.\n" +
 			"With --group it joins a consumer group, resumes from the committed offsets, and commits the\n" +
-			"records that it has printed.\n\n" +
+			"records that it has printed.\n\n" + shapeHelp + "\n\n" +
 			"--format accepts these placeholders: " + formatHelp,
 		Example: "  leat consume orders --offset -10\n" +
 			"  leat consume orders --since 10m --format '%T %p/%o %k: %v\\n'\n" +
+			"  leat consume orders --key order-12 --exit-at-end\n" +
 			"  leat consume orders --json --exit-at-end | jq -r .key\n" +
 			"  leat consume orders --schema-registry http://localhost:8081\n" +
 			"  leat consume orders --group audit --count 100",
@@ -59,6 +63,7 @@ func (a *app) consumeCommand() *cobra.Command {
 	f.StringVarP(&c.offset, "offset", "o", "", "start `position`: earliest, latest, an offset, or -N for the last N of each partition (default earliest)")
 	f.StringVar(&c.since, "since", "", "start at this `time`: a duration ago, such as 10m, or RFC 3339")
 	f.StringVarP(&c.group, "group", "g", "", "join this consumer `group`; --offset and --since then apply to partitions without a committed offset")
+	f.StringVarP(&key, "key", "k", "", "print only the records with exactly this `key`")
 	f.Int64VarP(&c.count, "count", "n", 0, "exit after this many `records`")
 	f.BoolVarP(&c.exitAtEnd, "exit-at-end", "e", false, "exit once all records that existed at startup are printed; exit with 1 if any cannot be read")
 	f.BoolVarP(&c.follow, "follow", "f", false, "wait for new records; the default without --exit-at-end")
@@ -71,6 +76,9 @@ func (a *app) consumeCommand() *cobra.Command {
 	completeWords(cmd, "output", "raw", "json")
 	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
 		c.topics = args
+		if f.Changed("key") {
+			c.key = &key
+		}
 		return a.consume(ctx, &c)
 	})
 	return cmd
@@ -86,7 +94,8 @@ func (a *app) recordWriter(c *consumeConfig, d *recordDecoder) (func(*bufio.Writ
 	case a.Json || c.output == "json":
 		return func(w *bufio.Writer, r *kgo.Record) error {
 			key, value := d.parts(r)
-			return recordjson.WriteRow(w, r, key, value, d.keyText(r))
+			keyText, valueText := d.shapes.texts(shapeTopic(r), r.Key, r.Value)
+			return recordjson.WriteRow(w, r, key, value, keyText, valueText)
 		}, nil
 	case c.format != "":
 		f, err := parseFormat(c.format)
@@ -124,6 +133,8 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 		return cli.Usagef("--count must not be negative")
 	case c.group != "" && len(c.partitions) > 0:
 		return cli.Usagef("--group and --partition are mutually exclusive: the group assigns partitions")
+	case c.group != "" && c.key != nil:
+		return cli.Usagef("--group and --key are mutually exclusive: the group would commit records that it has not printed")
 	}
 	if err := a.attach(ctx); err != nil {
 		return err
@@ -133,7 +144,7 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 	if c.count > 0 {
 		total = c.count
 	}
-	p := &recordPrinter{config: c, shapes: decoder.shapes, out: bufio.NewWriterSize(a.Stdout, 64<<10), bar: a.progress(total, "records", a.Stdout), isRead: watchReader(a.Stdout),
+	p := &recordPrinter{config: c, write: write, shapes: decoder.shapes, out: bufio.NewWriterSize(a.Stdout, 64<<10), bar: a.progress(total, "records", a.Stdout), isRead: watchReader(a.Stdout),
 		budget: newDecodeBudget(c.batchBytesMax), timeout: a.client.timeout, stopped: a.dir.stopped != nil, waits: a.waits}
 	defer p.bar.end()
 	p.needed = make(neededTombstones)
@@ -152,13 +163,13 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 		defer time.AfterFunc(a.client.timeout, abandon).Stop() // leaving a group waits for a join in progress
 		client.CloseAllowingRebalance()
 	}()
-	p.write = func(w *bufio.Writer, r *kgo.Record) error {
-		if n := len(p.shapes); n > 0 && n < adminclient.KeyShapesMax { // there are none unless keys are printed
-			if err := a.loadShapes(life, client, p.shapes, keyTopic(r)); err != nil {
-				return err
+	p.selects = func(r *kgo.Record) (bool, error) {
+		if len(p.shapes) < adminclient.ShapesMax {
+			if err := a.loadShapes(life, client, p.shapes, shapeTopic(r)); err != nil {
+				return false, err
 			}
 		}
-		return write(w, r)
+		return c.key == nil || decoder.hasKey(r, *c.key), nil
 	}
 	if err = p.run(ctx, client); errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		err = errInterrupted // app.run would replace the whole message, with a failed commit
@@ -190,10 +201,12 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 	if err != nil {
 		return nil, err
 	}
-	if printsKeys := a.Json || c.output == "json" || c.format != ""; printsKeys {
-		if err := a.loadShapes(within, client, p.shapes, c.topics...); err != nil {
-			return nil, err
-		}
+	if err := a.loadShapes(within, client, p.shapes, c.topics...); err != nil {
+		return nil, err
+	}
+	narrowed, err := c.narrowToKey(chosen, p.shapes)
+	if err != nil {
+		return nil, err
 	}
 	if err := p.needed.checkNoGap(within, client, c.group, begin, chosen); err != nil {
 		return nil, err
@@ -233,7 +246,7 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 		opts = append(opts, p.starts.options(ctx)...)
 	case c.exitAtEnd:
 		opts = append(opts, kgo.ConsumePartitions(p.left.clientOffsets()))
-	case len(c.partitions) > 0:
+	case len(c.partitions) > 0 || narrowed:
 		at := make(map[string]map[int32]kgo.Offset)
 		for topic, partitions := range chosen {
 			at[topic] = make(map[int32]kgo.Offset)
@@ -246,6 +259,25 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 		opts = append(opts, kgo.ConsumeTopics(c.topics...)) // includes partitions that are added later
 	}
 	return a.connect(ctx, opts...)
+}
+
+// narrowToKey validates --key. If it is known for every topic which partition has the key, it reduces chosen to those.
+func (c *consumeConfig) narrowToKey(chosen map[string][]int32, shapes topicShapes) (narrowed bool, _ error) {
+	if c.key == nil {
+		return false, nil
+	}
+	known := make(map[string][]int32)
+	for topic, partitions := range chosen {
+		if n, ok := shapes[topic].KeyPartition(*c.key, len(partitions)); ok {
+			known[topic] = []int32{n}
+		}
+	}
+	decodes := c.decode != decodeConfig{} // the bytes of a decoded key are unknown
+	if len(known) < len(chosen) || len(c.partitions) > 0 || decodes {
+		return false, shapes.checkKey(*c.key)
+	}
+	maps.Copy(chosen, known)
+	return true, nil
 }
 
 // choosePartitions returns the chosen partitions of each topic, or all if chosen is empty. A
@@ -278,7 +310,8 @@ func choosePartitions(ctx context.Context, adm *kadm.Client, topics []string, ch
 type recordPrinter struct {
 	config  *consumeConfig
 	write   func(*bufio.Writer, *kgo.Record) error
-	shapes  keyShapes // those that write uses
+	selects func(*kgo.Record) (bool, error) // whether to print a record; nil selects all
+	shapes  topicShapes                     // those that selects and write use
 	out     *bufio.Writer
 	bar     *progress
 	budget  *decodeBudget
@@ -312,7 +345,14 @@ func (p *recordPrinter) run(ctx context.Context, client *kgo.Client) error {
 			if p.left.isPastEnd(r) {
 				continue // neither printed nor committed
 			}
-			if !r.Attrs.IsControl() {
+			selected := !r.Attrs.IsControl()
+			if selected && p.selects != nil {
+				selected, err = p.selects(r)
+			}
+			if err != nil { // the record is not committed
+				break
+			}
+			if selected {
 				r.Timestamp = storedTimestamp(r.Timestamp)
 				err = p.write(p.out, r)
 				p.printed++

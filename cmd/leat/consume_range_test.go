@@ -140,7 +140,7 @@ func TestConsumeCommitsOnlyPrintedRecords(t *testing.T) {
 	defer client.CloseAllowingRebalance()
 	var out bytes.Buffer
 	c := &consumeConfig{group: "g", output: "raw"}
-	write, err := new(app).recordWriter(c, nil)
+	write, err := new(app).recordWriter(c, new(recordDecoder))
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(testContext(t))
 	defer stop()

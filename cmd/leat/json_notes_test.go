@@ -89,6 +89,7 @@ var jsonNotes = map[string]string{
 	"Transfer.refused":                    "Why the receiving node rejects the transfer at present",
 	"Transfer.resumed":                    "The bytes that were transferred before the last interruption",
 	"Backup.every_ms":                     "The interval of --every; 0 for a single backup",
+	"Record.value_text":                   "The value as commands accept it, if the topic has a value shape",
 	"Record.key_text":                     "The key as commands accept it, if the topic has a key shape other than text",
 	"Record.key":                          "Null if the record has no key, or if the key is not UTF-8",
 	"Record.key_base64":                   "The key, if it is not UTF-8",

@@ -72,7 +72,7 @@ func (a *app) produceCommand() *cobra.Command {
 		Long: "Produce writes each line of stdin as the value of a record. With --input json, each line is a record\n" +
 			"in the format of \"leat consume --json\". It exits at the end of the input, once all records are\n" +
 			"acknowledged. It stops at the first record that fails, or if the brokers acknowledge nothing for\n" +
-			"--timeout (2 minutes if that flag is not set).\n\n" + keyShapeHelp,
+			"--timeout (2 minutes if that flag is not set).\n\n" + shapeHelp,
 		Example: "  echo hello | leat produce orders\n" +
 			"  echo ada:lamp | leat produce orders --key-separator : --header source=web\n" +
 			"  leat consume orders --json --exit-at-end | leat produce copy --input json",
@@ -195,13 +195,11 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 		return fmt.Errorf("topic %q has no partition %d: it has %d", topic, c.partition, partitions)
 	}
 	rules := a.topicRules(ctx, client, topic)
-	if c.hasKey || reader.json || reader.separator != nil {
-		rules.shape, err = adminclient.KeyShape(ctx, client, topic, a.client.timeout)
-		if err != nil {
-			return err
-		}
-		reader.shape = rules.shape
+	reader.shapes, err = adminclient.TopicShapes(ctx, client, topic, a.client.timeout)
+	if err != nil {
+		return err
 	}
+	rules.shape = reader.shapes.Key
 	key, err := adminclient.ParseKey(rules.shape, c.key)
 	if c.hasKey && err != nil {
 		return cli.Usagef("--key %q %w", c.key, err)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -68,19 +69,20 @@ func cell(b []byte) string {
 }
 
 func (a *app) queueJobsCommand() *cobra.Command {
-	var state string
+	var state, key string
 	var req queueapi.Request
 	cmd := &cobra.Command{
 		Use:   "jobs QUEUE",
 		Short: "List the unfinished jobs of a queue, with their attempts and last error",
 		Long: "List a page of the unfinished jobs and dead letters of a queue. The table shortens keys and values;\n" +
-			"--json prints them in full.",
-		Example:           "  leat queue jobs mailer --state retrying",
+			"--json prints them in full.\n\n" + shapeHelp,
+		Example:           "  leat queue jobs mailer --state retrying\n  leat queue jobs mailer --key ada",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeQueues,
 	}
 	f := cmd.Flags()
 	f.StringVar(&state, "state", "", "list only the jobs in this `state`: in_flight, retrying, dead, blocked, scheduled or ready")
+	f.StringVar(&key, "key", "", "list only the jobs with exactly this `key`")
 	f.IntVarP(&req.Limit, "limit", "n", 50, "list up to this `number` of jobs, at most 1000")
 	f.StringVar(&req.Page, "page", "", "continue at the `token` that the previous page has printed")
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
@@ -94,19 +96,25 @@ func (a *app) queueJobsCommand() *cobra.Command {
 	}
 	cmd.RunE = a.withPatientClient(func(ctx context.Context, client *kgo.Client, args []string) error {
 		req.Group = args[0]
-		page, failed := adminclient.Jobs(ctx, client, req)
+		shapes := make(topicShapes)
+		var page queueapi.Response
+		var failed error
+		if f.Changed("key") {
+			page, failed = a.jobsWithKey(ctx, client, req, key, shapes)
+		} else {
+			page, failed = adminclient.Jobs(ctx, client, req)
+		}
 		failed = annotate(withQueueHint(failed, req.Group), "", "queue %q", req.Group)
 		if failed != nil && len(page.Jobs) == 0 && page.Next == "" {
 			return failed
 		}
 		out := listedJobs{[]listedJob{}, page.Next}
-		shapes := make(keyShapes)
 		for _, j := range page.Jobs {
 			if err := a.loadShapes(ctx, client, shapes, j.Topic); err != nil {
 				failed = errors.Join(failed, err)
 			}
 			r := jsonRecord(j.Key, j.Value, j.Headers)
-			r.KeyText = shapes.text(j.Topic, j.Key)
+			r.KeyText, r.ValueText = shapes.texts(j.Topic, j.Key, j.Value)
 			r.Topic, r.Partition, r.Offset = j.Topic, &j.Partition, new(int64(j.Offset))
 			out.Jobs = append(out.Jobs, listedJob{j.JobID.String(), j.State, j.Attempts, j.LastError, adminclient.FormatMillis(j.Since), adminclient.FormatMillis(j.NextRun), r})
 		}
@@ -115,15 +123,36 @@ func (a *app) queueJobsCommand() *cobra.Command {
 	return cmd
 }
 
-func writeJobs(w io.Writer, page *queueapi.Response, shapes keyShapes) {
+// jobsWithKey returns a page of the jobs with a typed key. Unless it fails, it searches until it has a match or has seen all jobs.
+func (a *app) jobsWithKey(ctx context.Context, client *kgo.Client, req queueapi.Request, key string, shapes topicShapes) (page queueapi.Response, err error) {
+	var unknown error // why a key could be compared only as bytes
+	search := adminclient.JobSearch{Group: req.Group, State: req.State, Page: req.Page, Limit: req.Limit, JobsMax: math.MaxInt,
+		Until: time.Now().Add(a.client.timeout / 2), // leaves time to print what it has found
+		Match: func(j *queueapi.Job) bool {
+			unknown = cmp.Or(unknown, a.loadShapes(ctx, client, shapes, j.Topic))
+			return adminclient.IsKey(shapes[j.Topic].Key, j.Key, key)
+		}}
+	for more := true; more; {
+		var found adminclient.FoundJobs
+		found, err = adminclient.SearchJobs(ctx, client, search)
+		for _, j := range found.Jobs {
+			page.Jobs = append(page.Jobs, j.Job)
+		}
+		page.Next, search.Page = found.Next, found.Next
+		more = err == nil && found.Stopped && len(page.Jobs) == 0
+	}
+	return page, cmp.Or(err, unknown, shapes.checkKey(key))
+}
+
+func writeJobs(w io.Writer, page *queueapi.Response, shapes topicShapes) {
 	row(w, "JOB", "STATE", "FOR", "ATTEMPTS", "NEXT RUN", "KEY", "VALUE", "LAST ERROR")
 	for _, j := range page.Jobs {
 		age := "-"
 		if j.Since != -1 {
 			age = max(0, time.Since(time.UnixMilli(j.Since))).Round(time.Second).String()
 		}
-		key := cmp.Or(shapes.text(j.Topic, j.Key), string(j.Key))
-		row(w, j.JobID, j.State, age, j.Attempts, cmp.Or(adminclient.FormatMillis(j.NextRun), "-"), cell([]byte(key)), cell(j.Value), cmp.Or(j.LastError, "-"))
+		key, value := shapes.shown(j.Topic, j.Key, j.Value)
+		row(w, j.JobID, j.State, age, j.Attempts, cmp.Or(adminclient.FormatMillis(j.NextRun), "-"), cell(key), cell(value), cmp.Or(j.LastError, "-"))
 	}
 	if page.Next != "" {
 		fmt.Fprintf(w, "there may be more; continue with --page %s\n", shellWord(page.Next))
@@ -246,6 +275,8 @@ func (a *app) change(ctx context.Context, client *kgo.Client, req *queueapi.Requ
 // withQueueHint replaces the general hints, which are about topics and consumer groups. name is "" for a schedule.
 func withQueueHint(err error, name string) error {
 	switch {
+	case errors.Is(err, adminclient.ErrInvalidPage):
+		return cli.Hintf(err, "omit --page to start at the first job")
 	case errors.Is(err, kerr.InvalidConfig):
 		return cli.Hintf(err, "--help shows examples")
 	case errors.Is(err, kerr.GroupIDNotFound):

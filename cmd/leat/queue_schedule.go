@@ -52,15 +52,14 @@ func (a *app) scheduleListCommand() *cobra.Command {
 			all, req.Page = append(all, page.Schedules...), page.Next
 		}
 		out := []listedSchedule{}
-		shapes := make(keyShapes)
+		shapes := make(topicShapes)
 		for _, s := range all {
-			if a.Json && s.Key != nil {
-				if err := a.loadShapes(ctx, client, shapes, s.Topic); err != nil {
-					return err
-				}
+			if err := a.loadShapes(ctx, client, shapes, s.Topic); err != nil {
+				return err
 			}
 			l := listedSchedule{s.Name, "", s.Cron, s.TimeZone, s.CatchUp, adminclient.FormatMillis(s.Last), adminclient.FormatMillis(s.Next), s.Error, jsonRecord(s.Key, s.Value, s.Headers)}
-			l.Topic, l.KeyText = s.Topic, shapes.text(s.Topic, s.Key)
+			l.Topic = s.Topic
+			l.KeyText, l.ValueText = shapes.texts(s.Topic, s.Key, s.Value)
 			if s.Every != 0 {
 				l.Every = s.Every.String()
 			}
@@ -69,7 +68,8 @@ func (a *app) scheduleListCommand() *cobra.Command {
 		return a.Print(out, func(w io.Writer) {
 			row(w, "SCHEDULE", "TOPIC", "TICKS", "CATCH UP", "LAST", "NEXT", "VALUE", "ERROR")
 			for i, s := range all {
-				row(w, s.Name, s.Topic, adminclient.FormatTiming(s.Schedule), s.CatchUp, cmp.Or(out[i].Last, "-"), cmp.Or(out[i].Next, "-"), cell(s.Value), cmp.Or(s.Error, "-"))
+				_, value := shapes.shown(s.Topic, s.Key, s.Value)
+				row(w, s.Name, s.Topic, adminclient.FormatTiming(s.Schedule), s.CatchUp, cmp.Or(out[i].Last, "-"), cmp.Or(out[i].Next, "-"), cell(value), cmp.Or(s.Error, "-"))
 			}
 		})
 	})
@@ -100,7 +100,7 @@ func (a *app) scheduleSetCommand() *cobra.Command {
 		if s.Topic == "" || (s.Every == 0) == (s.Cron == "") {
 			return cli.Usagef("a schedule needs --topic, and either --every or --cron")
 		}
-		s.Name, s.Value = args[0], []byte(value)
+		s.Name = args[0]
 		for _, h := range headers {
 			name, value, ok := strings.Cut(h, "=")
 			if !ok {
@@ -111,15 +111,19 @@ func (a *app) scheduleSetCommand() *cobra.Command {
 		return nil
 	}
 	cmd.RunE = a.withPatientClient(func(ctx context.Context, client *kgo.Client, names []string) error {
+		shapes, err := adminclient.TopicShapes(ctx, client, s.Topic, a.client.timeout)
+		if err != nil {
+			return err
+		}
 		if f.Changed("key") {
-			shape, err := adminclient.KeyShape(ctx, client, s.Topic, a.client.timeout)
-			if err != nil {
-				return err
-			}
-			s.Key, err = adminclient.ParseKey(shape, key)
+			s.Key, err = adminclient.ParseKey(shapes.Key, key)
 			if err != nil {
 				return cli.Usagef("--key %q %w", key, err)
 			}
+		}
+		s.Value, err = shapes.Value.Key(value)
+		if err != nil {
+			return cli.Usagef("--value %q %w", value, err)
 		}
 		return a.changeEach("schedule", names, "set", func(name string) error {
 			found, err := adminclient.FindSchedules(ctx, client, name)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/adminclient/recordjson"
 )
 
@@ -28,11 +29,10 @@ func (c *decodeConfig) addFlags(f *pflag.FlagSet) {
 	c.registry.AddFlags(f, "which implies --decode")
 }
 
-// recordDecoder decodes the records that a command prints. A nil recordDecoder decodes nothing. It is not safe
-// for concurrent use.
+// recordDecoder decodes the records that a command prints. It is not safe for concurrent use.
 type recordDecoder struct {
 	decode func([]byte) recordjson.Decoded // nil without --decode
-	shapes keyShapes
+	shapes topicShapes
 	stderr io.Writer
 	warned map[string]bool // by reason
 }
@@ -41,7 +41,7 @@ type recordDecoder struct {
 // alone does not enable decoding, so that it cannot change the output of a script.
 func (a *app) newRecordDecoder(ctx context.Context, c decodeConfig) (d *recordDecoder, release func(), err error) {
 	if c == (decodeConfig{}) {
-		return &recordDecoder{shapes: make(keyShapes)}, func() {}, nil
+		return &recordDecoder{shapes: make(topicShapes)}, func() {}, nil
 	}
 	c.registry.ApplyEnv(a.Getenv)
 	registry, release, err := c.registry.Open()
@@ -50,26 +50,29 @@ func (a *app) newRecordDecoder(ctx context.Context, c decodeConfig) (d *recordDe
 	}
 	ctx = context.WithoutCancel(ctx) // records that are printed after an interrupt are decoded too
 	decode := func(b []byte) recordjson.Decoded { return recordjson.Decode(ctx, registry, b) }
-	return &recordDecoder{decode: decode, shapes: make(keyShapes), stderr: a.Stderr, warned: make(map[string]bool)}, release, nil
+	return &recordDecoder{decode: decode, shapes: make(topicShapes), stderr: a.Stderr, warned: make(map[string]bool)}, release, nil
 }
 
 // parts returns the decoded key and value.
 func (d *recordDecoder) parts(r *kgo.Record) (key, value recordjson.Decoded) {
-	switch {
-	case d == nil || d.decode == nil:
+	if d.decode == nil {
 		return key, value
-	case d.shapes[keyTopic(r)].Converts(): // a small integer starts like a schema id
-		return key, d.decode(r.Value)
 	}
-	return d.decode(r.Key), d.decode(r.Value)
+	// A small integer starts like a schema id.
+	shapes := d.shapes[shapeTopic(r)]
+	if !shapes.Key.Converts() {
+		key = d.decode(r.Key)
+	}
+	if shapes.ValueText(r.Value) == nil {
+		value = d.decode(r.Value)
+	}
+	return key, value
 }
 
-// keyText returns a record's key by its topic's shape, or "".
-func (d *recordDecoder) keyText(r *kgo.Record) string {
-	if d == nil {
-		return ""
-	}
-	return d.shapes.text(keyTopic(r), r.Key)
+// hasKey reports whether a record has the key that a user has typed, by its shape or as it is decoded.
+func (d *recordDecoder) hasKey(r *kgo.Record, text string) bool {
+	key, _ := d.parts(&kgo.Record{Topic: r.Topic, Key: r.Key, Headers: r.Headers}) // the value may never be printed
+	return adminclient.IsKey(d.shapes[shapeTopic(r)].Key, key.Or(r.Key), text)
 }
 
 // textRecord is a record whose key and value are replaced with their JSON, if they have any.
@@ -82,10 +85,8 @@ type textRecord struct {
 func (d *recordDecoder) text(r *kgo.Record) textRecord {
 	key, value := d.parts(r)
 	out := textRecord{*r, key.SchemaID, value.SchemaID}
-	out.Key, out.Value = key.Or(r.Key), value.Or(r.Value)
-	if text := d.keyText(r); text != "" {
-		out.Key = []byte(text)
-	}
+	shownKey, shownValue := d.shapes.shown(shapeTopic(r), r.Key, r.Value)
+	out.Key, out.Value = key.Or(shownKey), value.Or(shownValue)
 	d.warn(r, "key", key.Err)
 	d.warn(r, "value", value.Err)
 	return out

@@ -15,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/adminclient/recordjson"
 	"github.com/leatlog/leat/internal/base/textfile"
-	"github.com/leatlog/leat/internal/table/keyshape"
 )
 
 // recordReader reads delimited records. It is not safe for concurrent use.
@@ -32,7 +31,7 @@ type recordReader struct {
 	read      int64           // items read so far
 	warning   string          // warning about the first suspicious item
 
-	shape keyshape.Shape // converts the keys
+	shapes adminclient.Shapes // convert the keys and values
 	// ahead has the items that were read but not returned: blank ones, and then the one that shows that they are not the last.
 	ahead      [][]byte
 	firstBlank int64 // position of the first blank item that became a record; 0 if none
@@ -150,7 +149,7 @@ func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
 		}
 	}
 	if r.json {
-		return recordjson.ParseRow(piece, r.shape)
+		return recordjson.ParseRow(piece, r.shapes.Key, r.shapes.Value)
 	}
 	if piece == nil {
 		piece = []byte{}
@@ -162,8 +161,8 @@ func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
 			return nil, fmt.Errorf("has no key separator %q", r.separator)
 		}
 		rec.Key, rec.Value = key, value
-		if r.shape.Restricts() {
-			encoded, err := adminclient.ParseKey(r.shape, string(key))
+		if r.shapes.Key.Restricts() {
+			encoded, err := adminclient.ParseKey(r.shapes.Key, string(key))
 			if err != nil {
 				return nil, fmt.Errorf("has the key %q, which %w", key, err)
 			}
@@ -172,6 +171,14 @@ func (r *recordReader) parse(piece []byte) (*kgo.Record, error) {
 	}
 	if r.emptyNull && len(rec.Value) == 0 {
 		rec.Value = nil
+	}
+	binary := r.text == nil
+	if rec.Value != nil && !binary && r.shapes.Value.Converts() {
+		encoded, err := r.shapes.Value.Key(string(rec.Value))
+		if err != nil {
+			return nil, fmt.Errorf("has the value %.100q, which %w", rec.Value, err)
+		}
+		rec.Value = encoded
 	}
 	return rec, nil
 }

@@ -32,11 +32,11 @@ func (a *app) tableCommand() *cobra.Command {
 	return cmd
 }
 
-// keyShapeHelp documents the encoding adminclient.AutoKeys, and keyHelp adds what applies to an argument.
+// shapeHelp documents the encoding adminclient.AutoKeys, and keyHelp adds what applies to an argument.
 const (
-	keyShapeHelp = "If a program has created a topic or table with a codec such as IntCodec or TupleCodec, a key is its fields with commas\n" +
-		"between them, such as 42 or alice,2026-01-31T12:00:00Z. Other keys are text."
-	keyHelp = keyShapeHelp + "\nPut -- before a key that starts with a minus sign."
+	shapeHelp = "If a program has created a topic or table with a codec such as IntCodec or TupleCodec, a key or value is its fields with\n" +
+		"commas between them, such as 42 or alice,2026-01-31T12:00:00Z. Other keys and values are text."
+	keyHelp = shapeHelp + "\nPut -- before an argument that starts with a minus sign."
 )
 
 // keyFlags holds the flag that all table commands share.
@@ -71,7 +71,7 @@ func (f *tableFlags) add(cmd *cobra.Command) {
 
 // rowPrinter returns a function that prints rows as consume prints records with --json or --format,
 // and otherwise as the lines that text returns.
-func (a *app) rowPrinter(topic, format string, keys adminclient.Keys, d *recordDecoder, text func(*kgo.Record) string) (func([]tableapi.Row) error, error) {
+func (a *app) rowPrinter(topic, format string, shapes adminclient.Shapes, d *recordDecoder, text func(*kgo.Record) string) (func([]tableapi.Row) error, error) {
 	write := func(w *bufio.Writer, r *kgo.Record) error {
 		_, err := fmt.Fprintln(w, text(r))
 		return err
@@ -83,7 +83,7 @@ func (a *app) rowPrinter(topic, format string, keys adminclient.Keys, d *recordD
 			return nil, err
 		}
 	}
-	d.shapes[topic] = keys.Shape
+	d.shapes[topic] = shapes
 	out := bufio.NewWriterSize(a.Stdout, 64<<10)
 	return func(rows []tableapi.Row) error {
 		for _, row := range rows {
@@ -102,17 +102,18 @@ func (a *app) rowPrinter(topic, format string, keys adminclient.Keys, d *recordD
 	}, nil
 }
 
-// withTable connects and calls f with a reader of the topic, and the converter of its keys.
-func (a *app) withTable(ctx context.Context, topic string, flags *keyFlags, f func(*adminclient.Table, adminclient.Keys) error) error {
+// withTable connects and calls f with a reader of the topic, and its shapes. The key shape is zero unless the encoding uses it.
+func (a *app) withTable(ctx context.Context, topic string, flags *keyFlags, f func(*adminclient.Table, adminclient.Shapes) error) error {
 	client, err := a.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
 	table := adminclient.NewTable(client, topic, a.client.timeout)
-	keys, err := table.Keys(ctx, flags.encoding)
+	shapes, err := table.Shapes(ctx)
 	if err == nil {
-		err = f(table, keys)
+		shapes.Key = flags.encoding.Keys(shapes.Key).Shape
+		err = f(table, shapes)
 	}
 	return explainTableError(topic, err)
 }
@@ -172,12 +173,13 @@ func (a *app) tableGet(ctx context.Context, topic, keyText string, flags *tableF
 		return err
 	}
 	defer release()
-	return a.withTable(ctx, topic, &flags.keyFlags, func(table *adminclient.Table, keys adminclient.Keys) error {
+	return a.withTable(ctx, topic, &flags.keyFlags, func(table *adminclient.Table, shapes adminclient.Shapes) error {
+		keys := flags.encoding.Keys(shapes.Key)
 		key, err := keys.Key(keyText)
 		if err != nil {
 			return cli.Usagef("key %q %w", keyText, err)
 		}
-		printRows, err := a.rowPrinter(topic, flags.format, keys, decoder, func(r *kgo.Record) string {
+		printRows, err := a.rowPrinter(topic, flags.format, shapes, decoder, func(r *kgo.Record) string {
 			value := string(decoder.text(r).Value)
 			if isTerminal(a.Stdout) {
 				return cli.Escape(value, "\n\t")
@@ -252,12 +254,13 @@ func (a *app) tableScan(ctx context.Context, topic string, c *scanConfig) error 
 		return err
 	}
 	defer release()
-	return a.withTable(ctx, topic, &c.keyFlags, func(table *adminclient.Table, keys adminclient.Keys) error {
+	return a.withTable(ctx, topic, &c.keyFlags, func(table *adminclient.Table, shapes adminclient.Shapes) error {
+		keys := c.encoding.Keys(shapes.Key)
 		selected, err := c.keyRange(keys)
 		if err != nil {
 			return err
 		}
-		printRows, err := a.rowPrinter(topic, c.format, keys, decoder, func(r *kgo.Record) string {
+		printRows, err := a.rowPrinter(topic, c.format, shapes, decoder, func(r *kgo.Record) string {
 			text := decoder.text(r)
 			key := string(text.Key)
 			if !keys.IsText() {

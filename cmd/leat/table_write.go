@@ -17,7 +17,8 @@ func (a *app) tablePutCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "put TABLE KEY VALUE",
 		Short: "Set the value of a key",
-		Long: "Put creates or replaces a row. It stores the bytes of VALUE, and does not check that a program can decode them.\n\n" +
+		Long: "Put creates or replaces a row. Unless the values have a shape, it stores the bytes of VALUE, and does not check\n" +
+			"that a program can decode them.\n\n" +
 			keyHelp,
 		Example: "  leat table put accounts alice 100\n" +
 			"  leat table put visits /home,2026-01-31T12:00:00Z '{\"count\":7}'",
@@ -64,16 +65,16 @@ func (a *app) tableWrite(ctx context.Context, topic, keyText string, value []byt
 	defer cancel()
 	// Ask with every encoding: the request also fails for a topic that is not a table.
 	table := adminclient.NewTable(client, topic, a.client.timeout)
-	shape, err := table.KeyShape(ctx)
+	shapes, err := table.Shapes(ctx)
 	if err != nil {
 		return explainTableError(topic, err)
 	}
-	keys := flags.encoding.Keys(shape)
+	keys := flags.encoding.Keys(shapes.Key)
 	key, err := keys.Key(keyText)
 	if err != nil {
 		return cli.Usagef("key %q %w", keyText, err)
 	}
-	if err := shape.Check(key); err != nil && value != nil {
+	if err := shapes.Key.Check(key); err != nil && value != nil {
 		return cli.Usagef("key %q: %w", keyText, err)
 	}
 	if value == nil {
@@ -85,6 +86,12 @@ func (a *app) tableWrite(ctx context.Context, topic, keyText string, value []byt
 			return explainTableError(topic, err)
 		}
 		key = append([]byte{}, row.Key...) // nil would be a record without a key
+	} else {
+		text := string(value)
+		value, err = shapes.Value.Key(text)
+		if err != nil {
+			return cli.Usagef("value %q %w", text, err)
+		}
 	}
 	r := &kgo.Record{Topic: topic, Key: key, Value: value}
 	done := make(chan error, 1)

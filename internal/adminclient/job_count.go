@@ -30,8 +30,8 @@ func CountSelected(ctx context.Context, client *kgo.Client, req *queueapi.Reques
 	shapes := make(map[string]keyshape.Shape)
 	hasKey := func(j *queueapi.Job) bool {
 		if _, known := shapes[j.Topic]; !known {
-			shape, err := KeyShape(ctx, client, j.Topic, timeout)
-			shapes[j.Topic], s.err = shape, cmp.Or(s.err, err)
+			found, err := TopicShapes(ctx, client, j.Topic, timeout)
+			shapes[j.Topic], s.err = found.Key, cmp.Or(s.err, err)
 		}
 		key, err := shapes[j.Topic].Key(string(req.Key))
 		return err == nil && j.Key != nil && bytes.Equal(j.Key, key)

@@ -1,8 +1,10 @@
 package adminclient
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/hex"
+	"encoding/json"
 	"encoding/json/jsontext"
 	"fmt"
 
@@ -80,6 +82,11 @@ func ParseKey(shape keyshape.Shape, text string) ([]byte, error) {
 func (k Keys) Prefix(text string) ([]byte, error) {
 	if k.Shape.Converts() {
 		return k.Shape.Prefix(text)
+	}
+	if k.Shape.String() == keyshape.JSON { // ParseKey escapes only a whole key
+		var escaped bytes.Buffer
+		json.HTMLEscape(&escaped, []byte(text))
+		text = escaped.String()
 	}
 	return k.Key(text)
 }

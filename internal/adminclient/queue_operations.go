@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -24,6 +25,9 @@ var ErrNoQueueOperations = errors.New("the broker cannot operate on jobs, queues
 
 // ErrNoSelections is returned by ChangeJobs if the broker can act only on single jobs.
 var ErrNoSelections = errors.New("the broker cannot change a selection of jobs; upgrade it, or name single jobs")
+
+// ErrInvalidPage is returned for a listing of jobs whose Page is not the Next of an earlier listing.
+var ErrInvalidPage = errors.New("the page token does not come from an earlier page of jobs")
 
 // pagesMax limits the requests for one page of Jobs. Each may find nothing.
 const pagesMax = 64
@@ -51,6 +55,11 @@ func operateAt(ctx context.Context, broker *kgo.Broker, message *queueapi.Reques
 	got, err := queueapi.Get[queueapi.Response](&resp.UnknownTags)
 	if got == nil || err != nil {
 		return result, cmp.Or(err, ErrNoQueueOperations)
+	}
+	// The brokers have one code for all fields of a listing. Callers choose a valid limit, which leaves the state and the page.
+	validState := message.State == "" || slices.Contains(queueapi.States, message.State)
+	if message.Op == queueapi.ListJobs && got.ErrorCode == kerr.InvalidConfig.Code && message.Page != "" && validState {
+		return *got, ErrInvalidPage
 	}
 	return *got, errortext.OfCode(got.ErrorCode, &got.Error)
 }

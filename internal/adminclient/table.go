@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
@@ -59,21 +58,10 @@ func (t *Table) Check(ctx context.Context) error {
 	return err
 }
 
-// KeyShape returns the shape of the table's keys. It is zero if the table has none that this version knows, or if the
-// broker is too old to report it.
-func (t *Table) KeyShape(ctx context.Context) (keyshape.Shape, error) {
+// Shapes returns the shapes of the table's keys and values.
+func (t *Table) Shapes(ctx context.Context) (Shapes, error) {
 	page, err := t.read(ctx, tableapi.Request{Op: tableapi.Check})
-	shape, _ := keyshape.Parse(page.Layout.KeyShape)
-	return shape, err
-}
-
-// Keys returns the converter of the table's keys for an encoding. Only AutoKeys needs a request.
-func (t *Table) Keys(ctx context.Context, e KeyEncoding) (Keys, error) {
-	if e != AutoKeys {
-		return Keys{Encoding: e}, nil
-	}
-	shape, err := t.KeyShape(ctx)
-	return e.Keys(shape), err
+	return shapesOf(page.Layout), err
 }
 
 // Get returns the row of a key, or nil if there is none.

@@ -33,7 +33,8 @@ type Record struct {
 	KeyText     string     `json:"key_text,omitempty"` // by the topic's key shape
 	Key         *string    `json:"key"`                // null means no key
 	KeyBase64   []byte     `json:"key_base64,omitempty"`
-	Value       *string    `json:"value"` // null is a tombstone
+	ValueText   string     `json:"value_text,omitempty"` // by the topic's value shape
+	Value       *string    `json:"value"`                // null is a tombstone
 	ValueBase64 []byte     `json:"value_base64,omitempty"`
 	Headers     []Header   `json:"headers,omitzero"`
 }
@@ -56,36 +57,37 @@ func bytesOf(text *string, base64 []byte, field string) ([]byte, error) {
 	return base64, nil
 }
 
-// key returns the bytes of the key. The field key has them if it stands beside key_text, or has a control character,
-// which the text of a shape never has. Otherwise a user has typed it.
-func (j *Record) key(shape keyshape.Shape) ([]byte, error) {
-	given, err := bytesOf(j.Key, j.KeyBase64, "key")
-	text := j.KeyText
+// shapedBytes returns the bytes of the field key or value, given the text of its _text field. plain has the bytes if it stands
+// beside that text, or has a control character, which the text of a shape never has. Otherwise a user has typed it.
+func shapedBytes(shape keyshape.Shape, text string, plain *string, base64 []byte, field string) ([]byte, error) {
+	given, err := bytesOf(plain, base64, field)
 	switch {
 	case err != nil, given != nil && !shape.Converts():
 		return given, err
 	case text != "":
-	case j.Key != nil && !strings.ContainsFunc(*j.Key, unicode.IsControl):
-		text, given = *j.Key, nil
+	case plain != nil && !strings.ContainsFunc(*plain, unicode.IsControl):
+		text, given = *plain, nil
 	default:
 		return given, nil
 	}
-	key, err := shape.Key(text)
+	b, err := shape.Key(text)
 	if err != nil {
-		return nil, fmt.Errorf("has the key %q, which %w", text, err)
+		return nil, fmt.Errorf("has the %s %.100q, which %w", field, text, err)
 	}
-	if given != nil && !bytes.Equal(given, key) {
-		return nil, errors.New("has a key_text that is another key than its key or key_base64; remove one of them")
+	if given != nil && !bytes.Equal(given, b) {
+		return nil, fmt.Errorf("has a %s_text that is another %[1]s than its %[1]s or %[1]s_base64; remove one of them", field)
 	}
-	return key, nil
+	return b, nil
 }
 
 // Parse parses a line of JSON. A missing partition becomes -1, and only a missing timestamp is zero.
 // Topic and offset are ignored. The value is required, so that only an explicit null is a tombstone.
-func Parse(line []byte) (*kgo.Record, error) { return ParseRow(line, keyshape.Shape{}) }
+func Parse(line []byte) (*kgo.Record, error) {
+	return ParseRow(line, keyshape.Shape{}, keyshape.Shape{})
+}
 
-// ParseRow is Parse for a table with a key shape.
-func ParseRow(line []byte, shape keyshape.Shape) (*kgo.Record, error) {
+// ParseRow is Parse for a topic with a key shape and a value shape.
+func ParseRow(line []byte, keyShape, valueShape keyshape.Shape) (*kgo.Record, error) {
 	var j struct {
 		Record
 		Timestamp *timestamp `json:"timestamp"`
@@ -104,11 +106,11 @@ func ParseRow(line []byte, shape keyshape.Shape) (*kgo.Record, error) {
 	}
 	r := &kgo.Record{Partition: -1}
 	var err error
-	r.Key, err = j.key(shape)
+	r.Key, err = shapedBytes(keyShape, j.KeyText, j.Key, j.KeyBase64, "key")
 	if err != nil {
 		return nil, err
 	}
-	r.Value, err = bytesOf(j.Value.text, j.ValueBase64, "value")
+	r.Value, err = shapedBytes(valueShape, j.ValueText, j.Value.text, j.ValueBase64, "value")
 	if err != nil {
 		return nil, err
 	}

@@ -28,11 +28,11 @@ func Write(w *bufio.Writer, r *kgo.Record) error {
 
 // WriteDecoded is Write with further fields for a decoded key or value, which Parse rejects.
 func WriteDecoded(w *bufio.Writer, r *kgo.Record, key, value Decoded) error {
-	return WriteRow(w, r, key, value, "")
+	return WriteRow(w, r, key, value, "", "")
 }
 
-// WriteRow is WriteDecoded with the field key_text, unless keyText is empty.
-func WriteRow(out *bufio.Writer, r *kgo.Record, key, value Decoded, keyText string) error {
+// WriteRow is WriteDecoded with the fields key_text and value_text, unless they are empty.
+func WriteRow(out *bufio.Writer, r *kgo.Record, key, value Decoded, keyText, valueText string) error {
 	var decoded string
 	if key.SchemaID != 0 || value.SchemaID != 0 {
 		var b bytes.Buffer
@@ -55,6 +55,11 @@ func WriteRow(out *bufio.Writer, r *kgo.Record, key, value Decoded, keyText stri
 	if keyText != "" {
 		w.raw(`"key_text":`)
 		w.text([]byte(keyText))
+		w.raw(",")
+	}
+	if valueText != "" {
+		w.raw(`"value_text":`)
+		w.text([]byte(valueText))
 		w.raw(",")
 	}
 	w.raw(decoded)
