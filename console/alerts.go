@@ -35,37 +35,48 @@ func (c *Console) alerts(s *snapshot, samples []sample) (out []alert) {
 	if c.log != nil && c.log.Metrics().Storage.Failed {
 		out = append(out, alert{true, "Storage has failed, and writes are rejected.", "Free disk space or replace the disk, then restart the process. Acknowledged records are not lost.", link("cluster")})
 	}
-	for i, gap := range s.Gaps {
+	for i, gap := range s.Gaps[:len(s.Gaps)-len(s.Limits)] {
 		if i == 0 && s.NoQuorum() {
 			out = append(out, alert{true, gap, "Start a majority of the nodes, and check the network between them.", link("cluster")})
 		} else {
 			out = append(out, alert{false, gap, "Check that all nodes are running and reachable.", link("cluster")})
 		}
 	}
+	out = append(out, clusterAlerts(s)...)
+	out = append(out, nodeAlerts(s)...)
+	out = append(out, mirrorAlerts(s, samples)...)
+	out = append(out, aggregateAlerts(s)...)
+	out = append(out, groupAlerts(s, samples)...)
+	out = append(out, queueAlerts(s)...)
+	slices.SortStableFunc(out, func(a, b alert) int {
+		switch {
+		case a.Bad == b.Bad:
+			return 0
+		case a.Bad:
+			return -1
+		}
+		return 1
+	})
+	return out
+}
+
+// clusterAlerts returns the alerts about unhealthy partitions and nodes.
+func clusterAlerts(s *snapshot) (out []alert) {
 	var offline, behind []string
-	for _, t := range s.Topics {
-		without, slow := 0, 0
-		for _, p := range t.Partitions {
-			switch {
-			case p.Leader < 0:
-				without++
-			case p.Behind():
-				slow++
-			}
+	for _, t := range s.Outage.Topics {
+		if t.WithoutLeader > 0 {
+			offline = append(offline, fmt.Sprintf("%s (%d of %d)", t.Name, t.WithoutLeader, t.Partitions))
 		}
-		if without > 0 {
-			offline = append(offline, fmt.Sprintf("%s (%d of %d)", t.Name, without, len(t.Partitions)))
-		}
-		if slow > 0 {
-			behind = append(behind, fmt.Sprintf("%s (%d of %d)", t.Name, slow, len(t.Partitions)))
+		if t.UnderReplicated > 0 {
+			behind = append(behind, fmt.Sprintf("%s (%d of %d)", t.Name, t.UnderReplicated, t.Partitions))
 		}
 	}
 	if len(offline) > 0 {
-		out = append(out, alert{true, "Partitions without a leader cannot be read or written: " + abbreviateList(offline) + ".", "Start the nodes that are down; the Cluster page lists them.", link("cluster")})
+		out = append(out, alert{true, "Partitions without a leader cannot be read or written: " + abbreviateList(offline) + ".", "Start the nodes that are down.", link("cluster")})
 	}
 	for _, n := range s.Nodes {
 		if n.Down {
-			out = append(out, alert{true, fmt.Sprintf("Node %d at %s is down.", n.ID, n.Addr), "Restart it. If it is lost permanently, drain it on the Cluster page to move its replicas to other nodes.", link("cluster")})
+			out = append(out, alert{true, fmt.Sprintf("Node %d at %s is down.", n.ID, n.Addr), s.Outage.Advice, link("cluster")})
 		}
 		if n.Silent {
 			out = append(out, alert{true, fmt.Sprintf("Node %d at %s is unreachable.", n.ID, n.Addr), "Check that it is running, and reachable from this machine.", link("cluster")})
@@ -84,20 +95,6 @@ func (c *Console) alerts(s *snapshot, samples []sample) (out []alert) {
 	if len(behind) > 0 {
 		out = append(out, alert{false, "Some partitions are under-replicated: " + abbreviateList(behind) + ".", "Wait if a node has just started. Otherwise, check whether a node is down or slow.", link("cluster")})
 	}
-	out = append(out, nodeAlerts(s)...)
-	out = append(out, mirrorAlerts(s, samples)...)
-	out = append(out, aggregateAlerts(s)...)
-	out = append(out, groupAlerts(s, samples)...)
-	out = append(out, queueAlerts(s)...)
-	slices.SortStableFunc(out, func(a, b alert) int {
-		switch {
-		case a.Bad == b.Bad:
-			return 0
-		case a.Bad:
-			return -1
-		}
-		return 1
-	})
 	return out
 }
 

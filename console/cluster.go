@@ -23,6 +23,9 @@ import (
 type clusterData struct {
 	Now        *snapshot
 	Nodes      []*node
+	Alerts     []alert // that lead to this page
+	Affected   []adminclient.AffectedTopic
+	Paging     paging // of Affected
 	Drains     bool
 	Versions   map[int32]string // of leat, by node
 	Transfers  []adminclient.Transfer
@@ -45,6 +48,8 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 		return c.drain(ctx, w, r, client, s)
 	}
 	d := clusterData{Now: s, Nodes: s.Nodes}
+	d.Alerts = slices.DeleteFunc(c.alerts(s, nil), func(a alert) bool { return a.Link != link("cluster") })
+	d.Affected, d.Paging = paginate(r, s.Outage.Topics)
 	var wg sync.WaitGroup
 	found, errs := make([][]adminclient.Transfer, len(d.Nodes)), make([]error, len(d.Nodes))
 	nodeCtx, cancel := context.WithTimeout(ctx, nodeTimeout)
@@ -67,7 +72,7 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 		return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.Shard, b.Shard))
 	})
 	d.Versions = nodeVersions(d.Nodes)
-	gaps := slices.Clone(s.Gaps)
+	gaps := slices.Clone(s.Limits) // the other gaps are alerts
 	for i, n := range d.Nodes {
 		if errs[i] != nil {
 			gaps = append(gaps, fmt.Sprintf("The transfers to node %d are unknown: %v", n.ID, errs[i]))

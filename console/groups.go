@@ -38,7 +38,7 @@ func (c *Console) groups(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	d := groupsData{Search: strings.TrimSpace(r.URL.Query().Get("search")), Err: s.GroupsErr}
+	d := groupsData{Search: strings.TrimSpace(r.URL.Query().Get("search")), Err: cmp.Or(s.GroupsErr, s.visibility.Groups)}
 	for _, g := range s.Groups {
 		if strings.Contains(strings.ToLower(g.Name), strings.ToLower(d.Search)) {
 			d.Groups = append(d.Groups, g)
@@ -110,7 +110,8 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 		return unavailable(s.GroupsErr, "It is unknown whether group %q exists.", name)
 	}
 	if g == nil {
-		return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("Group %q does not exist.", name), todo: "It may have been deleted, or its offsets may have expired. See the Groups page."}
+		return c.missingGroup(ctx, s, name, &pageError{status: http.StatusNotFound, text: fmt.Sprintf("Group %q does not exist.", name),
+			todo: "It may have been deleted, or its offsets may have expired. See the Groups page."})
 	}
 	if r.Method == http.MethodPost {
 		return c.changeGroup(ctx, w, r, s, g)

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -26,7 +27,7 @@ func (c *Console) queues(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	d := queuesData{Err: s.GroupsErr}
+	d := queuesData{Err: cmp.Or(s.GroupsErr, s.visibility.Groups)}
 	d.Queues, d.Paging = paginate(r, s.Queues)
 	return c.render(w, r, "queues", http.StatusOK, page{Title: "Queues", Section: "queues", Live: max(s.refreshSeconds(), 5), Data: &d, Gaps: s.Gaps})
 }
@@ -57,7 +58,7 @@ func (c *Console) queue(w http.ResponseWriter, r *http.Request) error {
 	case !ok && s.GroupsErr != nil:
 		return unavailable(s.GroupsErr, "It is unknown whether queue %q exists.", name)
 	case !ok:
-		return noQueue(name)
+		return c.missingGroup(ctx, s, name, noQueue(name))
 	}
 	q := s.Queues[at]
 	switch {

@@ -69,14 +69,17 @@ type snapshot struct {
 	GroupsErr     error                   // why Groups and Queues may be incomplete
 	NodesErr      error                   // why Nodes may lack fenced nodes or drain states
 	Gaps          []string                // see gaps
+	Limits        []string                // the last of Gaps, which the user's ACLs cause
+	Outage        adminclient.Outage
 
-	hidden *wire.HiddenPartitions // nil if the brokers do not report it
-	topics map[string]*topic
-	groups map[string]*group
-	lags   adminclient.Lags
-	slow   time.Time     // when log start offsets and disk usage were fetched
-	asked  time.Time     // when it was fetched; At is later if nothing has changed since
-	took   time.Duration // how long fetching took
+	hidden     *wire.HiddenPartitions // nil if the brokers do not report it
+	visibility adminclient.Visibility
+	topics     map[string]*topic
+	groups     map[string]*group
+	lags       adminclient.Lags
+	slow       time.Time     // when log start offsets and disk usage were fetched
+	asked      time.Time     // when it was fetched; At is later if nothing has changed since
+	took       time.Duration // how long fetching took
 }
 
 // NoQuorum reports whether the cluster has no controller, so that its metadata may be stale.
@@ -163,6 +166,7 @@ type group struct {
 	commits    commits
 	deleted    int64 // offsets that were deleted before the group read it
 	membersErr error // why Topics may lack assigned topics
+	Omits      bool  // the ACLs hide some of its commits
 
 	mirrored map[base.TopicPartition]*mirrorStatus // nil unless a mirror has committed its status
 }

@@ -61,6 +61,7 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 		}
 	}
 	wg.Go(func() { down, s.NodesErr = downNodes(ctx, m) })
+	wg.Go(func() { s.visibility = m.Visibility(ctx) })
 	var queues []string
 	wg.Go(func() { queues = s.addGroups(ctx, client) })
 	wg.Wait()
@@ -94,7 +95,9 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 		t.addOffsets(starts, ends)
 	}
 	s.countLag(whole, client)
-	s.Gaps = s.gaps()
+	faults, limits := s.gaps()
+	s.Gaps, s.Limits = slices.Concat(faults, limits), limits
+	s.Outage = m.Outage(s.visibility)
 	s.took = time.Since(s.At)
 	return s, nil
 }
@@ -275,7 +278,7 @@ func (s *snapshot) addDirsOf(n *node, resp *kmsg.DescribeLogDirsResponse) {
 // hideIncompleteCounts marks the nodes' partition counts as unknown unless the metadata describes every
 // partition.
 func (s *snapshot) hideIncompleteCounts() {
-	if slices.ContainsFunc(s.Topics, func(t *topic) bool {
+	if s.HidesTopics() || slices.ContainsFunc(s.Topics, func(t *topic) bool {
 		return t.Err != nil || slices.ContainsFunc(t.Partitions, func(p *partition) bool { return len(p.on.replicas) == 0 })
 	}) {
 		for _, n := range s.Nodes {
@@ -335,7 +338,7 @@ func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) (queues []
 	var left []string
 	for id, names := range coordinated {
 		s.addAssignedTopics(ctx, client.Broker(int(id)), names)
-		result, err := client.Broker(int(id)).RetriableRequest(ctx, commitsOf(names))
+		result, err := client.Broker(int(id)).RetriableRequest(ctx, adminclient.OffsetsRequest(names...))
 		resp, ok := result.(*kmsg.OffsetFetchResponse)
 		if err != nil || !ok || resp.Version < 8 { // older versions support only one group
 			left = append(left, names...)
@@ -351,7 +354,7 @@ func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) (queues []
 	if len(left) == 0 {
 		return queues
 	}
-	for _, shard := range client.RequestSharded(ctx, commitsOf(left)) {
+	for _, shard := range client.RequestSharded(ctx, adminclient.OffsetsRequest(left...)) {
 		if resp, ok := shard.Resp.(*kmsg.OffsetFetchResponse); ok && shard.Err == nil {
 			s.addCommits(resp)
 		} else if asked, ok := shard.Req.(*kmsg.OffsetFetchRequest); ok {
@@ -363,20 +366,11 @@ func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) (queues []
 	return queues
 }
 
-func commitsOf(groups []string) *kmsg.OffsetFetchRequest {
-	req := kmsg.NewPtrOffsetFetchRequest()
-	for _, name := range groups {
-		one := kmsg.NewOffsetFetchRequestGroup()
-		one.Group = name
-		req.Groups = append(req.Groups, one)
-	}
-	return req
-}
-
 func (s *snapshot) addCommits(resp *kmsg.OffsetFetchResponse) {
 	for i := range resp.Groups {
 		if g := s.groups[resp.Groups[i].Group]; g != nil {
 			g.Err = cmp.Or(kerr.ErrorForCode(resp.ErrorCode), kerr.ErrorForCode(resp.Groups[i].ErrorCode))
+			g.Omits = wire.Omits(&resp.Groups[i].UnknownTags)
 			g.addCommits(resp.Groups[i].Topics)
 		}
 	}

@@ -40,7 +40,8 @@ func (s *snapshot) countLag(ctx context.Context, client *kgo.Client) {
 		for _, u := range overtaken[g] {
 			g.deleted += s.lags.Deleted(u)
 		}
-		if g.Err != nil || g.membersErr != nil {
+		hidden := g.Omits || (len(g.Topics) == 0 && s.HidesTopics()) // only leat sets Omits
+		if g.Err != nil || g.membersErr != nil || hidden {
 			g.Lag = unknown
 		}
 		for _, topic := range g.Topics {
@@ -57,6 +58,8 @@ func (s *snapshot) lagIn(g *group, topic string) (lag int64) {
 	t := s.topics[topic]
 	switch {
 	case g.Err != nil || t != nil && t.Err != nil:
+		return unknown
+	case t == nil && s.HidesTopics():
 		return unknown
 	case t == nil:
 		return 0

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -36,12 +37,19 @@ func isRejection(err error) bool {
 	return errors.As(err, &code) && code != kerr.UnknownServerError && code != kerr.RequestTimedOut && code != kerr.NotEnoughReplicasAfterAppend
 }
 
-// gaps explains the unknown values of a snapshot, one sentence each.
-func (s *snapshot) gaps() (out []string) {
+// gaps explains the unknown values of a snapshot, one sentence each. limits are those that the user's ACLs cause.
+func (s *snapshot) gaps() (out, limits []string) {
 	note := func(err error, format string, args ...any) {
-		if err != nil {
+		if isDenied(err) {
+			limits = append(limits, fmt.Sprintf(format, args...)+": "+err.Error())
+		} else if err != nil {
 			out = append(out, fmt.Sprintf(format, args...)+": "+err.Error())
 		}
+	}
+	if s.HidesTopics() || s.HidesGroups() {
+		limits = append(limits, "Your ACLs may hide topics, groups or queues. Lists and totals cover only what you may describe; the rest is unknown.")
+	} else {
+		note(s.visibility.Groups, "Whether the lists are complete is unknown")
 	}
 	if s.NoQuorum() {
 		out = append(out, "The cluster has no controller and may have lost its quorum. The state of nodes, leaders and replicas is unknown; pages show the last known one.")
@@ -72,10 +80,10 @@ func (s *snapshot) gaps() (out []string) {
 	var queueErr, lettersErr error
 	for _, q := range s.Queues {
 		if q.Depth < 0 {
-			queues, queueErr = append(queues, q.Name), errors.New(q.Unknown[0])
+			queues, queueErr = append(queues, q.Name), cmp.Or(q.Err, errors.New(q.Unknown[0]))
 		}
 		if q.DeadLetters < 0 {
-			letters, lettersErr = append(letters, q.Name), errors.New(q.Unknown[len(q.Unknown)-1])
+			letters, lettersErr = append(letters, q.Name), cmp.Or(q.Err, errors.New(q.Unknown[len(q.Unknown)-1]))
 		}
 	}
 	note(queueErr, "The depth of these queues is unknown: %s", abbreviateList(queues))
@@ -89,5 +97,5 @@ func (s *snapshot) gaps() (out []string) {
 			note(n.HealthErr, "The alerts and backups of node %d are unknown", n.ID)
 		}
 	}
-	return out
+	return out, limits
 }

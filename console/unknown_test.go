@@ -10,5 +10,6 @@ import (
 
 func TestGapsIncludeUnknownDeadLetters(t *testing.T) {
 	s := &snapshot{Queues: []*adminclient.Queue{{Name: "known"}, {Name: "mailer", DeadLetters: unknown, Unknown: []string{"no leader"}}}}
-	require.Contains(t, s.gaps(), "It is unknown whether these queues have dead letters: mailer: no leader")
+	faults, _ := s.gaps()
+	require.Contains(t, faults, "It is unknown whether these queues have dead letters: mailer: no leader")
 }

@@ -47,8 +47,10 @@ type clusterStatus struct {
 	Alerts          []string               `json:"troubles"`    // alerts: corruption, dead nodes and their repair, backups
 	Unknown         []string               `json:"unknown"`     // what could not be determined, and why
 
-	failed error                        // the first fault that added to Unknown
-	health map[int32]adminclient.Health // of the brokers that have responded
+	failed    error                        // the first fault that added to Unknown
+	health    map[int32]adminclient.Health // of the brokers that have responded
+	outage    adminclient.Outage
+	uncounted bool // topics may be hidden, and Hidden does not count them
 }
 
 type brokerStatus struct {
@@ -92,6 +94,7 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 		s := newClusterStatus(v)
 		s.addDetails(ctx, client, step)
 		s.addFenced(ctx, v, step)
+		s.addOutage(ctx, v, step)
 		s.addVersions()
 		s.addDrains(ctx, v, step)
 		return cmp.Or(a.Print(s, s.write), s.err())
@@ -181,6 +184,17 @@ func (s *clusterStatus) addFenced(ctx context.Context, v *adminclient.Cluster, t
 	s.addUnknown(err, "which brokers are fenced")
 	for _, n := range fenced {
 		s.addBroker(v, n)
+	}
+}
+
+func (s *clusterStatus) addOutage(ctx context.Context, v *adminclient.Cluster, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	visibility := v.Visibility(ctx)
+	s.outage = v.Outage(visibility)
+	s.uncounted = visibility.Topics != nil && s.Hidden == nil
+	if s.uncounted {
+		s.addUnknown(visibility.Topics, "whether all partitions are available")
 	}
 }
 
@@ -322,7 +336,11 @@ func (s *clusterStatus) write(w io.Writer) {
 			down += fmt.Sprintf(", broker %d is down", b.ID)
 		}
 	}
-	fmt.Fprintf(w, "cluster %s: %d brokers, %d topics, %d partitions%s\n\n", cli.Printable(s.Cluster), len(s.Brokers), s.Topics, s.Partitions, down)
+	visible := ""
+	if s.uncounted {
+		visible = "at least "
+	}
+	fmt.Fprintf(w, "cluster %s: %d brokers, %s%d topics, %s%d partitions%s\n\n", cli.Printable(s.Cluster), len(s.Brokers), visible, s.Topics, visible, s.Partitions, down)
 	row(w, "BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "SIZE", "VERSION", "")
 	for _, b := range s.Brokers {
 		rack, size, version, notes := "-", "-", "unknown", []string(nil)
@@ -348,7 +366,7 @@ func (s *clusterStatus) write(w io.Writer) {
 		}
 		row(w, b.ID, b.Address, rack, b.Leaders, b.Replicas, size, version, strings.Join(notes, ", "))
 	}
-	atLeast, hidden := "", s.Hidden != nil && s.Hidden.Partitions > 0
+	atLeast, hidden := visible, s.Hidden != nil && s.Hidden.Partitions > 0
 	if !s.Quorum || hidden && s.Hidden.UnderReplicated+s.Hidden.WithoutLeader > 0 {
 		atLeast = "at least "
 	}
@@ -356,6 +374,7 @@ func (s *clusterStatus) write(w io.Writer) {
 	if hidden {
 		fmt.Fprintf(w, "%d more partitions are hidden: this user may not describe their topics\n", s.Hidden.Partitions)
 	}
+	s.writeOutage(w)
 	if len(s.ShardBytes) > 0 {
 		sizes := slices.Collect(maps.Values(s.ShardBytes))
 		fmt.Fprintf(w, "shard sizes at the last measurement: smallest %s, largest %s\n", bytesize.Format(slices.Min(sizes)), bytesize.Format(slices.Max(sizes)))
@@ -385,6 +404,17 @@ func (s *clusterStatus) write(w io.Writer) {
 	}
 	if len(s.Transfers) > 0 {
 		fmt.Fprintln(w, "REPLICAS and SIZE already count these replicas in full")
+	}
+}
+
+func (s *clusterStatus) writeOutage(w io.Writer) {
+	if s.outage.Verdict != "" {
+		fmt.Fprintln(w, s.outage.Verdict)
+	}
+	for _, b := range s.Brokers {
+		if b.Down && b.ShardsLeft == nil { // writeDrains covers a draining node
+			fmt.Fprintf(w, "Broker %d is down. %s\n", b.ID, s.outage.Advice)
+		}
 	}
 }
 
@@ -436,15 +466,8 @@ const partitionLinesMax = 10
 
 // writePartitions lists partitions, those of internal topics last.
 func writePartitions(w io.Writer, list []unhealthyPartition, condition string) {
-	var own, internal []unhealthyPartition
-	for _, p := range list {
-		if strings.HasPrefix(p.Topic, "__") {
-			internal = append(internal, p)
-		} else {
-			own = append(own, p)
-		}
-	}
-	for i, p := range append(own, internal...) {
+	list = slices.SortedStableFunc(slices.Values(list), func(a, b unhealthyPartition) int { return adminclient.CompareTopics(a.Topic, b.Topic) })
+	for i, p := range list {
 		if i == partitionLinesMax {
 			fmt.Fprintf(w, "and %d more %s; --json lists all\n", len(list)-i, condition)
 			return

@@ -42,7 +42,7 @@ type describedGroup struct {
 	Type        string               `json:"type"` // consumer (KIP-848) or classic
 	Assignor    string               `json:"assignor"`
 	Coordinator int32                `json:"coordinator"`
-	Lag         int64                `json:"lag"`             // sum over the partitions whose lag is known
+	Lag         int64                `json:"lag"`             // sum over the partitions whose lag is known; -1 if some are hidden
 	LagUnknown  int                  `json:"lag_unknown"`     // number of partitions whose lag is unknown
 	Deleted     int64                `json:"deleted_offsets"` // offsets that were deleted before the group read them
 	Members     []adminclient.Member `json:"members"`
@@ -138,7 +138,7 @@ const lookupAttempts = 5
 
 // describeGroup describes a group in all partitions of the topics that it is assigned or has committed
 // offsets for. If the lag of some is unknown, it returns the group and an error.
-func describeGroup(ctx context.Context, client *kgo.Client, group string) (*describedGroup, error) {
+func describeGroup(ctx context.Context, client *kgo.Client, group string, v adminclient.Visibility) (*describedGroup, error) {
 	d, err := describeMembers(ctx, kadm.NewClient(client), group)
 	for i := 1; i < lookupAttempts && ctx.Err() == nil && errors.As(err, new(*kadm.ShardErrors)); i++ {
 		d, err = describeMembers(ctx, kadm.NewClient(client), group)
@@ -184,7 +184,14 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 		}
 		g.Partitions = append(g.Partitions, p)
 	}
-	return g, annotate(unknown.err(), "", "group %q", group)
+	hidden := v.CheckOffsets(ctx, client, group)
+	if len(g.Partitions) == 0 { // other brokers do not tell
+		hidden = cmp.Or(hidden, v.Topics)
+	}
+	if hidden != nil {
+		g.Lag, g.LagUnknown = -1, max(g.LagUnknown, 1)
+	}
+	return g, annotate(cmp.Or(unknown.err(), annotate(hidden, "", "the lag is unknown")), "", "group %q", group)
 }
 
 // explainNoCoordinator adds a hint to err if it means that no coordinator of a group has responded.
@@ -256,11 +263,12 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 	}
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, names []string) error {
 		groups, errs := make([]*describedGroup, len(names)), make([]error, len(names))
+		visibility := adminclient.AskVisibility(ctx, client)
 		var all errgroup.Group // so that a group without a coordinator leaves time for the others
 		all.SetLimit(groupsAtOnce)
 		for i, name := range names {
 			all.Go(func() error {
-				groups[i], errs[i] = describeGroup(ctx, client, name)
+				groups[i], errs[i] = describeGroup(ctx, client, name, visibility)
 				return nil
 			})
 		}
@@ -284,7 +292,9 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 
 func (g *describedGroup) write(w io.Writer) {
 	lag := fmt.Sprint(g.Lag)
-	if g.LagUnknown > 0 {
+	if g.Lag < 0 {
+		lag = "unknown"
+	} else if g.LagUnknown > 0 {
 		lag = fmt.Sprintf("at least %d (unknown for %d partitions)", g.Lag, g.LagUnknown)
 	}
 	fmt.Fprintf(w, "%s: %s (%s), %d members, lag %s, coordinator %d\n", cli.Printable(g.Group), cli.Printable(g.State), g.Type, len(g.Members), lag, g.Coordinator)
@@ -359,6 +369,7 @@ func (a *app) groupListCommand() *cobra.Command {
 			return failed
 		}
 		countWorkers(ctx, client, groups)
+		a.warn(adminclient.AskVisibility(ctx, client).Groups)
 		groups = slices.DeleteFunc(groups, func(g listedGroup) bool {
 			return len(states) > 0 && !slices.ContainsFunc(states, func(s string) bool { return strings.EqualFold(s, g.State) })
 		})

@@ -140,6 +140,9 @@ func (a *app) groupReset(ctx context.Context, client *kgo.Client, group string, 
 	if err != nil {
 		return err
 	}
+	if c.allTopics {
+		a.warn(annotate(adminclient.AskVisibility(ctx, client).CheckOffsets(ctx, client, group), "", "some offsets may not be reset"))
+	}
 	chosen, err := c.partitions(ctx, adm, commits)
 	if err != nil {
 		return err

@@ -30,6 +30,13 @@ func row(w io.Writer, cells ...any) {
 	fmt.Fprintln(w)
 }
 
+// warn prints err, unless it is nil, for a command that succeeds anyway.
+func (a *app) warn(err error) {
+	if err != nil {
+		fmt.Fprintf(a.Stderr, "warning: %s\n", errorText(err))
+	}
+}
+
 // brokerIDs formats a list of broker ids.
 func brokerIDs(ids []int32) string {
 	if len(ids) == 0 {

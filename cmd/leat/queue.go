@@ -46,6 +46,7 @@ func (a *app) queueListCommand() *cobra.Command {
 			return failed
 		}
 		queues := adminclient.DescribeQueues(ctx, client, names)
+		a.warn(adminclient.AskVisibility(ctx, client).Groups)
 		return errors.Join(failed, queueFaults(queues), a.Print(queues, func(w io.Writer) {
 			row(w, "QUEUE", "DEPTH", "IN FLIGHT", "DELAYED", "DEAD LETTERS", "OLDEST", "RETRYING", "SCHEDULED", "WORKERS", "PAUSED")
 			for _, q := range queues {

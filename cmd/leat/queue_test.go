@@ -133,7 +133,7 @@ func TestQueueAccess(t *testing.T) {
 		assertEscaped(t, r, args[1])
 		return r.stdout + r.stderr
 	}
-	require.Equal(t, "[]\n", run("queue", "list", "--json"))
+	require.Equal(t, "[]\nwarning: groups and queues may be missing: the brokers omit what this user may not describe\n", run("queue", "list", "--json"))
 	require.Contains(t, run("queue", "describe", name), "GROUP_AUTHORIZATION_FAILED")
 
 	root.must(t, "", "acl allow ops describe group:*")

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/adminclient"
@@ -44,7 +44,8 @@ func (a *app) topicListCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
-	cmd.RunE = a.withAdmin(func(ctx context.Context, adm *kadm.Client, _ []string) error {
+	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
+		adm := kadm.NewClient(client)
 		details, failed := allTopics(ctx, adm)
 		if details == nil {
 			return failed
@@ -54,8 +55,9 @@ func (a *app) topicListCommand() *cobra.Command {
 		}
 		topics, unknown := listTopics(ctx, adm, details)
 		for _, err := range unknown {
-			fmt.Fprintf(a.Stderr, "warning: %s\n", errorText(err))
+			a.warn(err)
 		}
+		a.warn(adminclient.AskVisibility(ctx, client).Topics)
 		err := a.Print(topics, func(w io.Writer) {
 			row(w, "TOPIC", "PARTITIONS", "REPLICAS", "SIZE", "RETENTION")
 			for _, t := range topics {

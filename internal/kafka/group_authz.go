@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // serveGroup passes the authorized parts of a request to the group coordinator, and adds errors for
@@ -326,6 +327,7 @@ func (c *conn) fetchOffsets(ctx context.Context, req *kmsg.OffsetFetchRequest) k
 	use, notGroups := split(req.Groups, denied)
 	notTopics := make(map[string][]kmsg.OffsetFetchRequestGroupTopic) // by group
 	all := make(map[string]bool)                                      // groups whose offsets are requested for all topics
+	asksOmits := make(map[string]bool)
 	seen := make(map[string]struct{})
 	for i := range use {
 		g := &use[i]
@@ -333,7 +335,7 @@ func (c *conn) fetchOffsets(ctx context.Context, req *kmsg.OffsetFetchRequest) k
 			continue // duplicate
 		}
 		if g.Topics == nil {
-			all[g.Group] = true
+			all[g.Group], asksOmits[g.Group] = true, wire.Omits(&g.UnknownTags)
 			continue
 		}
 		g.Topics, notTopics[g.Group] = split(g.Topics, c.authorizeTopics(ctx, kmsg.ACLOperationDescribe, len(g.Topics), func(i int) string {
@@ -348,7 +350,11 @@ func (c *conn) fetchOffsets(ctx context.Context, req *kmsg.OffsetFetchRequest) k
 	for i := range resp.Groups {
 		g := &resp.Groups[i]
 		if all[g.Group] {
+			committed := len(g.Topics)
 			g.Topics = visible(ctx, c, g.Topics, func(t *kmsg.OffsetFetchResponseGroupTopic) access.Action { return describesTopic(&t.Topic) })
+			if asksOmits[g.Group] && len(g.Topics) < committed {
+				wire.SetOmits(&g.UnknownTags)
+			}
 		}
 		for _, t := range notTopics[g.Group] {
 			if g.ErrorCode != 0 {

@@ -64,9 +64,11 @@ func (c *conn) authorizedOperation(ctx context.Context, operate queueapi.Operate
 	if s := &req.Schedule; req.Op == queueapi.SetSchedule && err == nil {
 		c.charge(access.ProducerBytes, float64(recordbatch.RecordSizeMax(s.Key, s.Value, s.Headers)), maxWait)
 	}
+	listed := len(resp.Schedules)
 	resp.Schedules = visible(ctx, c, resp.Schedules, func(s *queueapi.ScheduleInfo) access.Action {
 		return access.OnTopic(kmsg.ACLOperationRead, s.Topic)
 	})
+	resp.Omits = len(resp.Schedules) < listed
 	bytes := 0
 	for _, j := range resp.Jobs {
 		bytes += recordbatch.RecordSizeMax(j.Key, j.Value, j.Headers)

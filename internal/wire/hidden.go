@@ -17,7 +17,19 @@ type HiddenPartitions struct {
 	WithoutLeader   int `json:"without_leader"`
 }
 
-// AskHidden adds the field to a request.
+// omitsTag is a tagged field of a group in OffsetFetch that only leat uses. It is empty.
+const omitsTag = 1 << 20
+
+// SetOmits adds the field. In a request it asks whether the ACLs hide some of the group's offsets, and in a response it says so.
+func SetOmits(group *kmsg.Tags) { group.Set(omitsTag, nil) }
+
+// Omits reports whether a group has the field.
+func Omits(group *kmsg.Tags) bool {
+	_, ok := unknownTag(group, omitsTag)
+	return ok
+}
+
+// AskHidden adds the field of HiddenPartitions to a request.
 func AskHidden(req *kmsg.MetadataRequest) { req.UnknownTags.Set(hiddenTag, nil) }
 
 // AsksHidden reports whether a request has the field.

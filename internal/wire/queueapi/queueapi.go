@@ -71,6 +71,7 @@ type Response struct {
 	Error     string         `json:"error,omitempty"`
 	Jobs      []Job          `json:"jobs,omitempty"`
 	Schedules []ScheduleInfo `json:"schedules,omitempty"`
+	Omits     bool           `json:"omits,omitempty"` // the ACLs hide some schedules of this page
 	Next      string         `json:"next,omitempty"`
 	State     queue.State    `json:"state,omitempty"` // of the job, before the action
 	Totals    Totals         `json:"totals,omitzero"` // of this page of RunJobs or CancelJobs
