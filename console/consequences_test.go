@@ -125,7 +125,7 @@ func TestQuestionsAboutSourceNameItsAggregates(t *testing.T) {
 	inBubble(t, func(t *testing.T, log *leat.Log, v *visitor) {
 		fixture.OpenAggregates(t, leattest.Dial(t, log))
 		for form, want := range map[string]string{
-			"action=delete&confirm=calls":                  `calls\? These aggregates read this topic. They stop, and cannot be rebuilt afterwards: usage\.`,
+			"action=delete&confirm=calls":                  `calls\? The aggregates that read this topic stop, and cannot be rebuilt afterwards: usage\.`,
 			"action=set&setting=retention.ms&value=1h":     `can no longer be rebuilt in full: usage\. Records older`,
 			"action=set&setting=retention.bytes&value=100": `can no longer be rebuilt in full: usage\. The oldest`,
 		} {
@@ -173,5 +173,27 @@ func TestScheduleFormNamesWhatItReplaces(t *testing.T) {
 		require.Regexp(t, "replaces the existing schedule b .* Schedule c will be deleted", words(question))
 		v.agree("schedules", question)
 		require.Equal(t, []string{"b 6h0m0s"}, names())
+	})
+}
+
+func TestNullValueNamesTheRowThatItDeletes(t *testing.T) {
+	inBubble(t, func(t *testing.T, log *leat.Log, v *visitor) {
+		_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{CleanupPolicy: leat.Compact, Table: true})
+		require.NoError(t, err)
+		makeTopic(t, log, "plain", 1)
+		remove := func(topic string) string {
+			_, question := v.submit("records?topic="+topic, "topic", topic, "key", "a", "tombstone", "1")
+			return question
+		}
+		require.Contains(t, remove("plain"), "If topic plain is a table or is compacted")
+		question := remove("t")
+		require.Contains(t, question, "has no row with this key")
+		for range 2 { // the row appears, and is then written again
+			storeAged(t, log, "t", 1, 0)
+			_, question = v.agree("records", question)
+			require.Regexp(t, askedAboutLess+`.* Delete row a of table t\?`, words(question))
+		}
+		v.agree("records", question)
+		require.Contains(t, remove("t"), "has no row with this key")
 	})
 }

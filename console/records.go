@@ -545,6 +545,11 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 		}
 		rec.Headers = append(rec.Headers, kgo.RecordHeader{Key: strings.TrimSpace(name), Value: []byte(value)})
 	}
+	if f.Get("tombstone") != "" && rec.Key != nil {
+		if q := c.tombstoneQuestion(ctx, t, text("key")); !q.isAgreed(r) {
+			return c.ask(w, r, "topics", q)
+		}
+	}
 	client, release, err := c.producerFor(t)
 	if err != nil {
 		return err

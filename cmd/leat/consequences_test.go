@@ -31,12 +31,14 @@ func TestTopicCommandsNameTheirConsequences(t *testing.T) {
 	}
 	require.Regexp(t, `(?s)above 0.98 KiB will be deleted.* up to 2 records`, warnings("", "topic alter t --config retention.bytes=1000 --dry-run"))
 	require.Regexp(t, `(?s)latest record of each key.* up to 3 records`, warnings("", "topic alter t --config cleanup.policy=compact"))
+	require.Empty(t, warnings("a=1", "produce t --key-separator = --empty-is-null"))
+	require.Contains(t, warnings("a=", "produce t --key-separator = --empty-is-null"), "Each deletes its key")
 	require.Empty(t, warnings("", "topic alter t --config retention.ms=1"), "a compacted topic has no retention")
-	require.Regexp(t, `(?s)older than 1 ms.* up to 3 records`, warnings("", "topic alter t --delete-config cleanup.policy"))
+	require.Regexp(t, `(?s)older than 1 ms.* up to [3-5] records`, warnings("", "topic alter t --delete-config cleanup.policy"))
 	require.Empty(t, warnings("", "topic delete t"))
 
 	require.Contains(t, warnings("", "topic alter calls --config retention.ms=3600000"), "can no longer be rebuilt in full: usage.")
-	require.Contains(t, warnings("", "topic delete calls"), "They stop, and cannot be rebuilt afterwards: usage.")
+	require.Contains(t, warnings("", "topic delete calls"), "stop, and cannot be rebuilt afterwards: usage.")
 }
 
 func TestQueueCommandsNameTheirConsequences(t *testing.T) {
@@ -52,4 +54,8 @@ func TestQueueCommandsNameTheirConsequences(t *testing.T) {
 	require.NoError(t, w.Close())
 	warnings("a\nb\n", "produce t --header leat-not-before=99999999999999")
 	require.Regexp(t, `(?s)applies to 2 jobs.* lists 2 of the scheduled jobs as ready`, warnings("", "queue cancel q --state scheduled"))
+
+	require.Empty(t, warnings("", "queue jobs q"))
+	warnings("", "queue pause q")
+	require.Contains(t, warnings("", "queue jobs q"), "paused")
 }

@@ -137,6 +137,7 @@ var jsonNotes = map[string]string{
 	"Queue.dead_letters":                  "Excludes dead letters that were redriven or discarded",
 	"Queue.unknown":                       "Why values are unknown",
 	"QueuePartition.start":                "The first unfinished offset",
+	"listedJobs.paused":                   "True if the queue is known to be paused",
 	"listedJobs.next":                     "The token for --page; empty after the last page",
 	"listedJob.job":                       "TOPIC:PARTITION:OFFSET",
 	"listedJob.since":                     "An RFC 3339 time, or empty",

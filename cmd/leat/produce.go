@@ -218,7 +218,14 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 	}
 	p.bar = a.progress(-1, "records", others...)
 	defer p.bar.end()
+	announceTombstones := sync.OnceFunc(func() {
+		p.bar.clear()
+		a.announce("topic", topic, "The input has null values. Each deletes its key, and in a table its row.")
+	})
 	err = a.produceAll(ctx, client, reader, &p, func(r *kgo.Record) error {
+		if r.Value == nil && rules.needsKeys {
+			announceTombstones()
+		}
 		if r.Key == nil && c.hasKey {
 			r.Key = key
 		}

@@ -28,8 +28,9 @@ const cellRunesMax = 48
 
 // listedJobs is the JSON output of queue jobs.
 type listedJobs struct {
-	Jobs []listedJob `json:"jobs"`
-	Next string      `json:"next"` // for --page; "" after the last page
+	Jobs   []listedJob `json:"jobs"`
+	Next   string      `json:"next"` // for --page; "" after the last page
+	Paused bool        `json:"paused,omitempty"`
 }
 
 // listedJob is a job in the JSON output of queue jobs. The times are RFC 3339, "never" or "".
@@ -108,7 +109,10 @@ func (a *app) queueJobsCommand() *cobra.Command {
 		if failed != nil && len(page.Jobs) == 0 && page.Next == "" {
 			return failed
 		}
-		out := listedJobs{[]listedJob{}, page.Next}
+		out := listedJobs{[]listedJob{}, page.Next, adminclient.DescribeQueues(ctx, client, args)[0].Paused}
+		if out.Paused {
+			a.announce("queue", req.Group, "It is paused, so no job starts.")
+		}
 		for _, j := range page.Jobs {
 			if err := a.loadShapes(ctx, client, shapes, j.Topic); err != nil {
 				failed = errors.Join(failed, err)

@@ -254,8 +254,8 @@ func inheritedValue(p *kadm.Config) *string {
 
 // The consequences for the aggregates of a source, for SourceLoss.
 const (
-	SourceDeleted = "These aggregates read this topic. They stop, and cannot be rebuilt afterwards: %s."
-	SourceTrimmed = "These aggregates read this topic. Once records are deleted, they can no longer be rebuilt in full: %s."
+	SourceDeleted = "The aggregates that read this topic stop, and cannot be rebuilt afterwards: %s."
+	SourceTrimmed = "Once records are deleted, the aggregates that read this topic can no longer be rebuilt in full: %s."
 )
 
 // SourceLoss returns the sentences, if any, about the aggregates whose source is a topic. all and unknown are the results of Aggregates.
