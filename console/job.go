@@ -13,6 +13,9 @@ import (
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
+// jobsRefreshSeconds is the refresh interval of the pages of jobs and schedules.
+const jobsRefreshSeconds = 5
+
 // jobAddress is the address of a job's page.
 type jobAddress struct {
 	ID   queueapi.JobID
@@ -84,6 +87,9 @@ func (c *Console) job(w http.ResponseWriter, r *http.Request) error {
 	}
 	mayExist := d.Job != nil || d.Unknown
 	d.Confirming = q.Has("confirm") && mayExist && !c.readOnly
+	if !d.Confirming {
+		p.Live = jobsRefreshSeconds
+	}
 	if d.Confirming {
 		d.Question, err = c.jobQuestion(r, at.ID)
 		if err != nil {

@@ -124,6 +124,9 @@ func (c *Console) showJobs(w http.ResponseWriter, r *http.Request, q url.Values,
 	tabs, gaps := jobTabs(described)
 	d.Tabs, p.Gaps = tabs, append(p.Gaps, gaps...)
 	d.Paused = described.Paused
+	if d.Search == "" { // a search is too costly to repeat
+		p.Live = jobsRefreshSeconds
+	}
 	return c.render(w, r, "jobs", http.StatusOK, p)
 }
 

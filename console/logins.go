@@ -272,7 +272,12 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) error {
 		return &pageError{status: http.StatusForbidden, text: "Logging in requires TLS.", todo: "Open this page over HTTPS or on localhost. A proxy that terminates TLS must set X-Forwarded-Proto: https."}
 	}
 	if r.Method != http.MethodPost {
-		return c.render(w, r, "login", http.StatusOK, page{Title: "Log in", Data: &loginData{To: r.URL.Query().Get("to")}})
+		p := page{Title: "Log in", Data: &loginData{To: r.URL.Query().Get("to")}}
+		hadSession := len(r.CookiesNamed(sessionCookie)) > 0 // logging out deletes the cookie
+		if hadSession && c.logins.find(r) == nil {
+			p.Gaps = []string{"Your session has ended. Log in again."}
+		}
+		return c.render(w, r, "login", http.StatusOK, p)
 	}
 	if err := c.checkForm(w, r); err != nil {
 		return err

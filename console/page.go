@@ -191,7 +191,7 @@ func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
 		Text, Todo, Reason string
 		Input              map[string]typed
 	}{p.text, p.todo, p.reason(), p.input}
-	if err := c.render(w, r, "error", p.status, page{Title: p.text, Data: data}); err != nil {
+	if err := c.render(w, r, "error", p.status, page{Title: p.text, Data: data, Gaps: c.quorumGap(r, p)}); err != nil {
 		c.logger.Error("console: rendering error page failed", "err", err)
 		http.Error(w, p.text, p.status)
 	}

@@ -76,6 +76,9 @@ func (c *Console) queue(w http.ResponseWriter, r *http.Request) error {
 		d.Topics = slices.Compact(append(d.Topics, part.Topic))
 	}
 	c.readSettings(ctx, &d)
+	if s.NoQuorum() {
+		p.Gaps = []string{noQuorum}
+	}
 	for _, reason := range q.Unknown {
 		p.Gaps = append(p.Gaps, "Some values are unknown: "+reason)
 	}

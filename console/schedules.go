@@ -72,7 +72,7 @@ func (c *Console) schedules(w http.ResponseWriter, r *http.Request) error {
 		d.Change = d.Schedules[i]
 	}
 	notice := map[string]string{"set": "The schedule was set.", "delete": "The schedule was deleted."}[q.Get("did")]
-	return c.render(w, r, "schedules", http.StatusOK, page{Title: "Schedules", Section: "queues", Data: &d, Done: notice})
+	return c.render(w, r, "schedules", http.StatusOK, page{Title: "Schedules", Section: "queues", Live: jobsRefreshSeconds, Data: &d, Done: notice})
 }
 
 func (c *Console) changeSchedule(w http.ResponseWriter, r *http.Request) (err error) {

@@ -30,6 +30,23 @@ func unavailable(err error, format string, args ...any) error {
 		todo: "Check the overview for nodes that are down, and try again.", err: err}
 }
 
+// noQuorum is the gap of a cluster without a controller.
+const noQuorum = "The cluster has no controller and may have lost its quorum. The state of nodes, leaders and replicas is unknown; pages show the last known one."
+
+// quorumGap names a lost quorum on the page of an error that it may have caused. The error itself only has a symptom.
+func (c *Console) quorumGap(r *http.Request, p *pageError) []string {
+	if p.status != http.StatusServiceUnavailable {
+		return nil
+	}
+	ctx, cancel := requestContext(r)
+	defer cancel()
+	s, err := c.loadSnapshot(ctx)
+	if err != nil || !s.NoQuorum() { // the page shows p in any case
+		return nil
+	}
+	return []string{noQuorum}
+}
+
 // isRejection reports whether an error says that the brokers did not carry out a change. After a timeout,
 // an internal error or a lost response, they may have.
 func isRejection(err error) bool {
@@ -52,7 +69,7 @@ func (s *snapshot) gaps() (out, limits []string) {
 		note(s.visibility.Groups, "Whether the lists are complete is unknown")
 	}
 	if s.NoQuorum() {
-		out = append(out, "The cluster has no controller and may have lost its quorum. The state of nodes, leaders and replicas is unknown; pages show the last known one.")
+		out = append(out, noQuorum)
 	}
 	if h := s.hidden; h != nil && h.UnderReplicated+h.WithoutLeader > 0 {
 		out = append(out, fmt.Sprintf("In topics that you may not describe, %d partitions are under-replicated and %d have no leader. Their names are unknown.",

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"strings"
 	_ "time/tzdata" // an image may have no database of time zones
@@ -44,13 +45,18 @@ func (a *app) scheduleListCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List schedules with their last and next tick", Args: cobra.NoArgs}
 	cmd.RunE = a.withPatientClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
 		var all []queueapi.ScheduleInfo
+		var omitted error
 		for req, more := (queueapi.Request{Op: queueapi.ListSchedules}), true; more; more = req.Page != "" {
 			page, err := adminclient.Operate(ctx, client, &req)
 			if err != nil {
 				return err
 			}
 			all, req.Page = append(all, page.Schedules...), page.Next
+			if page.Omits {
+				omitted = errors.New("this user may not read their topics")
+			}
 		}
+		a.warn(annotate(omitted, "", "schedules are missing"))
 		out := []listedSchedule{}
 		shapes := make(topicShapes)
 		for _, s := range all {

@@ -5,52 +5,85 @@
 const find = (selector, within = document) => within.querySelector(selector);
 const all = (selector, within = document) => [...within.querySelectorAll(selector)];
 
-// Refresh the data-live elements periodically.
+// Refresh the data-live elements periodically. A page that cannot be refreshed shows the cause instead of its old data.
 const every = Number(document.body.dataset.every) * 1000;
+const staleAfter = 15000, abortAfter = 60000; // of one request, in milliseconds
 let timer = 0;
+let refreshing = false;
+let openPanels = null; // forms that the user has opened; they return with their input after an error
 
 async function refresh() {
+  if (refreshing) return;
   clearTimeout(timer);
   if (!every || document.hidden) return;
+  refreshing = true;
+  const stale = setTimeout(showFailure, staleAfter, "No response has arrived yet.");
   try {
-    const answer = await fetch(location.href, { headers: { Accept: "text/html", "Leat-Refresh": "1" } });
-    if (answer.redirected) location.reload(); // the session has expired
-    if (!answer.ok) throw new Error(answer.statusText);
+    const answer = await fetch(location.href, { headers: { Accept: "text/html", "Leat-Refresh": "1" }, signal: AbortSignal.timeout(abortAfter) });
+    if (answer.redirected) return location.reload(); // the session has expired
     const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-    for (const old of all("[data-live]")) {
-      const now = page.getElementById(old.id);
-      if (!now || now.innerHTML === old.innerHTML) continue;
-      const chosen = getSelection();
-      if (!chosen.isCollapsed && old.contains(chosen.anchorNode)) continue;
-      const at = old.contains(document.activeElement) ? document.activeElement.getAttribute("href") : null;
-      old.replaceChildren(...now.childNodes);
-      if (at) all("a", old).find((a) => a.getAttribute("href") === at)?.focus();
-    }
-    find("#away").hidden = true;
-  } catch {
-    find("#away").hidden = false;
+    if (!find("#gaps", page)) throw new Error(`Status ${answer.status}: ${page.body.textContent.trim().slice(0, 500)}`); // not a page of the console
+    document.title = page.title;
+    update(find("main", page));
+  } catch (err) {
+    showFailure(err.message);
+  } finally {
+    clearTimeout(stale);
+    refreshing = false;
   }
   timer = setTimeout(refresh, every);
 }
+
+function showFailure(reason) {
+  const next = find("#away").content.cloneNode(true);
+  find("pre", next).textContent = reason;
+  update(next);
+}
+
+// update shows the content of next. It replaces the whole page if that has other live elements, as an error page has.
+function update(next) {
+  const ids = (within) => all("[data-live]", within).map((e) => e.id).join();
+  if (ids(next) === ids(find("main"))) {
+    for (const old of all("[data-live]")) updateElement(old, find("#" + old.id, next));
+    return;
+  }
+  const focused = document.activeElement;
+  openPanels = find(".panels:has([open])") || openPanels;
+  find("main").replaceChildren(...next.childNodes);
+  if (openPanels && find(".panels")) {
+    find(".panels").replaceWith(openPanels);
+    openPanels = null;
+    focused.focus();
+  }
+  showFields();
+}
+
+function updateElement(old, now) {
+  const content = (e) => e.innerHTML.replaceAll(/name="once" value="\w+"/g, ""); // each response has another value
+  const chosen = getSelection();
+  const selected = !chosen.isCollapsed && old.contains(chosen.anchorNode);
+  const aimed = find("button:hover", old); // another row's button must not move under the pointer
+  if (selected || aimed || content(now) === content(old)) return;
+  const name = (e) => e.ariaLabel || e.getAttribute("href") || e.textContent;
+  const focused = old.contains(document.activeElement) ? name(document.activeElement) : null;
+  old.replaceChildren(...now.childNodes);
+  all("a, button", old).find((e) => name(e) === focused)?.focus();
+}
+
 if (every) {
   timer = setTimeout(refresh, every);
   document.addEventListener("visibilitychange", refresh);
 }
 
 // Show only the fields that the selected option needs.
-for (const form of all("form")) {
-  const choices = all("select[data-shows]", form);
-  const show = () => {
-    const chosen = choices.map((c) => c.value);
-    for (const label of all("[data-for]", form)) {
-      label.hidden = !label.dataset.for.split(" ").some((one) => chosen.includes(one));
-    }
-  };
-  if (choices.length) {
-    form.addEventListener("change", show);
-    show();
+function showFields() {
+  for (const label of all("form:has(select[data-shows]) [data-for]")) {
+    const chosen = all("select[data-shows]", label.closest("form")).map((c) => c.value);
+    label.hidden = !label.dataset.for.split(" ").some((one) => chosen.includes(one));
   }
 }
+document.addEventListener("change", showFields);
+showFields();
 
 // A record expands below its row, and its views replace it in place.
 async function load(link) {
