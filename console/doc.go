@@ -46,7 +46,7 @@
 //
 // An open page refreshes every few seconds, but under heavy load its data can be 30 s old. If the cluster has no
 // controller, the console shows the last known nodes, leaders and replicas, with a warning. A node that does not respond
-// within 3 s is shown as unreachable.
+// within 3 s is shown as unreachable. If a refresh fails or takes 15 s, the page shows the cause instead of its data.
 //
 // # Forms and names
 //

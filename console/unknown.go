@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/internal/adminclient"
 )
 
 // unknown is the value of a count, size, offset or rate that the brokers did not report. Pages show it
@@ -89,6 +92,7 @@ func (s *snapshot) gaps() (out, limits []string) {
 			members, membersErr = append(members, g.Name), g.membersErr
 		}
 	}
+	slices.SortFunc(topics, adminclient.CompareTopics)
 	note(topicErr, "Partitions or offsets of these topics are unknown: %s", abbreviateList(topics))
 	note(s.GroupsErr, "Some groups may be unknown")
 	note(groupErr, "The committed offsets of these groups are unknown: %s", abbreviateList(groups))
