@@ -80,7 +80,10 @@ func (c *Console) users(ctx context.Context, client *kgo.Client, w http.Response
 
 func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.ResponseWriter, r *http.Request) error {
 	f := r.PostForm
-	name := strings.TrimSpace(f.Get("name"))
+	name, err := typedUser(ctx, client, f.Get("name"))
+	if err != nil {
+		return c.explainDenied(err, access.OnCluster(kmsg.ACLOperationDescribe))
+	}
 	if name == "" {
 		return invalid("name", "Enter a user name.")
 	}
@@ -93,6 +96,9 @@ func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.Res
 		case password != f.Get("again"):
 			return invalid("again", "The passwords do not match. Nothing was changed.")
 		}
+		if err := accessadmin.ValidatePassword(password); err != nil {
+			return invalid("password", "Nothing was changed: %v.", err)
+		}
 		err := accessadmin.SetPassword(ctx, client, name, password)
 		if err = c.explainDenied(err, access.OnCluster(kmsg.ACLOperationAlter)); err != nil {
 			return blame(changeError("Setting the password of "+name, err, ""), "name", kerr.UnacceptableCredential)
@@ -102,10 +108,6 @@ func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.Res
 		}
 		return redirect(w, r, "users", "did", "set", "name", name)
 	case "delete":
-		name, err := typedUser(ctx, client, name)
-		if err != nil {
-			return err
-		}
 		if isConfirmed(r) {
 			err = accessadmin.DeleteUser(ctx, client, name)
 		} else if _, err = accessadmin.Users(ctx, client, name); err == nil {
@@ -132,18 +134,20 @@ func (c *Console) askDeleteUser(w http.ResponseWriter, r *http.Request, name str
 	return c.ask(w, r, "users", question{Title: "Delete user " + name + "?", Effects: effects, Button: "Delete the user", Back: "users"})
 }
 
-// typedUser returns the user that a typed name stands for: the list shows control characters escaped.
+// typedUser returns the user that a typed name stands for. The list shows control characters escaped, and spaces
+// around a name count only if a user has them.
 func typedUser(ctx context.Context, client *kgo.Client, typed string) (string, error) {
-	if !strings.Contains(typed, `\`) {
+	trimmed := strings.TrimSpace(typed)
+	if trimmed == typed && !strings.Contains(typed, `\`) {
 		return typed, nil
 	}
 	all, err := accessadmin.Users(ctx, client)
-	name := typed
+	name := trimmed
 	for _, u := range all {
 		if u.Name == typed {
 			return typed, nil
 		}
-		if oneLine(u.Name) == typed {
+		if shown := oneLine(u.Name); shown == typed || shown == trimmed {
 			name = u.Name
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kfake"
 )
 
 // TestUsersWithAnyText requires that every user whom a command accepts can log in with every mechanism.
@@ -26,4 +27,15 @@ func TestUsersWithAnyText(t *testing.T) {
 		require.NotContains(t, asAdmin("", "user", "list"), user)
 	}
 	require.Equal(t, exitOK, p.end(t, os.Interrupt))
+}
+
+// Kafka would store the user, and then reject each login.
+func TestUserSetOnKafkaRequiresASCII(t *testing.T) {
+	t.Parallel()
+	_, brokers := fakeKafka(t, kfake.NumBrokers(1))
+	in, fail := leatOn(t, brokers)
+	file := passwordFile(t, "pässwort")
+	require.Contains(t, fail(exitFailed, "user", "set", "jürgen", "--new-password-file", file), "only ASCII user names")
+	in("", "user", "set", "juergen", "--new-password-file", file)
+	require.NotContains(t, in("", "user", "list"), "jürgen")
 }

@@ -56,6 +56,7 @@ func (c *conn) credentials(stored bool, names []string) map[string]access.UserKe
 // keys only for a backup that asks, by a client that could also replace them.
 func describeUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.DescribeUserSCRAMCredentialsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
+	wire.SetUTF8Users(req, resp)
 	stored, err := c.storesCredentials()
 	if denied := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationDescribe)); denied != nil {
 		err = denied

@@ -8,6 +8,9 @@ import (
 	"crypto/sha512"
 	"errors"
 	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -49,12 +52,26 @@ func Users(ctx context.Context, c *kgo.Client, names ...string) ([]User, error) 
 
 var mechanisms = []kadm.ScramMechanism{kadm.ScramSha512, kadm.ScramSha256}
 
+// ValidatePassword returns an error unless a password can be typed into a form, read from a file and sent with PLAIN.
+// The brokers cannot check that, because they receive only a hash.
+func ValidatePassword(password string) error {
+	if password == "" {
+		return errors.New("the password must not be empty")
+	}
+	if !utf8.ValidString(password) || strings.ContainsAny(password, "\r\n\x00") {
+		return errors.New("the password must be one line of UTF-8 text")
+	}
+	return nil
+}
+
 // SetPassword creates a user or sets the user's password, for each mechanism. It keeps the current salt
 // if the broker reveals it, as leat does: the broker can then tell whether the password has changed, and
 // disconnects the user's clients if it has.
+//
+// It returns kerr.UnacceptableCredential for a name with which the user could not log in.
 func SetPassword(ctx context.Context, c *kgo.Client, user, password string) error {
-	if password == "" {
-		return errors.New("the password must not be empty")
+	if err := ValidatePassword(password); err != nil {
+		return err
 	}
 	req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
 	req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: user}}
@@ -66,6 +83,10 @@ func SetPassword(ctx context.Context, c *kgo.Client, user, password string) erro
 	// A client that may alter users but not describe them uses a new salt, as it does for a new user.
 	if err := errortext.OfCode(resp.ErrorCode, resp.ErrorMessage); err != nil && !errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return err
+	}
+	isASCII := !strings.ContainsFunc(user, func(r rune) bool { return r > unicode.MaxASCII })
+	if !isASCII && !wire.HasUTF8Users(resp) {
+		return errortext.Wrap(kerr.UnacceptableCredential, "these brokers accept only ASCII user names in SCRAM logins")
 	}
 	current := make(map[kadm.ScramMechanism]kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo)
 	for _, r := range resp.Results {
