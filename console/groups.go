@@ -319,6 +319,7 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 	d.Question.prepare(r)
 	counting, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
+	var left []adminclient.Unread // what each move leaves unread
 	for _, t := range topics {
 		planned := make(map[int32]move)
 		for _, p := range t.Partitions {
@@ -332,7 +333,7 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 			if !ok {
 				continue
 			}
-			m.Left, m.back = p.End-m.To, m.To < m.From
+			m.back = m.To < m.From
 			planned[p.Number] = m
 		}
 		// As for its lag, a group is at the log start if it has no commit, or one that was trimmed.
@@ -349,7 +350,18 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 				d.Skips = d.Skips.plus(m.records)
 			}
 			d.Moves = append(d.Moves, m)
+			left = append(left, s.rangeToEnd(t, t.Partitions[number], m.To))
 		}
+	}
+	client, err := c.connect()
+	if err != nil {
+		return err
+	}
+	lagging, cancel := context.WithTimeout(ctx, nodeTimeout) // reading records may have used up the first timeout
+	defer cancel()
+	lags := adminclient.CountLags(lagging, client, left)
+	for i := range d.Moves {
+		d.Moves[i].Left = lags.Of(left[i])
 	}
 	plan, err := json.Marshal(d.Moves)
 	if err != nil {

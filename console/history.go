@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/adminclient"
 )
 
 const (
@@ -121,10 +123,7 @@ func (h *history) count(s *snapshot) {
 		if t.Internal {
 			continue
 		}
-		before := last.topics[t.Name]
-		if before == nil || before.ID != t.ID {
-			before = new(topic)
-		}
+		before := last.sameTopic(t)
 		grow(&h.sum.stored, &h.sum.storedGap, before.ends, t.ends)
 		grow(&h.sum.in, &h.sum.inGap, before.Bytes, t.Bytes)
 	}
@@ -134,10 +133,8 @@ func (h *history) count(s *snapshot) {
 			continue
 		}
 		h.sum.readGap = h.sum.readGap || g.Err != nil || before.Err != nil
-		for tp, at := range g.commits.all() {
-			if from, ok := before.commits.of(tp); ok {
-				h.sum.read += max(at-from, 0)
-			}
+		for _, r := range s.consumedSince(last, g) {
+			h.sum.read += s.counts.Of(r)
 		}
 	}
 }
@@ -220,6 +217,13 @@ func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot
 			h.samples, h.marks = nil, nil
 			return
 		}
+		var since []adminclient.Unread
+		for _, t := range topics {
+			for _, p := range t.Partitions {
+				since = append(since, now.rangeToEnd(t, p, then.Of(t.Name, p.Number).Offset()))
+			}
+		}
+		counts := countRanges(ctx, client, since)
 		one := sample{at: at, past: true, in: t.in}
 		m := mark{at: at, ends: make(map[string]int64)}
 		for _, t := range topics {
@@ -227,7 +231,7 @@ func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot
 			for _, p := range t.Partitions {
 				o := then.Of(t.Name, p.Number).Offset()
 				if later := p.End - o; o >= 0 && later > 0 {
-					ends -= later
+					ends -= counts.Of(now.rangeToEnd(t, p, o))
 					if n := p.Records(); p.Bytes < 0 {
 						one.inGap = true
 					} else if n > 0 {

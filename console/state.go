@@ -77,9 +77,10 @@ type snapshot struct {
 	topics     map[string]*topic
 	groups     map[string]*group
 	lags       adminclient.Lags
-	slow       time.Time     // when log start offsets and disk usage were fetched
-	asked      time.Time     // when it was fetched; At is later if nothing has changed since
-	took       time.Duration // how long fetching took
+	counts     adminclient.Lags // see discountMarkers
+	slow       time.Time        // when log start offsets and disk usage were fetched
+	asked      time.Time        // when it was fetched; At is later if nothing has changed since
+	took       time.Duration    // how long fetching took
 }
 
 // NoQuorum reports whether the cluster has no controller, so that its metadata may be stale.
@@ -122,13 +123,14 @@ type topic struct {
 	ID         [16]byte
 	Internal   bool
 	Partitions []*partition // sorted by number
-	Records    int64        // end minus start offsets, or unknown; an upper bound if compacted
+	Records    int64        // or unknown; an upper bound unless the brokers have counted them
 	Bytes      int64        // of one replica, or unknown
 	Rate       float64      // records per second, or unknown
 	Err        error        // why Partitions is incomplete
 	Replicas   int          // replication factor
 
-	ends       int64 // sum of the partitions' end offsets, or unknown
+	ends       int64 // sum of the partitions' end offsets without markers, or unknown
+	markers    int64 // the offsets without a record that were added since the first snapshot
 	offsetsErr error // why an offset is unknown
 }
 
@@ -234,6 +236,7 @@ func (c *Console) loadSnapshot(ctx context.Context) (*snapshot, error) {
 	if err != nil {
 		return nil, unreachable(ctx, err)
 	}
+	now.discountMarkers(ctx, client, s.history.last)
 	if s.access.Load() == nil {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()

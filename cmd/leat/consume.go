@@ -60,7 +60,7 @@ func (a *app) consumeCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.Int32SliceVarP(&c.partitions, "partition", "p", nil, "consume only these `partitions`")
-	f.StringVarP(&c.offset, "offset", "o", "", "start `position`: earliest, latest, an offset, or -N for the last N of each partition (default earliest)")
+	f.StringVarP(&c.offset, "offset", "o", "", "start `position`: earliest, latest, an offset, or -N for the last N offsets of each partition (default earliest)")
 	f.StringVar(&c.since, "since", "", "start at this `time`: a duration ago, such as 10m, or RFC 3339")
 	f.StringVarP(&c.group, "group", "g", "", "join this consumer `group`; --offset and --since then apply to partitions without a committed offset")
 	f.StringVarP(&key, "key", "k", "", "print only the records with exactly this `key`")
@@ -240,6 +240,13 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 			return nil, nil // there is nothing to read or to commit
 		}
 	}
+	if follows := !c.exitAtEnd && c.group == ""; follows && begin.kind == fromTime {
+		// The client looks the time up by itself, as any Kafka client does, and so may start at a marker before older records.
+		p.since, err = begin.resolve(within, client, chosen)
+		if err != nil {
+			return nil, err
+		}
+	}
 	switch {
 	case c.group != "":
 		opts = append(opts, kgo.ConsumerGroup(c.group), kgo.ConsumeTopics(c.topics...), kgo.AutoCommitMarks(), kgo.BlockRebalanceOnPoll())
@@ -323,6 +330,7 @@ type recordPrinter struct {
 	isRead func() bool
 
 	left    spans // offsets to read before exiting; nil means follow forever
+	since   spans // where --since starts, if the client may start earlier
 	needed  neededTombstones
 	starts  *groupStarts
 	printed int64
@@ -345,7 +353,8 @@ func (p *recordPrinter) run(ctx context.Context, client *kgo.Client) error {
 			if p.left.isPastEnd(r) {
 				continue // neither printed nor committed
 			}
-			selected := !r.Attrs.IsControl()
+			isEarly := r.Offset < p.since[r.Topic][r.Partition].from
+			selected := !r.Attrs.IsControl() && !isEarly
 			if selected && p.selects != nil {
 				selected, err = p.selects(r)
 			}

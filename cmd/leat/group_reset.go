@@ -67,7 +67,7 @@ func (a *app) groupResetCommand() *cobra.Command {
 	f.BoolVar(&c.latest, "to-latest", false, "reset to the end offset")
 	f.Int64Var(&c.offset, "to-offset", 0, "reset to this `offset`")
 	f.StringVar(&c.time, "to-time", "", "reset to the first record at or after this `time`: a duration ago, such as 2h, or RFC 3339")
-	f.Int64Var(&c.shift, "shift-by", 0, "shift by this many `records`, backward if negative")
+	f.Int64Var(&c.shift, "shift-by", 0, "shift by this many `offsets`, backward if negative")
 	f.BoolVar(&c.execute, "execute", false, "commit the offsets")
 	f.BoolVar(&c.dryRun, "dry-run", false, "only print the offsets; the default without --execute")
 	cmd.MarkFlagsMutuallyExclusive("to-earliest", "to-latest", "to-offset", "to-time", "shift-by")

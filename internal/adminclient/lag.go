@@ -26,7 +26,8 @@ type Unread struct {
 // IsOvertaken reports whether the log start offset has passed the group.
 func (u Unread) IsOvertaken() bool { return 0 <= u.Committed && u.Committed < u.Start }
 
-func (u Unread) offsets() int64 { return Lag(u.Committed, u.Start, u.End) }
+// Offsets returns the number of unread offsets, or -1 if it is unknown.
+func (u Unread) Offsets() int64 { return Lag(u.Committed, u.Start, u.End) }
 
 // Lags holds the results of CountLags.
 type Lags struct {
@@ -54,17 +55,17 @@ func (l Lags) Of(u Unread) int64 {
 	if records, counted := l.records[u]; counted {
 		return records
 	}
-	return u.offsets()
+	return u.Offsets()
 }
 
 // CountLags asks the leaders for the number of unread records. Only leat's brokers can tell.
 func CountLags(ctx context.Context, client *kgo.Client, all []Unread) Lags {
 	// A request can name a partition only once. The shortest ranges go first, because they may be empty.
-	all = slices.SortedFunc(slices.Values(all), func(a, b Unread) int { return cmp.Compare(a.offsets(), b.offsets()) })
+	all = slices.SortedFunc(slices.Values(all), func(a, b Unread) int { return cmp.Compare(a.Offsets(), b.Offsets()) })
 	var rounds []map[base.TopicPartition]Unread
 	planned, asked := make(map[Unread]bool), make(map[base.TopicPartition]int)
 	for _, u := range all {
-		if u.offsets() <= 0 || planned[u] {
+		if u.Offsets() <= 0 || planned[u] {
 			continue
 		}
 		round := asked[u.TopicPartition]
@@ -89,7 +90,7 @@ func CountLags(ctx context.Context, client *kgo.Client, all []Unread) Lags {
 		out := newOffsets(maps.All(leaders))
 		for tp, u := range rounds[i] {
 			l := out.find(tp.Topic, tp.Partition)
-			l.count = &recordCount{from: u.End - u.offsets(), to: u.End, records: u.offsets()}
+			l.count = &recordCount{from: u.End - u.Offsets(), to: u.End, records: u.Offsets()}
 		}
 		out.list(ctx, client, Latest, true)
 		for tp, u := range rounds[i] {
