@@ -51,6 +51,7 @@ type recordData struct {
 	Tree      *jsonNode // nil if the JSON is too large
 	Text      multiline
 	Cut       bool   // the value is truncated
+	Last      bool   // the partition is known to end with this record
 	Notice    string // why Previous or Next has stayed at this record
 	// job is set on a job's page. The links then lead there, because the topic may no longer have the record.
 	job *jobAddress
@@ -161,8 +162,9 @@ func (c *Console) record(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	var d *recordData
-	err := c.withRecord(ctx, q, func(t *topic, partition int32, rec *recordbatch.Record) {
-		d = newRecordData(t, partition, c.newRecordReader().read(ctx, t.Name, rec), q.Get("view"))
+	err := c.withRecord(ctx, q, func(t *topic, number int32, rec *recordbatch.Record) {
+		d = newRecordData(t, number, c.newRecordReader().read(ctx, t.Name, rec), q.Get("view"))
+		d.Last = slices.ContainsFunc(t.Partitions, func(p *partition) bool { return p.Number == number && p.End == d.Offset+1 })
 	})
 	if err != nil {
 		return err

@@ -5,31 +5,15 @@ import (
 	"context"
 	"fmt"
 	"net/url"
-	"slices"
 	"strconv"
 )
 
 // The offset next to a record may be a transaction's marker, aborted, or removed by compaction. So Previous and Next name
 // the record that they leave, and a page of the records list that begins beside it. Only a click searches.
 
-// PreviousLink returns the URL of the record before d in its partition, or "" if d has the first offset.
-func (d *recordData) PreviousLink() string {
-	if d.Offset == d.partition().Start {
-		return ""
-	}
-	return link("record", append(d.place(), "from", "newest", "at", fmt.Sprintf("%d:%d", d.Partition, d.Offset))...)
-}
-
-// NextLink returns the URL of the record after d in its partition, or "" if d has the last offset.
-func (d *recordData) NextLink() string {
-	if d.Offset+1 == d.partition().End {
-		return ""
-	}
-	return link("record", append(d.place(), "from", "oldest", "at", fmt.Sprintf("%d:%d", d.Partition, d.Offset+1))...)
-}
-
-func (d *recordData) partition() *partition {
-	return d.Topic.Partitions[slices.IndexFunc(d.Topic.Partitions, func(p *partition) bool { return p.Number == d.Partition })]
+// AdjacentLink returns the URL of the first record that a list of d's partition has, in an order and from a cursor's offset.
+func (d *recordData) AdjacentLink(from string, offset int64) string {
+	return link("record", append(d.place(), "from", from, "at", fmt.Sprintf("%d:%d", d.Partition, offset))...)
 }
 
 // moveToAdjacent sets the offset of q to the first record of the list that q names. If there is none, it leaves the offset,

@@ -39,11 +39,15 @@ func shapesOf(l tableapi.Layout) Shapes {
 func TopicShapes(ctx context.Context, client *kgo.Client, topic string, timeout time.Duration) (shapes Shapes, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	table := NewTable(client, topic, timeout)
 	broker, err := liveBroker(ctx, client)
 	if err == nil {
 		var page tableapi.Page
-		page, err = NewTable(client, topic, timeout).ask(ctx, broker, tableapi.Request{Op: tableapi.Check})
+		page, err = table.ask(ctx, broker, tableapi.Request{Op: tableapi.Check})
 		shapes = shapesOf(page.Layout)
+	}
+	if isTransient(err) { // tries all brokers until the timeout
+		shapes, err = table.Shapes(ctx)
 	}
 	hasNone := errors.Is(err, ErrNotTable) || errors.Is(err, ErrNoTables) || errors.Is(err, kerr.UnsupportedVersion) ||
 		errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.InvalidTopicException) || errors.Is(err, kerr.TopicAuthorizationFailed)
