@@ -100,6 +100,7 @@ var limitedViews = map[string]map[string][2]string{
 		"group?name=ada-none":   {"does not exist", "not authorized"},
 		"group?name=other":      {"not authorized to describe group:other", "does not exist"},
 		"queue?name=other":      {"not authorized to describe group:other", "does not exist"},
+		"topic?name=secrets":    {"not authorized to describe topic:secrets", "does not exist"},
 	},
 }
 

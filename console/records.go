@@ -154,7 +154,8 @@ func (c *Console) topicOf(ctx context.Context, name string) (*snapshot, *topic, 
 		return nil, nil, unavailable(nil, "It is unknown whether topic %q exists: the cluster has no controller.", name)
 	}
 	if t == nil {
-		return nil, nil, &pageError{status: http.StatusNotFound, text: fmt.Sprintf("Topic %q does not exist.", name), todo: "It may have been deleted. See the Topics page."}
+		return nil, nil, c.missingTopic(ctx, s, name, &pageError{status: http.StatusNotFound, text: fmt.Sprintf("Topic %q does not exist.", name),
+			todo: "It may have been deleted. See the Topics page."})
 	}
 	if t.Err != nil {
 		return nil, nil, unavailable(t.Err, "The partitions of topic %s are unknown.", name)

@@ -68,11 +68,11 @@ func (c *Cluster) Outage(v Visibility) (o Outage) {
 	case !c.Quorum() || all.WithoutLeader > 0:
 		o.Verdict = "Some data is unavailable until the nodes that are down return. Keep their disks: they may have the only copy of some records."
 		o.Advice = "Restart it with its data directory, or repair the network. A drain cannot move partitions that have no leader."
-	case all.UnderReplicated == 0:
+	case all.UnderReplicated == 0 && len(c.Unreachable) == 0:
 	case certain:
 		o.Verdict = "Data is safe: every partition has a leader. Stop no other node while partitions are under-replicated."
 	default:
-		o.Verdict = "It is unknown whether every partition has a leader. Stop no other node while partitions are under-replicated."
+		o.Verdict = "It is unknown whether every partition has a leader. Stop no other node for now."
 	}
 	return o
 }
