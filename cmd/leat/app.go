@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
+	"github.com/leatlog/leat/cmd/leat/internal/waiting"
 	"github.com/leatlog/leat/internal/base/buildinfo"
 )
 
@@ -35,13 +36,13 @@ type app struct {
 
 	command *cobra.Command // set by runE
 	changes changeTracker
-	dials   dialTracker
-	waits   *waitReporter
+	dials   waiting.DialTracker
+	waits   *waiting.Reporter
 	running bool // the command line was valid and the command has started
 }
 
 func newApp(stdin io.Reader, stdout, stderr io.Writer, getenv func(string) string) *app {
-	return &app{Process: cli.Process{Stdout: stdout, Stderr: stderr, Getenv: getenv}, stdin: stdin, waits: newWaitReporter()}
+	return &app{Process: cli.Process{Stdout: stdout, Stderr: stderr, Getenv: getenv}, stdin: stdin, waits: waiting.NewReporter(errorText, hintOf)}
 }
 
 var errInterrupted = errors.New("interrupted")
@@ -54,8 +55,8 @@ func (a *app) run(ctx context.Context, args []string) int {
 		a.registerFlagCompletions(root)
 	}
 	cmd, err := root.ExecuteContextC(ctx)
-	a.waits.reportTo(nil)
-	if err = a.dir.close(a.waits.explain(err)); err == nil {
+	a.waits.ReportTo(nil)
+	if err = a.dir.close(a.waits.Explain(err)); err == nil {
 		return exitOK
 	}
 	status := exitFailed
@@ -74,7 +75,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 	if cmd.Name() != "consume" { // a timeout of consume is not about its offset commits
 		err = a.changes.explain(err)
 	}
-	err = a.dials.explain(err)
+	err = a.dials.Explain(err)
 	message := errorText(err)
 	if status == exitUsage { // quotes the user's own input, and may span several lines
 		message = cli.Escape(strings.TrimSpace(err.Error()), "\n\t")
@@ -104,8 +105,8 @@ func (a *app) runE(f func(ctx context.Context, args []string) error) func(*cobra
 // begin records that cmd has passed cobra's checks and runs.
 func (a *app) begin(cmd *cobra.Command) {
 	a.running, a.command = true, cmd
-	a.waits.reportTo(a.Stderr)
-	a.dials.waits = a.waits
+	a.waits.ReportTo(a.Stderr)
+	a.dials.Reporter = a.waits
 }
 
 func (a *app) root() *cobra.Command {

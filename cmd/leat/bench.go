@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/decodebudget"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/base/bytesize"
 )
@@ -275,10 +276,10 @@ func (a *app) benchConsumeCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 	}
 	c.addFlags(cmd)
-	addBatchBytesFlag(cmd.Flags(), &batchBytesMax)
+	decodebudget.AddFlag(cmd.Flags(), &batchBytesMax)
 	cmd.PreRunE = func(*cobra.Command, []string) error { return c.validate() }
 	cmd.RunE = a.runE(func(ctx context.Context, _ []string) error {
-		return a.benchConsume(ctx, &c, newDecodeBudget(batchBytesMax))
+		return a.benchConsume(ctx, &c, decodebudget.New(batchBytesMax))
 	})
 	return cmd
 }
@@ -318,13 +319,13 @@ func (a *app) remaining(ctx context.Context, topic string) (spans, error) {
 	return left, nil
 }
 
-func (a *app) benchConsume(ctx context.Context, c *benchConfig, budget *decodeBudget) error {
+func (a *app) benchConsume(ctx context.Context, c *benchConfig, budget *decodebudget.Budget) error {
 	left, err := a.remaining(ctx, c.topic)
 	if err != nil {
 		return err
 	}
 	l := newLatencies()
-	client, err := a.connect(ctx, append(budget.options(), kgo.ConsumePartitions(left.clientOffsets()), kgo.KeepControlRecords(), kgo.WithHooks(fetchHook{l}))...)
+	client, err := a.connect(ctx, append(budget.Options(), kgo.ConsumePartitions(left.clientOffsets()), kgo.KeepControlRecords(), kgo.WithHooks(fetchHook{l}))...)
 	if err != nil {
 		return err
 	}
@@ -337,7 +338,7 @@ func (a *app) benchConsume(ctx context.Context, c *benchConfig, budget *decodeBu
 	began := time.Now()
 	for len(left) > 0 && (c.records == 0 || n < c.records) {
 		fetches := client.PollFetches(consuming)
-		budget.release(fetches)
+		budget.Release(fetches)
 		if consuming.Err() != nil {
 			break
 		}

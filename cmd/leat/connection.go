@@ -23,6 +23,7 @@ import (
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
+	"github.com/leatlog/leat/cmd/leat/internal/waiting"
 	"github.com/leatlog/leat/internal/access/tlsfile"
 	"github.com/leatlog/leat/internal/adminclient"
 )
@@ -68,7 +69,7 @@ func (c *connection) addFlags(f *pflag.FlagSet, getenv func(string) string) {
 }
 
 // options returns the options of a command's client, or a UsageError. waits is nil for a console, whose pages report their faults.
-func (c *connection) options(waits *waitReporter) ([]kgo.Opt, error) {
+func (c *connection) options(waits *waiting.Reporter) ([]kgo.Opt, error) {
 	o, err := c.access(waits)
 	if err != nil {
 		return nil, err
@@ -83,7 +84,7 @@ func (c *connection) options(waits *waitReporter) ([]kgo.Opt, error) {
 }
 
 // access returns the options for the brokers, TLS and SASL, or a UsageError.
-func (c *connection) access(waits *waitReporter) ([]kgo.Opt, error) {
+func (c *connection) access(waits *waiting.Reporter) ([]kgo.Opt, error) {
 	if err := c.applyFile(); err != nil {
 		return nil, err
 	}
@@ -116,7 +117,7 @@ func (c *connection) access(waits *waitReporter) ([]kgo.Opt, error) {
 }
 
 // dialer returns the function that connects to brokers, with TLS if config is not nil.
-func (c *connection) dialer(config *tls.Config, waits *waitReporter) adminclient.DialFunc {
+func (c *connection) dialer(config *tls.Config, waits *waiting.Reporter) adminclient.DialFunc {
 	plain := &net.Dialer{Timeout: c.timeout}
 	dial := plain.DialContext
 	if config != nil {
@@ -127,7 +128,7 @@ func (c *connection) dialer(config *tls.Config, waits *waitReporter) adminclient
 		dial = c.dial
 	}
 	if waits != nil {
-		dial = waits.watch(dial)
+		dial = waits.Watch(dial)
 	}
 	if c.failSilent {
 		return adminclient.FailSilent(dial, len(c.brokers), max(c.timeout/8, time.Second), c.shun)
@@ -182,7 +183,7 @@ func pingOrClose(ctx context.Context, c *kgo.Client) error {
 // withTimeout returns a context that is done after --timeout.
 func (a *app) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, a.client.timeout,
-		fmt.Errorf("%s %w within %v", strings.Join(a.client.brokers, ", "), errTimedOut, a.client.timeout))
+		fmt.Errorf("%s %w within %v", strings.Join(a.client.brokers, ", "), waiting.ErrTimedOut, a.client.timeout))
 }
 
 // withAdmin returns a RunE that connects and calls f with an admin client. All of f must finish
@@ -215,7 +216,7 @@ func (a *app) within(ctx context.Context, f func(ctx context.Context) error) err
 		if errors.As(err, new(*cli.HintError)) { // it names the cause
 			return cause
 		}
-		err = cli.Hintf(cause, waitLonger)
+		err = cli.Hintf(cause, waiting.TimeoutHint)
 	}
 	return err
 }

@@ -15,7 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/decodebudget"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
+	"github.com/leatlog/leat/cmd/leat/internal/waiting"
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/adminclient/recordjson"
 )
@@ -71,7 +73,7 @@ func (a *app) consumeCommand() *cobra.Command {
 	f.StringVar(&c.output, "output", "raw", "raw (each value and a newline) or json (same as --json)")
 	f.StringVar(&c.format, "format", "", "print each record with this `template`")
 	c.decode.addFlags(f)
-	addBatchBytesFlag(f, &c.batchBytesMax)
+	decodebudget.AddFlag(f, &c.batchBytesMax)
 	completeWords(cmd, "offset", "earliest", "latest")
 	completeWords(cmd, "output", "raw", "json")
 	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
@@ -145,7 +147,7 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 		total = c.count
 	}
 	p := &recordPrinter{config: c, write: write, shapes: decoder.shapes, out: bufio.NewWriterSize(a.Stdout, 64<<10), bar: a.progress(total, "records", a.Stdout), isRead: watchReader(a.Stdout),
-		budget: newDecodeBudget(c.batchBytesMax), timeout: a.client.timeout, stopped: a.dir.stopped != nil, waits: a.waits}
+		budget: decodebudget.New(c.batchBytesMax), timeout: a.client.timeout, stopped: a.dir.stopped != nil, waits: a.waits}
 	defer p.bar.end()
 	p.needed = make(neededTombstones)
 	ctx = kgo.PreCommitFnContext(ctx, p.needed.addMetadata)
@@ -211,7 +213,7 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 	if err := p.needed.checkNoGap(within, client, c.group, begin, chosen); err != nil {
 		return nil, err
 	}
-	opts = append(append(opts, p.budget.options()...),
+	opts = append(append(opts, p.budget.Options()...),
 		kgo.KeepControlRecords(), // they advance the read position
 		kgo.FetchMaxWait(500*time.Millisecond),
 		kgo.ConsumeStartOffset(begin.clientOffset()),
@@ -321,8 +323,8 @@ type recordPrinter struct {
 	shapes  topicShapes                     // those that selects and write use
 	out     *bufio.Writer
 	bar     *progress
-	budget  *decodeBudget
-	waits   *waitReporter
+	budget  *decodebudget.Budget
+	waits   *waiting.Reporter
 	timeout time.Duration // how long a partition may stall before its end
 	stopped bool          // the Log is stopped, so no other leader will resolve a storage error
 
@@ -341,7 +343,7 @@ func (p *recordPrinter) run(ctx context.Context, client *kgo.Client) error {
 	checked := time.Now()
 	for {
 		fetches := p.poll(ctx, client)
-		p.budget.release(fetches)
+		p.budget.Release(fetches)
 		if p.isRead != nil && !p.isRead() {
 			return syscall.EPIPE
 		}
@@ -433,7 +435,7 @@ func (p *recordPrinter) poll(ctx context.Context, client *kgo.Client) kgo.Fetche
 // fetchError returns the first error that the client does not recover from by itself.
 func fetchError(fetches kgo.Fetches) error {
 	for _, e := range fetches.Errors() {
-		if errors.Is(e.Err, errBatchDeferred) {
+		if errors.Is(e.Err, decodebudget.ErrDeferred) {
 			continue // the batch is fetched again
 		}
 		if _, ok := errors.AsType[*kgo.ErrDataLoss](e.Err); ok {

@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/decodebudget"
+	"github.com/leatlog/leat/cmd/leat/internal/waiting"
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 )
@@ -242,8 +244,8 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 			case time.Since(sp.emptySince) > timeout:
 				return cli.Hintf(fmt.Errorf("topic %q partition %d: %w at offset %d for %v, but the end is at %d",
 					topic, n, empty, sp.from, timeout, sp.to), "%s", stallHint(empty))
-			case empty == errNoRecords && time.Since(sp.emptySince) >= faultMax: // no response shows this fault
-				p.waits.warn(empty, cli.Hintf(fmt.Errorf("topic %q partition %d: %w at offset %d", topic, n, empty, sp.from), tieredHint))
+			case empty == errNoRecords && time.Since(sp.emptySince) >= waiting.FaultMax: // no response shows this fault
+				p.waits.Warn(empty, cli.Hintf(fmt.Errorf("topic %q partition %d: %w at offset %d", topic, n, empty, sp.from), tieredHint))
 			}
 			sp.moved = false
 			s.set(topic, n, sp)
@@ -292,14 +294,14 @@ func (p *recordPrinter) nextRecord(ctx context.Context, client *kgo.Client, topi
 			return sp.from, errNoRecords
 		}
 		of.Offset = sp.from
-		got, next := kgo.ProcessFetchPartition(of, &partitions[0], newDecodeBudget(p.config.batchBytesMax), nil)
+		got, next := kgo.ProcessFetchPartition(of, &partitions[0], decodebudget.New(p.config.batchBytesMax), nil)
 		behindTransaction := got.LastStableOffset <= sp.from && sp.from < got.HighWatermark
 		switch {
 		case len(got.Records) > 0:
 			return got.Records[0].Offset, nil
 		case errors.Is(got.Err, kerr.KafkaStorageError):
 			return sp.from, errUnreadable
-		case got.Err != nil && !errors.Is(got.Err, errBatchDeferred):
+		case got.Err != nil && !errors.Is(got.Err, decodebudget.ErrDeferred):
 			return sp.from, nil
 		case got.Err == nil && next < got.LogStartOffset: // the broker has passed deleted transaction markers
 			next = got.LogStartOffset

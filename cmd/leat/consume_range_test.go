@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/cmd/leat/internal/decodebudget"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -145,7 +146,7 @@ func TestConsumeCommitsOnlyPrintedRecords(t *testing.T) {
 	ctx, stop := context.WithCancel(testContext(t))
 	defer stop()
 	writeAndStop := func(w *bufio.Writer, r *kgo.Record) error { stop(); return write(w, r) } // the rest of the poll is still handled
-	p := recordPrinter{config: c, write: writeAndStop, out: bufio.NewWriter(&out), bar: &progress{}, budget: newDecodeBudget(0), timeout: time.Minute,
+	p := recordPrinter{config: c, write: writeAndStop, out: bufio.NewWriter(&out), bar: &progress{}, budget: decodebudget.New(0), timeout: time.Minute,
 		left: spans{"t": {0: {from: 0, to: 1}, 1: {from: 0, to: 1}}}} // the end offsets before b was produced
 	require.ErrorIs(t, p.run(ctx, client), context.Canceled)
 	require.NoError(t, client.CommitMarkedOffsets(testContext(t)))

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"os"
 	"sync/atomic"
 	"time"
 
@@ -14,13 +12,11 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/waiting"
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/bucket"
 )
-
-// waitLonger is the advice for a timeout whose cause is unknown.
-const waitLonger = "increase --timeout to wait longer"
 
 const noLeaderHint = "the partition has no leader: \"leat cluster status\" shows which nodes it is waiting for"
 
@@ -76,14 +72,6 @@ func annotate(err error, message, format string, args ...any) error {
 	return adminclient.Annotate(err, message, format, args...)
 }
 
-// errTimedOut is wrapped in the cause of a context that --timeout has cancelled.
-var errTimedOut = errors.New("did not respond")
-
-// isTimeout reports whether the command has stopped waiting for a broker.
-func isTimeout(err error) bool {
-	return errors.Is(err, errTimedOut) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
-}
-
 // changeTracker is a client hook that records whether a command has sent a request that changes
 // something. Brokers may still apply such a request after it has timed out.
 type changeTracker struct{ sent atomic.Bool }
@@ -100,7 +88,7 @@ func (c *changeTracker) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _,
 
 // explain adds to a timeout that the outcome is unknown, if a change was sent.
 func (c *changeTracker) explain(err error) error {
-	timedOut := isTimeout(err) || errors.Is(err, kerr.RequestTimedOut)
+	timedOut := waiting.IsTimeout(err) || errors.Is(err, kerr.RequestTimedOut)
 	if !timedOut || !c.sent.Load() {
 		return err
 	}

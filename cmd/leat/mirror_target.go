@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/waiting"
 )
 
 // targetConnection is the second connection of "leat mirror". It has the connection flags with the prefix --target-, and
@@ -52,7 +53,7 @@ func (t *targetConnection) addFlags(to *pflag.FlagSet, getenv func(string) strin
 }
 
 // access returns the target's options, or a UsageError. source has the settings that both share.
-func (t *targetConnection) access(source *connection, waits *waitReporter) ([]kgo.Opt, error) {
+func (t *targetConnection) access(source *connection, waits *waiting.Reporter) ([]kgo.Opt, error) {
 	for own, shown := range t.shown {
 		own.Changed = shown.Changed
 	}

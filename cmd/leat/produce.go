@@ -17,7 +17,9 @@ import (
 
 	"github.com/leatlog/leat/cmd/leat/internal/charset"
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/decodebudget"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
+	"github.com/leatlog/leat/cmd/leat/internal/waiting"
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
 )
@@ -364,7 +366,7 @@ func (p *production) stored() string {
 
 // produceAll passes each record of reader to prepare and produces it, until the input ends, ctx is
 // done or a record fails. It then waits for the records in flight, for at most --timeout after ctx
-// is done. The error is a *stallError if the brokers stop acknowledging.
+// is done. The error is a *waiting.StallError if the brokers stop acknowledging.
 func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *recordReader, p *production, prepare func(*kgo.Record) error, pace pace) error {
 	reading, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -482,7 +484,7 @@ func (p *production) done(r *kgo.Record, n, at int64, err error) error {
 		return err
 	}
 	p.records++
-	p.bytes += payloadBytes(r)
+	p.bytes += decodebudget.PayloadBytes(r)
 	p.bar.add(1)
 	if p.report != nil {
 		err = p.report(r)
@@ -491,15 +493,6 @@ func (p *production) done(r *kgo.Record, n, at int64, err error) error {
 		p.err = err
 	}
 	return err
-}
-
-// payloadBytes is the length of a record's key, value and headers.
-func payloadBytes(r *kgo.Record) int64 {
-	n := len(r.Key) + len(r.Value)
-	for _, h := range r.Headers {
-		n += len(h.Key) + len(h.Value)
-	}
-	return int64(n)
 }
 
 func (a *app) printStored(r *kgo.Record) error {
@@ -522,17 +515,6 @@ func (a *app) endInput(ended <-chan struct{}) {
 	<-ended
 }
 
-// stallError is returned when the brokers stop acknowledging records. kgo would retry some errors
-// forever.
-type stallError struct {
-	topic string
-	limit time.Duration
-}
-
-func (e *stallError) Error() string {
-	return fmt.Sprintf("topic %q: no record was acknowledged for %v", e.topic, e.limit)
-}
-
 // stallLimit returns --timeout if it is set. The default is long enough for a broker to restart.
 func (a *app) stallLimit() time.Duration {
 	if a.client.flags != nil && a.client.flags.Changed("timeout") {
@@ -551,7 +533,7 @@ func (p *production) sending() {
 	}
 }
 
-// awaitStall returns a *stallError when records have been pending for limit without any outcome, or nil
+// awaitStall returns a *waiting.StallError when records have been pending for limit without any outcome, or nil
 // when ctx ends.
 func (p *production) awaitStall(ctx context.Context, limit time.Duration) error {
 	timer := time.NewTimer(limit)
@@ -571,7 +553,7 @@ func (p *production) awaitStall(ctx context.Context, limit time.Duration) error 
 		case left > 0:
 			timer.Reset(left)
 		default:
-			return &stallError{p.topic, limit}
+			return &waiting.StallError{Topic: p.topic, Limit: limit}
 		}
 	}
 }

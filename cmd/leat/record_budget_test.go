@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/cmd/leat/internal/decodebudget"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
@@ -73,22 +74,12 @@ func TestConsumeDecodesResponseInPieces(t *testing.T) {
 		}
 	}
 
-	budget := newDecodeBudget(0)
-	client := kafkatest.Client(t, addr, append(budget.options(), kgo.ConsumeTopics("t"))...)
+	budget := decodebudget.New(0)
+	client := kafkatest.Client(t, addr, append(budget.Options(), kgo.ConsumeTopics("t"))...)
 	fetches := client.PollFetches(testContext(t))
 	require.NoError(t, fetchError(fetches))
-	require.Equal(t, decodedBytesMax/batchBytes, fetches.NumRecords())
-	budget.release(fetches)
+	require.Equal(t, decodebudget.DecodedBytesMax/batchBytes, fetches.NumRecords())
+	budget.Release(fetches)
 
 	require.ElementsMatch(t, want, strings.Fields(mustLeat(t, "", "consume", "t", "-e", "--format", "%p/%o ", "--brokers", addr)))
-}
-
-func FuzzDecodedSize(f *testing.F) {
-	f.Add([]byte{12, 0, 0, 0, 1, 1, 0})
-	f.Add([]byte{1, 0xff, 0xff})
-	f.Fuzz(func(t *testing.T, records []byte) {
-		size := decodedSize(records)
-		require.Equal(t, len(records) == 0, size == 0)
-		require.LessOrEqual(t, size, int64(len(records))*(recordOverhead+headerOverhead+2))
-	})
 }

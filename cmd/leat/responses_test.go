@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/cmd/leat/internal/serve"
+	"github.com/leatlog/leat/cmd/leat/internal/waiting"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -109,7 +110,7 @@ func TestFindClusterWithFaultyResponses(t *testing.T) {
 	t.Parallel()
 	g := oneNode(t)
 	find := func(p *kafkatest.Proxy) (cluster []string, err error) {
-		a := &app{client: connection{brokers: []string{p.Addr()}, timeout: defaultTimeout}, waits: newWaitReporter()}
+		a := &app{client: connection{brokers: []string{p.Addr()}, timeout: defaultTimeout}, waits: waiting.NewReporter(errorText, hintOf)}
 		id, seeds, err := a.queryCluster(testContext(t), serve.JoiningNode{Id: 2})
 		return append(seeds, id), err
 	}

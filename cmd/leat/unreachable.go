@@ -6,18 +6,16 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/cmd/leat/internal/waiting"
 	"github.com/leatlog/leat/internal/adminclient"
 )
 
@@ -68,13 +66,13 @@ func (a *app) unreachable(ctx context.Context, err error) error {
 		// The text of err is kgo's guess at the cause, so the last verb wraps it without printing it.
 		return cli.Hintf(fmt.Errorf("cannot reach a broker at %s%.0w", strings.Join(causes, "; at "), err), "%s", strings.Join(hints, ". "))
 	}
-	if isClosedByPeer(err) {
+	if waiting.IsClosedByPeer(err) {
 		return cli.Hintf(wrapped, "the broker closed the connection: it may require SASL (--user) or a client certificate (--tls-cert), "+
 			"be at its limit of connections, or not be a Kafka listener. On loopback, another user's server admits you only if it has "+
 			"authentication or --no-authentication")
 	}
-	if isTimeout(err) {
-		return cli.Hintf(wrapped, waitLonger)
+	if waiting.IsTimeout(err) {
+		return cli.Hintf(wrapped, waiting.TimeoutHint)
 	}
 	return cli.Hintf(wrapped, "check that the address is that of a Kafka listener; "+otherAddress)
 }
@@ -110,65 +108,4 @@ func (c *connection) diagnose(ctx context.Context) (causes, hints []string) {
 		}
 	}
 	return causes, hints
-}
-
-// dialTracker is a client hook that records the brokers whose advertised addresses cannot be reached. kgo retries them
-// without a word: a command would report only its timeout, and one without a timeout would wait in silence.
-type dialTracker struct {
-	waits *waitReporter // gets a warning for each outage; nil for none
-
-	mu      sync.Mutex
-	outages map[int32]*outage // of the brokers whose last dial has failed
-}
-
-type outage struct {
-	broker string // the id and the address
-	since  time.Time
-	err    error // the warning
-}
-
-const outageAdvice = "this machine cannot connect to %s: start the broker or wait until it has started, or else correct the address " +
-	"that it advertises (--advertise)"
-
-// OnBrokerConnect implements kgo.HookBrokerConnect.
-func (d *dialTracker) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration, conn net.Conn, err error) {
-	isSeed := broker.NodeID < 0
-	if isSeed || errors.Is(err, context.Canceled) {
-		return
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	o := d.outages[broker.NodeID]
-	switch {
-	case conn != nil, isClosedByPeer(err):
-		delete(d.outages, broker.NodeID)
-	case o == nil:
-		if d.outages == nil {
-			d.outages = make(map[int32]*outage)
-		}
-		addr := net.JoinHostPort(broker.Host, strconv.Itoa(int(broker.Port)))
-		name := fmt.Sprintf("broker %d at %s", broker.NodeID, cli.Printable(addr))
-		d.outages[broker.NodeID] = &outage{broker: name, since: time.Now(), err: fmt.Errorf(outageAdvice, name)}
-	case d.waits != nil && time.Since(o.since) >= faultMax:
-		d.waits.warn(o.err, o.err)
-	}
-}
-
-// explain names the unreachable brokers in the hint of an error that they may have caused.
-func (d *dialTracker) explain(err error) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	mayBeCause := isTimeout(err) || errors.Is(err, kgo.ErrRecordTimeout) || errors.As(err, new(*net.OpError))
-	if !mayBeCause || len(d.outages) == 0 {
-		return err
-	}
-	var brokers []string
-	for _, id := range slices.Sorted(maps.Keys(d.outages)) {
-		brokers = append(brokers, d.outages[id].broker)
-	}
-	advice := fmt.Sprintf(outageAdvice, strings.Join(brokers, ", "))
-	if own, ok := errors.AsType[*cli.HintError](err); ok && own.Hint != waitLonger {
-		advice = own.Hint + "; " + advice
-	}
-	return cli.Hintf(err, "%s", advice)
 }

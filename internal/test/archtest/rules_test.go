@@ -110,6 +110,8 @@ var exempt = map[string][]string{
 	"examples/edge":                     {"github.com/twmb/franz-go/pkg/kgo"},                                // passes options to mirror.Remote
 	"cmd/leat":                          {"github.com/twmb/franz-go/pkg/kgo"},                                // a client of any broker
 	"cmd/leat/internal/cli":             {"github.com/twmb/franz-go/pkg/kgo"},                                // part of the command
+	"cmd/leat/internal/decodebudget":    {"github.com/twmb/franz-go/pkg/kgo"},                                // part of the command
+	"cmd/leat/internal/waiting":         {"github.com/twmb/franz-go/pkg/kgo"},                                // part of the command
 	"cmd/leat/internal/serve":           {"github.com/twmb/franz-go/pkg/kgo"},                                // part of the command
 	"cmd/leat/internal/settings":        {"github.com/twmb/franz-go/pkg/kgo"},                                // part of the command
 	"internal/adminclient":              {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code

@@ -1,4 +1,4 @@
-package main
+package waiting
 
 import (
 	"context"
@@ -20,11 +20,11 @@ import (
 // watchedBytesMax is the size of the largest response that is decoded. A larger one is records, not a refusal.
 const watchedBytesMax = 256 << 10
 
-// watchedConn reports the responses of a broker, and their absence, to a waitReporter. It changes no bytes.
+// watchedConn reports the responses of a broker, and their absence, to a Reporter. It changes no bytes.
 type watchedConn struct {
 	net.Conn
 	addr  string
-	waits *waitReporter
+	waits *Reporter
 
 	mu      sync.Mutex
 	pending []pendingRequest // oldest first, which is the order of the responses
@@ -38,8 +38,8 @@ type pendingRequest struct {
 	overdue  *time.Timer
 }
 
-// watch returns a dial function whose connections report to w.
-func (w *waitReporter) watch(dial adminclient.DialFunc) adminclient.DialFunc {
+// Watch returns a dial function whose connections report to w.
+func (w *Reporter) Watch(dial adminclient.DialFunc) adminclient.DialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		overdue := w.warnOfSilence("the attempt to connect to "+addr, 0)
 		conn, err := dial(ctx, network, addr)
@@ -52,8 +52,8 @@ func (w *waitReporter) watch(dial adminclient.DialFunc) adminclient.DialFunc {
 	}
 }
 
-// isClosedByPeer reports whether err means that the broker has ended a connection.
-func isClosedByPeer(err error) bool {
+// IsClosedByPeer reports whether err means that the broker has ended a connection.
+func IsClosedByPeer(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 

@@ -1,4 +1,4 @@
-package main
+package waiting
 
 import (
 	"cmp"
@@ -15,11 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
+	"github.com/leatlog/leat/internal/adminclient"
 )
 
 const (
-	// faultMax is how long a fault may recur without a warning.
-	faultMax = 2 * time.Second
+	// FaultMax is how long a fault may recur without a warning.
+	FaultMax = 2 * time.Second
 	// silenceMax is how long a broker may take to respond without a warning, beyond the time for which it is meant to hold the request.
 	silenceMax = 3 * time.Second
 	// warningInterval is the time between two warnings with one cause.
@@ -33,9 +34,11 @@ var (
 	errNoController = cli.Hintf(errors.New("the cluster has no controller"), "it may have lost its quorum; \"leat cluster status\" shows which nodes are down")
 )
 
-// waitReporter says on stderr why a command waits. kgo retries most faults without a word, so it watches the connections
+// Reporter says on stderr why a command waits. kgo retries most faults without a word, so it watches the connections
 // of all clients, and no command has to report its own retries. It is safe for concurrent use.
-type waitReporter struct {
+type Reporter struct {
+	textOf, hintOf func(error) string
+
 	mu     sync.Mutex
 	stderr io.Writer                 // nil before and after the command
 	faults map[waitSubject]waitFault // those that no success has followed
@@ -54,46 +57,48 @@ type waitFault struct {
 	since time.Time
 }
 
-// reportTo sets the writer of the warnings, or ends them with nil.
-func (w *waitReporter) reportTo(stderr io.Writer) {
+// ReportTo sets the writer of the warnings, or ends them with nil.
+func (w *Reporter) ReportTo(stderr io.Writer) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.stderr = stderr
 }
 
-func newWaitReporter() *waitReporter {
-	return &waitReporter{faults: make(map[waitSubject]waitFault), warned: make(map[error]time.Time), topics: make(map[[16]byte]string)}
+// NewReporter returns a Reporter that is silent until ReportTo. textOf returns the printable message of an error, and
+// hintOf its advice or "".
+func NewReporter(textOf, hintOf func(error) string) *Reporter {
+	return &Reporter{textOf: textOf, hintOf: hintOf, faults: make(map[waitSubject]waitFault), warned: make(map[error]time.Time), topics: make(map[[16]byte]string)}
 }
 
-// warn prints err, which has a cause, unless that cause was printed recently.
-func (w *waitReporter) warn(cause, err error) {
+// Warn prints err, which has a cause, unless that cause was printed recently.
+func (w *Reporter) Warn(cause, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.warnLocked(cause, err)
 }
 
-func (w *waitReporter) warnLocked(cause, err error) {
+func (w *Reporter) warnLocked(cause, err error) {
 	if w.stderr == nil || time.Since(w.warned[cause]) < warningInterval {
 		return
 	}
 	w.warned[cause] = time.Now()
-	text := "warning: still waiting: " + errorText(err) + "\n"
-	if hint := hintOf(err); hint != "" {
+	text := "warning: still waiting: " + w.textOf(err) + "\n"
+	if hint := w.hintOf(err); hint != "" {
 		text += "hint: " + cli.Escape(hint, "") + "\n"
 	}
 	fmt.Fprint(w.stderr, text)
 }
 
 // warnOfSilence warns that an operation has no response, unless the timer is stopped first.
-func (w *waitReporter) warnOfSilence(operation string, held time.Duration) *time.Timer {
-	return time.AfterFunc(held+silenceMax, func() { w.warn(errSilence, fmt.Errorf("%s: %w", operation, errSilence)) })
+func (w *Reporter) warnOfSilence(operation string, held time.Duration) *time.Timer {
+	return time.AfterFunc(held+silenceMax, func() { w.Warn(errSilence, fmt.Errorf("%s: %w", operation, errSilence)) })
 }
 
-// noteLocked records a fault, and warns once it has cost faultMax. delay is what this occurrence costs.
-func (w *waitReporter) noteLocked(s waitSubject, cause error, message string, delay time.Duration) {
-	f := waitFault{annotate(cause, message, "%s", s.name), cmp.Or(w.faults[s].since, time.Now())}
+// noteLocked records a fault, and warns once it has cost FaultMax. delay is what this occurrence costs.
+func (w *Reporter) noteLocked(s waitSubject, cause error, message string, delay time.Duration) {
+	f := waitFault{adminclient.Annotate(cause, message, "%s", s.name), cmp.Or(w.faults[s].since, time.Now())}
 	w.faults[s] = f
-	if time.Since(f.since)+delay >= faultMax {
+	if time.Since(f.since)+delay >= FaultMax {
 		w.warnLocked(cause, f.err)
 	}
 }
@@ -103,8 +108,8 @@ func requestTo(addr string, key int16) waitSubject {
 }
 
 // closed records a fault if err says that the broker has ended the connection of a request.
-func (w *waitReporter) closed(addr string, key int16, err error) {
-	if isClosedByPeer(err) {
+func (w *Reporter) closed(addr string, key int16, err error) {
+	if IsClosedByPeer(err) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.noteLocked(requestTo(addr, key), errConnectionClosed, "", 0)
@@ -112,7 +117,7 @@ func (w *waitReporter) closed(addr string, key int16, err error) {
 }
 
 // responded records the faults that a response reports after a delay, and forgets those that it shows to have ended.
-func (w *waitReporter) responded(addr string, resp kmsg.Response, delay time.Duration) {
+func (w *Reporter) responded(addr string, resp kmsg.Response, delay time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	request := requestTo(addr, resp.Key())
@@ -136,7 +141,7 @@ func (w *waitReporter) responded(addr string, resp kmsg.Response, delay time.Dur
 
 // noteControllerLocked records a failed lookup of the controller, which has no error code. kgo repeats the lookup instead of
 // sending an admin request. A lookup asks for no topics, so a command that goes on to use topics needs no controller.
-func (w *waitReporter) noteControllerLocked(resp *kmsg.MetadataResponse, delay time.Duration) {
+func (w *Reporter) noteControllerLocked(resp *kmsg.MetadataResponse, delay time.Duration) {
 	lookup := waitSubject{name: "the Metadata request"}
 	if isLookup := len(resp.Brokers) > 0 && len(resp.Topics) == 0; isLookup && resp.ControllerID < 0 {
 		w.noteLocked(lookup, errNoController, "", delay)
@@ -151,7 +156,7 @@ func hasFailed(t kmsg.ProduceResponseTopic) bool {
 
 // inspectLocked finds the error codes in a part of a response. kmsg gives their fields, and those of topics and partitions,
 // the same names in all responses. name describes the enclosing part.
-func (w *waitReporter) inspectLocked(part reflect.Value, name string, delay time.Duration) {
+func (w *Reporter) inspectLocked(part reflect.Value, name string, delay time.Duration) {
 	id := fieldOf[[16]byte](part, "TopicID")
 	if topic := cmp.Or(fieldOf[string](part, "Topic"), w.topics[id]); topic != "" {
 		name = fmt.Sprintf("topic %q", topic)
@@ -185,8 +190,8 @@ func fieldOf[T any](v reflect.Value, name string) (value T) {
 	return value
 }
 
-// explain adds the oldest remaining fault to an error that says only that the time is up.
-func (w *waitReporter) explain(err error) error {
+// Explain adds the oldest remaining fault to an error that says only that the time is up.
+func (w *Reporter) Explain(err error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var oldest waitFault
@@ -195,11 +200,11 @@ func (w *waitReporter) explain(err error) error {
 			oldest = f
 		}
 	}
-	gaveUp := isTimeout(err) || errors.As(err, new(*stallError)) || errors.Is(err, kgo.ErrRecordTimeout) || errors.Is(err, kgo.ErrRecordRetries) ||
+	gaveUp := IsTimeout(err) || errors.As(err, new(*StallError)) || errors.Is(err, kgo.ErrRecordTimeout) || errors.Is(err, kgo.ErrRecordRetries) ||
 		errors.Is(err, kerr.KafkaStorageError) // kgo drops the broker's message
 	own, hasHint := errors.AsType[*cli.HintError](err)
-	if !gaveUp || oldest.err == nil || hasHint && own.Hint != waitLonger {
+	if !gaveUp || oldest.err == nil || hasHint && own.Hint != TimeoutHint {
 		return err
 	}
-	return cli.Hintf(fmt.Errorf("%w; the command waited for %w", err, oldest.err), "%s", cmp.Or(hintOf(oldest.err), waitLonger))
+	return cli.Hintf(fmt.Errorf("%w; the command waited for %w", err, oldest.err), "%s", cmp.Or(w.hintOf(oldest.err), TimeoutHint))
 }

@@ -1,4 +1,4 @@
-package main
+package decodebudget
 
 import (
 	"bytes"
@@ -21,9 +21,9 @@ const (
 	// fetchBytesMax bounds a Fetch response, and with it the uncompressed records, which kgo
 	// decodes without calling the decompressor.
 	fetchBytesMax = 8 << 20
-	// decodedBytesMax is how much memory decompressed records may occupy before they are polled.
+	// DecodedBytesMax is how much memory decompressed records may occupy before they are polled.
 	// The batch that crosses it is still decoded.
-	decodedBytesMax = 64 << 20
+	DecodedBytesMax = 64 << 20
 	// defaultBatchBytesMax is large enough for the largest payload that a leat broker accepts.
 	defaultBatchBytesMax = 2 * recordbatch.DefaultMaxDecompressedBytes
 	// recordOverhead and headerOverhead approximate kgo's allocations for a record and a header.
@@ -32,13 +32,13 @@ const (
 	decodeIdle = 250 * time.Millisecond
 )
 
-// errBatchDeferred tells kgo to stop decoding a partition. It fetches the batch again later.
-var errBatchDeferred = errors.New("decoded records have not been polled yet")
+// ErrDeferred tells kgo to stop decoding a partition. It fetches the batch again later.
+var ErrDeferred = errors.New("decoded records have not been polled yet")
 
-// decodeBudget is a decompressor for kgo that bounds the memory of decoded records. Left alone,
+// Budget is a decompressor for kgo that bounds the memory of decoded records. Left alone,
 // kgo decodes a whole response at once, and a response of a megabyte can decode to many gigabytes.
 // Its methods may be called concurrently.
-type decodeBudget struct {
+type Budget struct {
 	batchBytesMax int64
 
 	mu       sync.Mutex
@@ -47,33 +47,33 @@ type decodeBudget struct {
 	admitted time.Time // when the last batch was admitted
 }
 
-var _ kgo.Decompressor = (*decodeBudget)(nil)
+var _ kgo.Decompressor = (*Budget)(nil)
 
-// addBatchBytesFlag adds the flag whose value newDecodeBudget takes.
-func addBatchBytesFlag(f *pflag.FlagSet, batchBytesMax *settings.ByteSize) {
+// AddFlag adds the flag whose value New takes.
+func AddFlag(f *pflag.FlagSet, batchBytesMax *settings.ByteSize) {
 	*batchBytesMax = defaultBatchBytesMax
 	f.Var(batchBytesMax, "max-batch-bytes", "fail on a compressed batch whose decoded records need more memory than this")
 }
 
-// newDecodeBudget returns a budget; batchBytesMax 0 is the default.
-func newDecodeBudget(batchBytesMax settings.ByteSize) *decodeBudget {
+// New returns a budget; batchBytesMax 0 is the default.
+func New(batchBytesMax settings.ByteSize) *Budget {
 	if batchBytesMax <= 0 {
 		batchBytesMax = defaultBatchBytesMax
 	}
-	return &decodeBudget{batchBytesMax: int64(batchBytesMax), unpacker: recordbatch.NewDecompressor(int(min(batchBytesMax, 1<<31-1)))}
+	return &Budget{batchBytesMax: int64(batchBytesMax), unpacker: recordbatch.NewDecompressor(int(min(batchBytesMax, 1<<31-1)))}
 }
 
-// options configures a client, whose every poll must then be passed to release.
-func (b *decodeBudget) options() []kgo.Opt {
+// Options configures a client, whose every poll must then be passed to Release.
+func (b *Budget) Options() []kgo.Opt {
 	return []kgo.Opt{kgo.WithDecompressor(b), kgo.FetchMaxBytes(fetchBytesMax)}
 }
 
 // Decompress implements kgo.Decompressor.
-func (b *decodeBudget) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+func (b *Budget) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.held >= decodedBytesMax {
-		return nil, errBatchDeferred
+	if b.held >= DecodedBytesMax {
+		return nil, ErrDeferred
 	}
 	records, err := b.unpacker.Decompress(recordbatch.Codec(codec), src)
 	size := decodedSize(records)
@@ -87,13 +87,13 @@ func (b *decodeBudget) Decompress(src []byte, codec kgo.CompressionCodecType) ([
 	return bytes.Clone(records), nil
 }
 
-// release returns the share of polled records to the budget. Records that kgo drops, such as
+// Release returns the share of polled records to the budget. Records that kgo drops, such as
 // aborted ones, are never polled: their share is returned once decoding has been idle.
-func (b *decodeBudget) release(fetches kgo.Fetches) {
+func (b *Budget) Release(fetches kgo.Fetches) {
 	var size int64
 	fetches.EachRecord(func(r *kgo.Record) {
 		if r.Attrs.CompressionType() != 0 {
-			size += recordOverhead + headerOverhead*int64(len(r.Headers)) + payloadBytes(r)
+			size += recordOverhead + headerOverhead*int64(len(r.Headers)) + PayloadBytes(r)
 		}
 	})
 	b.mu.Lock()
@@ -105,7 +105,7 @@ func (b *decodeBudget) release(fetches kgo.Fetches) {
 }
 
 // decodedSize returns the memory that the records of a decompressed batch need once decoded, by
-// the same measure as release. Bytes that are not records in the current format count as they are.
+// the same measure as Release. Bytes that are not records in the current format count as they are.
 func decodedSize(records []byte) (size int64) {
 	for batch := (kbin.Reader{Src: records}); len(batch.Src) > 0; {
 		rest := len(batch.Src)
@@ -123,4 +123,13 @@ func decodedSize(records []byte) (size int64) {
 		size += record
 	}
 	return size
+}
+
+// PayloadBytes is the length of a record's key, value and headers.
+func PayloadBytes(r *kgo.Record) int64 {
+	n := len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		n += len(h.Key) + len(h.Value)
+	}
+	return int64(n)
 }
