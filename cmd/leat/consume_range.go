@@ -245,7 +245,7 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 				return cli.Hintf(fmt.Errorf("topic %q partition %d: %w at offset %d for %v, but the end is at %d",
 					topic, n, empty, sp.from, timeout, sp.to), "%s", stallHint(empty))
 			case empty == errNoRecords && time.Since(sp.emptySince) >= waiting.FaultMax: // no response shows this fault
-				p.waits.Warn(empty, cli.Hintf(fmt.Errorf("topic %q partition %d: %w at offset %d", topic, n, empty, sp.from), tieredHint))
+				p.waits.WarnOf(empty, cli.Hintf(fmt.Errorf("topic %q partition %d: %w at offset %d", topic, n, empty, sp.from), tieredHint))
 			}
 			sp.moved = false
 			s.set(topic, n, sp)

@@ -55,7 +55,7 @@ func (d *DialTracker) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration
 		name := fmt.Sprintf("broker %d at %s", broker.NodeID, cli.Printable(addr))
 		d.outages[broker.NodeID] = &outage{broker: name, since: time.Now(), err: fmt.Errorf(outageAdvice, name)}
 	case d.Reporter != nil && time.Since(o.since) >= FaultMax:
-		d.Reporter.Warn(o.err, o.err)
+		d.Reporter.WarnOf(o.err, o.err)
 	}
 }
 

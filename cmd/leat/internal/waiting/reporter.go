@@ -70,8 +70,8 @@ func NewReporter(textOf, hintOf func(error) string) *Reporter {
 	return &Reporter{textOf: textOf, hintOf: hintOf, faults: make(map[waitSubject]waitFault), warned: make(map[error]time.Time), topics: make(map[[16]byte]string)}
 }
 
-// Warn prints err, which has a cause, unless that cause was printed recently.
-func (w *Reporter) Warn(cause, err error) {
+// WarnOf prints err, which has a cause, unless that cause was printed recently.
+func (w *Reporter) WarnOf(cause, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.warnLocked(cause, err)
@@ -91,7 +91,7 @@ func (w *Reporter) warnLocked(cause, err error) {
 
 // warnOfSilence warns that an operation has no response, unless the timer is stopped first.
 func (w *Reporter) warnOfSilence(operation string, held time.Duration) *time.Timer {
-	return time.AfterFunc(held+silenceMax, func() { w.Warn(errSilence, fmt.Errorf("%s: %w", operation, errSilence)) })
+	return time.AfterFunc(held+silenceMax, func() { w.WarnOf(errSilence, fmt.Errorf("%s: %w", operation, errSilence)) })
 }
 
 // noteLocked records a fault, and warns once it has cost FaultMax. delay is what this occurrence costs.
