@@ -1,6 +1,7 @@
 package doctest
 
 import (
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -133,6 +134,7 @@ func (p *program) logged() map[string][]logCall {
 		for _, s := range p.calls[method] {
 			call := s.expr.(*ast.CallExpr)
 			isLogCall := len(call.Args) > arg.message && !notLogger.MatchString(types.ExprString(call.Fun))
+			isLogCall = isLogCall && lastName(call.Args[arg.message]) != "ctx" // such as Info(ctx, partition)
 			isUnlisted := s.fn != nil && unlisted[path.Base(s.dir)+"."+s.fn.Name.Name] != ""
 			if !isLogCall || isUnlisted {
 				continue
@@ -173,12 +175,22 @@ func levelNamed(name string) []slog.Level {
 	return []slog.Level{level}
 }
 
+// derivationMax is more than the number of assignments and calls between any message and its text.
+const derivationMax = 16
+
 // texts returns the strings that an expression can yield. visiting has the expressions that led to it.
 func (p *program) texts(s site, visiting []ast.Expr) (out []string) {
 	if slices.Contains(visiting, s.expr) {
 		return []string{variablePart}
 	}
 	visiting = append(visiting, s.expr)
+	if len(visiting) > derivationMax { // the number of paths would soon exhaust the memory
+		var steps []string
+		for _, e := range visiting {
+			steps = append(steps, fmt.Sprint(p.fset.Position(e.Pos()), " ", types.ExprString(e)))
+		}
+		panic("a log message seems to come from an unrelated function with the same name:\n" + strings.Join(steps, "\n"))
+	}
 	switch e := s.expr.(type) {
 	case *ast.BasicLit:
 		if text, err := strconv.Unquote(e.Value); err == nil {
