@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/table/aggregate"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
@@ -30,8 +31,8 @@ type AggregateConfig[K any] struct {
 	// Version selects the table. Raise it when the results or Expires change, and the new table is built from the source while
 	// programs with the old version keep serving theirs. Default 1.
 	Version int
-	// Expires returns when a row is deleted, or the zero time for never. Records that arrive later do not bring the row back.
-	// It must be pure. By default, no row expires.
+	// Expires returns when a row is deleted, or the zero time for never. Records that arrive later do not bring the row back,
+	// and are counted in AggregateInfo.Late. It must be pure. By default, no row expires.
 	Expires func(key K) time.Time
 	// Interval is the least time between two commits, once the aggregate has caught up. A longer one writes fewer rows, and
 	// delays Sync by as much. Default 100 ms.
@@ -50,6 +51,13 @@ type AggregateConfig[K any] struct {
 // ErrMissingHistory is matched by the error of an aggregate that needs records which its source no longer has.
 var ErrMissingHistory = aggregate.ErrMissingHistory
 
+// ErrAggregateBehind is matched by the error of a read of an aggregate's table whose totals are not current. The aggregate is
+// being built, has stopped, or has new records and no process that runs it. The message says which.
+//
+// A read relies on a check for up to a second, or 10 s with [Table.AllowStale]. A loop over [Table.Changes] ends with this error
+// within 30 s, and can be resumed from its position.
+var ErrAggregateBehind = table.ErrAggregateBehind
+
 // DeleteRow returns the result with which the fold of an aggregate deletes its row. A later record starts the row from zero.
 func DeleteRow() error { return aggregate.ErrDeleteRow }
 
@@ -62,13 +70,14 @@ func DeleteRow() error { return aggregate.ErrDeleteRow }
 //
 // An error or a panic of the functions stops the aggregate before that record, until a corrected program opens it.
 //
-// The rows are in the table name + ".v1", for Version 1. Any client can read it, and none can write to it. If it is deleted, it is
-// built again. A version that nobody has had open for an hour is deleted by another, if the source still has all its records.
+// The rows are in the table name + ".v1", for Version 1. Any client can read it, and none can write to it. While the source has
+// all its records, the table can be deleted and is then built again, and a version that nobody has had open for an hour is deleted
+// by another. Otherwise only [Log.DeleteAggregate] deletes it. The source cannot be altered to be compacted.
 //
 // OpenAggregate returns a [*ConfigError] if source is compacted or a table, or if other tables have the aggregate's names. It
 // returns [ErrMissingHistory] if source was deleted and created again. It also fails after a restore that has separated the rows
-// from the source, or if it finds that the functions have changed while Version has not. It looks for such a change with the
-// last record of each partition.
+// from the source, or if V or the functions have changed while Version has not. It tries the functions on 256 records that the
+// rows include, each with an empty row.
 func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK, SV], name string, keys Codec[K], values Codec[V],
 	rows func(TypedRecord[SK, SV]) []K, fold func(key K, row *V, r TypedRecord[SK, SV]) error, cfg AggregateConfig[K]) (*Aggregate[K, V], error) {
 	switch {
@@ -95,7 +104,7 @@ func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK,
 	}
 	skip := func(err error) bool { return cfg.Skip != nil && cfg.Skip(err.(*DecodeError)) }
 	open, err := source.topic.log.openAggregate(ctx, aggregate.Options{
-		Name: name, Version: cmp.Or(cfg.Version, 1), Source: source.topic.entry, KeyShape: keys.shape,
+		Name: name, Version: cmp.Or(cfg.Version, 1), Source: source.topic.entry, KeyShape: keys.shape, ValueShape: values.valueShape(),
 		Interval: cmp.Or(cfg.Interval, 100*time.Millisecond), AllowMissingHistory: cfg.AllowMissingHistory, AllowChangedFunctions: cfg.AllowChangedFunctions,
 		Folder: &aggregate.Functions[TypedRecord[SK, SV], K, V]{Decode: decode, Skip: skip, Rows: rows, Fold: fold, Expires: cfg.Expires,
 			EncodeKey: keys.Encode, EncodeValue: values.Encode, DecodeValue: values.decodeToRewrite},
@@ -103,7 +112,9 @@ func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK,
 	if err != nil {
 		return nil, err
 	}
-	return &Aggregate[K, V]{open, keys, values}, nil
+	a := &Aggregate[K, V]{open, keys, values}
+	a.typed(open.do.Rows()).topic.storeValueShape(ctx) // the table may be older than value shapes
+	return a, nil
 }
 
 func (l *Log) openAggregate(ctx context.Context, o aggregate.Options) (*openAggregate, error) {
@@ -123,22 +134,26 @@ func (l *Log) openAggregate(ctx context.Context, o aggregate.Options) (*openAggr
 }
 
 // Sync waits until the table includes every record that was acknowledged before the call, and returns the table. The first call
-// thus waits for the build. A table that you keep is read without waiting, and may lag.
+// thus waits for the build. A table that you keep is read without waiting, and may lag; see [ErrAggregateBehind].
 //
 // An open Kafka transaction in the source delays Sync. If the aggregate has stopped, Sync returns the cause: a [*ProcessError]
-// or a [*DecodeError] that identifies the record, [ErrMissingHistory], or an error of [OpenAggregate]. After Close, it returns
-// [ErrClosed].
+// or a [*DecodeError] that identifies the record, [ErrMissingHistory], [ErrDiskFull], or an error of [OpenAggregate]. After Close,
+// it returns [ErrClosed].
 func (a *Aggregate[K, V]) Sync(ctx context.Context) (*TypedTable[K, V], error) {
 	rows, err := a.do.Sync(ctx)
 	if err != nil {
 		return nil, public(err)
 	}
+	return a.typed(rows), nil
+}
+
+func (a *Aggregate[K, V]) typed(rows *table.Table) *TypedTable[K, V] {
 	topic := a.log.topic(rows.Topic)
-	return &TypedTable[K, V]{&Table{topic: topic, rows: rows}, &TypedTopic[K, V]{topic, a.keys, a.values}}, nil
+	return &TypedTable[K, V]{&Table{topic: topic, rows: rows}, &TypedTopic[K, V]{topic, a.keys, a.values}}
 }
 
 // Close ends this process's part in the aggregate, and waits for a running call of its functions. Other processes continue, and
-// the table stays readable. Close may be called more than once. From one of the functions, it returns [ErrInCallback].
+// the table stays readable while it is current. Close may be called more than once. From one of the functions, it returns [ErrInCallback].
 func (a *Aggregate[K, V]) Close() error { return a.closeWithLog() }
 
 func (a *openAggregate) closeWithLog() error {
@@ -156,15 +171,21 @@ type AggregateInfo struct {
 	Source  string
 	// Processes is the number of processes that have the version open, without those that have just failed.
 	Processes int
-	// Lag is the number of offsets in the source that the table does not include yet.
+	// Lag is the number of records in the source that the table does not include yet, and of offsets that were deleted unread.
 	Lag int64
 	// Progress is the share of the source that the first build has read, from 0 to 1. It then stays 1.
 	Progress float64
 	// Skipped counts the records that AggregateConfig.Skip has left out, and the offsets that retention or DeleteRecords had
 	// removed under AggregateConfig.AllowMissingHistory.
 	Skipped int64
-	// Failure is why the aggregate has stopped, with the record that is the cause. It is empty if there is none.
+	// Late counts the records that came after one of their rows had expired, and are not in that row. A build counts every
+	// record of a row that has already expired.
+	Late int64
+	// Failure is why the aggregate has stopped. It is empty if there is none.
 	Failure string
+	// FailedPartition and FailedOffset identify the record of the source that is the cause, or are -1.
+	FailedPartition int32
+	FailedOffset    Offset
 }
 
 // Aggregates describes all versions of the Log's aggregates, whichever processes have them open, sorted by name and version. If
@@ -176,6 +197,19 @@ func (l *Log) Aggregates(ctx context.Context) ([]AggregateInfo, error) {
 	defer l.end()
 	all, err := aggregate.Describe(ctx, l.aggregateEnv())
 	return convertEach(all, func(s aggregatestate.Status) AggregateInfo { return AggregateInfo(s) }), public(err)
+}
+
+// DeleteAggregate deletes the given versions of an aggregate, or without any the whole aggregate. Unlike [Log.DeleteTopic], it
+// also deletes totals that the source cannot rebuild. It does not change the source.
+//
+// It returns [ErrGroupNotEmpty] and deletes nothing if a process has one of the versions open, and [ErrUnknownTopic] if none of them
+// exists. After another error, call it again to delete the rest.
+func (l *Log) DeleteAggregate(ctx context.Context, name string, versions ...int) error {
+	if err := l.begin(ctx); err != nil {
+		return err
+	}
+	defer l.end()
+	return public(aggregate.Delete(ctx, l.aggregateEnv(), name, versions, l.operator.DeleteAggregateTable))
 }
 
 // aggregateAlerts returns the alerts of the aggregates that are open in this Log.

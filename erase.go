@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/progress"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue/worker"
+	"github.com/leatlog/leat/internal/table/aggregate"
 	"github.com/leatlog/leat/internal/topic/erasure"
 	"github.com/leatlog/leat/internal/tx/update"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
@@ -68,13 +70,16 @@ func (e *EraseError) Unwrap() error { return e.Err }
 // call. It blocks until all nodes have finished, while the Log stays in use. That can take as long as copying the data, so
 // delete many things and then erase once. Backups, tiered storage and mirrors are not changed.
 //
+// Erase first waits until every aggregate has folded the records that were acknowledged before the call, since those may delete
+// rows. If an aggregate has stopped, Erase removes the rest and returns an error.
+//
 // The result lists what [must stay for now], such as the keys of tombstones. progress, which may be nil, is called on the
 // caller's goroutine.
 //
 // Each node continues if ctx ends, and repeats an interrupted erasure. Erase returns an [*EraseError] for each node that has
 // failed or was unreachable for 30 s; call it again once that node is back. It also returns [ErrClosed] or ctx's error.
 //
-// Erase returns [ErrInCallback] where it would wait for its caller: in a hook, in the function of Update, View or Process,
+// Erase returns [ErrInCallback] where it would wait for its caller: in a hook, in a function of Update, View, Process or an aggregate,
 // in a loop over Table.Scan or the initial rows of Table.Changes, and in a job of Work whose record has been deleted.
 // Erase cannot recognize the caller's Kafka transactions, jobs from Worker.Take or scans under iter.Pull, so end those first.
 //
@@ -114,6 +119,8 @@ func (l *Log) checkEraseCaller() error {
 		switch owner.(type) {
 		case nil: // a hook, which may hold up a compaction
 			return ErrInCallback
+		case *aggregate.Aggregate:
+			return fmt.Errorf("leat: Erase would wait for the aggregate whose function calls it%.0w", ErrInCallback)
 		case update.Callout:
 			return fmt.Errorf("leat: Erase would wait for the Update, View or Process that calls it; call it after the commit, or from a job%.0w", ErrInCallback)
 		}
@@ -155,5 +162,8 @@ func (l *Log) readerPositions(ctx context.Context, found func(base.TopicPartitio
 
 func (l *Log) newErasure(e engine.Engine) *erasure.Service {
 	return erasure.New(erasure.Options{Catalog: l.catalog, Calls: l.calls, Store: l.store, Engine: e, Maintenance: l.maintenance,
-		Queues: l.queueMaintainer, Policy: l.policy, Positions: l.readerPositions, Clock: l.cfg.Clock, Logger: l.cfg.Logger, Labels: &l.labels})
+		Queues: l.queueMaintainer, Policy: l.policy, Positions: l.readerPositions, Clock: l.cfg.Clock, Logger: l.cfg.Logger, Labels: &l.labels,
+		AwaitAggregates: func(ctx context.Context, report progress.Reporter, patience time.Duration) error {
+			return aggregate.Await(ctx, l.aggregateEnv(), report, patience)
+		}})
 }

@@ -13,8 +13,8 @@ import (
 //	err := log.KeepRunning(ctx, func() error { return orders.Process(ctx, "billing", bill) })
 //
 // An error is temporary if the Log is unavailable for now: a [*LeaderError], [ErrNoQuorum], [ErrNotEnoughReplicas],
-// [ErrGroupNotAvailable], [ErrUnavailable], [ErrOutcomeUnknown] or [ErrDiskFull], also if the function of Process has wrapped it.
-// KeepRunning logs such an error, and waits from 1 s to 30 s.
+// [ErrGroupNotAvailable], [ErrUnavailable], [ErrOutcomeUnknown], [ErrDiskFull] or [ErrAggregateBehind], also if the function
+// of Process has wrapped it. KeepRunning logs such an error, and waits from 1 s to 30 s.
 //
 // It returns any other result of run, such as a [*ProcessError] for a bad record, or [ErrStorageFailed]. If ctx ends or
 // the Log closes while it waits, it returns the context's error or [ErrClosed].

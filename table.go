@@ -23,6 +23,8 @@ import (
 //
 // Rows expire if the topic has [TopicConfig].RowTTL set. Lookups, scans and the initial rows of
 // Changes never include an expired row; see [Table.Changes] for later changes.
+//
+// Every read of the table of an [Aggregate] can return [ErrAggregateBehind].
 type Table struct {
 	topic       *Topic
 	rows        *table.Table
@@ -156,5 +158,5 @@ func ExpiresAt(t time.Time) Header { return table.ExpiresAt(base.UnixMillis(t)) 
 func (l *Log) newTables() *table.Set {
 	return table.NewSet(table.Options{Calls: l.calls, Catalog: l.catalog, Clock: l.cfg.Clock, Guard: l.clock, Logger: l.cfg.Logger, Labels: &l.labels,
 		Memory: l.memory, View: l.backend.Rows, StaleView: l.backend.StaleRows, Clustered: l.backend.LocksReads,
-		ReadAt: l.readAt, Fetched: l.metrics.fetch.Fetched, Delivered: l.metrics.fetch.Delivered})
+		ReadAt: l.readAt, Notice: l.operator.AggregateNotice, Fetched: l.metrics.fetch.Fetched, Delivered: l.metrics.fetch.Delivered})
 }

@@ -9,11 +9,17 @@ import (
 // adoptValueShape makes the shape of the value codec the topic's. A program may change that codec, so unlike a key shape, the
 // stored one is replaced and never compared. A failure is only logged, because nothing but the tools needs the shape.
 func (t *TypedTopic[K, V]) adoptValueShape(ctx context.Context) {
-	l, stored, shape := t.topic.log, t.topic.entry.Given(), t.values.valueShape()
+	// Only an aggregate writes its rows, so a reader's codec says nothing about them.
+	if !t.topic.entry.Config().Aggregate {
+		t.storeValueShape(ctx)
+	}
+}
+
+func (t *TypedTopic[K, V]) storeValueShape(ctx context.Context) {
+	l, shape := t.topic.log, t.values.valueShape()
 	// BytesCodec reads any topic, and a codec from NewCodec may wrap the one that has stored the shape.
 	unknown := t.values.shape == ""
-	// Only an aggregate writes its rows, so a reader's codec says nothing about them.
-	if unknown || shape == stored.ValueShape() || stored.Aggregate || l.cfg.ReadOnly {
+	if unknown || shape == t.topic.entry.Given().ValueShape() || l.cfg.ReadOnly {
 		return
 	}
 	err := l.alterBriefly(ctx, t.topic, func(cfg *topicconfig.Config) error {

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/leatlog/leat/internal/base/bytesize"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
 const (
@@ -102,9 +103,9 @@ func clusterAlerts(s *snapshot) (out []alert) {
 func nodeAlerts(s *snapshot) (out []alert) {
 	for _, n := range s.Nodes {
 		for _, text := range n.Alerts {
-			first, size := utf8.DecodeRuneInString(text)
-			a := alert{true, string(unicode.ToUpper(first)) + text[size:] + ".", "", link("cluster")}
-			if text != "" && !slices.Contains(out, a) {
+			a := alert{true, sentence(text), "", link("cluster")}
+			isOfAggregate := slices.ContainsFunc(s.Aggregates, func(status aggregatestate.Status) bool { return status.Notice() == text })
+			if text != "" && !isOfAggregate && !slices.Contains(out, a) { // aggregateAlerts has a better link
 				out = append(out, a)
 			}
 		}
@@ -194,4 +195,10 @@ func abbreviateList(list []string) string {
 		return strings.Join(list[:alertsMax], ", ") + fmt.Sprintf(" and %d more", len(list)-alertsMax)
 	}
 	return strings.Join(list, ", ")
+}
+
+// sentence returns a message with a capital letter and a period.
+func sentence(message string) string {
+	first, size := utf8.DecodeRuneInString(message)
+	return string(unicode.ToUpper(first)) + message[size:] + "."
 }

@@ -106,6 +106,9 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	g := s.groups[name]
+	if s.isElection(name) {
+		return redirect(w, r, "aggregate", "name", name)
+	}
 	if g == nil && s.GroupsErr != nil {
 		return unavailable(s.GroupsErr, "It is unknown whether group %q exists.", name)
 	}

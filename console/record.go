@@ -171,7 +171,7 @@ func (c *Console) record(w http.ResponseWriter, r *http.Request) error {
 	}
 	if q.Get("part") == "" {
 		p := page{Title: fmt.Sprintf("%s: record %d of partition %d", d.Topic.Name, d.Offset, d.Partition), Section: "topics", Data: d}
-		d.Notice = notice
+		d.Notice, p.Gaps = notice, c.aggregateNotice(ctx, d.Topic.Name)
 		return c.render(w, r, "record", http.StatusOK, p)
 	}
 	tmpl, err := c.template("record")

@@ -295,7 +295,7 @@ func (c *Console) records(w http.ResponseWriter, r *http.Request) error {
 		}
 		d.Unordered = s.unordered
 	}
-	p.Gaps = d.Unread
+	p.Gaps = append(c.aggregateNotice(ctx, t.Name), d.Unread...)
 	return c.render(w, r, "records", http.StatusOK, p)
 }
 

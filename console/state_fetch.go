@@ -94,6 +94,7 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 	for _, t := range s.Topics {
 		t.addOffsets(starts, ends)
 	}
+	s.removeElections()
 	s.countLag(whole, client)
 	faults, limits := s.gaps()
 	s.Gaps, s.Limits = slices.Concat(faults, limits), limits

@@ -43,7 +43,7 @@ func (c *Console) table(w http.ResponseWriter, r *http.Request) error {
 	}
 	d := tableData{Topic: t, Key: q.Get("key"), Encoding: cmp.Or(adminclient.KeyEncoding(q.Get("encoding")), adminclient.AutoKeys),
 		Exact: q.Has("key") && q.Get("match") != "prefix"} // the empty key is a key
-	p := page{Title: t.Name + ": rows", Section: "topics", Data: &d}
+	p := page{Title: t.Name + ": rows", Section: "topics", Data: &d, Gaps: c.aggregateNotice(ctx, t.Name)}
 	rejected, err := c.readRows(ctx, &d, q)
 	if err != nil {
 		return err

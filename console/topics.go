@@ -199,7 +199,7 @@ func (c *Console) topic(w http.ResponseWriter, r *http.Request) error {
 			d.Groups = append(d.Groups, topicGroup{g, s.lagIn(g, t.Name)})
 		}
 	}
-	gaps := s.Gaps
+	gaps := slices.Concat(c.aggregateNotice(ctx, t.Name), s.Gaps)
 	describing, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	d.Settings, err = c.settings(describing, t.Name)
@@ -299,6 +299,9 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 	case "delete":
 		if f.Get("confirm") != t.Name {
 			return invalid("confirm", "Nothing was deleted: the confirmation does not match %s.", t.Name)
+		}
+		if a := s.aggregate(t.Name); a != nil && a.Processes == 0 { // its question says whether the totals can be rebuilt
+			return c.deleteAggregate(ctx, w, r, s, a)
 		}
 		_, records := c.countRecords(ctx, t, func(*partition) (from, to int64) { return 0, forever })
 		q := question{Title: "Delete topic " + t.Name + "?", Button: "Delete the topic and " + records.String(), Back: back, Object: []any{t.ID}, Amount: records.N,

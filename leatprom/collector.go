@@ -116,7 +116,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	if c.expiry != nil {
 		out <- certificateExpiry.desc
 	}
-	for _, d := range []descriptor{aggregateLag, aggregateProgress, aggregateFailed, aggregateProcesses, aggregateSkipped} {
+	for _, d := range []descriptor{aggregateLag, aggregateProgress, aggregateFailed, aggregateProcesses, aggregateSkipped, aggregateLate} {
 		out <- d.desc
 	}
 	out <- buildInfo.desc
@@ -295,6 +295,7 @@ func (c *Collector) collectAggregates(out chan<- prometheus.Metric) {
 		known(aggregateFailed, float64(flag(a.Failure != "")))
 		known(aggregateProcesses, float64(a.Processes))
 		known(aggregateSkipped, float64(a.Skipped))
+		known(aggregateLate, float64(a.Late))
 	}
 }
 

@@ -42,9 +42,10 @@ type describedGroup struct {
 	Type        string               `json:"type"` // consumer (KIP-848) or classic
 	Assignor    string               `json:"assignor"`
 	Coordinator int32                `json:"coordinator"`
-	Lag         int64                `json:"lag"`             // sum over the partitions whose lag is known; -1 if some are hidden
-	LagUnknown  int                  `json:"lag_unknown"`     // number of partitions whose lag is unknown
-	Deleted     int64                `json:"deleted_offsets"` // offsets that were deleted before the group read them
+	Lag         int64                `json:"lag"`                 // sum over the partitions whose lag is known; -1 if some are hidden
+	LagUnknown  int                  `json:"lag_unknown"`         // number of partitions whose lag is unknown
+	Deleted     int64                `json:"deleted_offsets"`     // offsets that were deleted before the group read them
+	Aggregate   string               `json:"aggregate,omitempty"` // whose writer the group elects; Lag is then the aggregate's
 	Members     []adminclient.Member `json:"members"`
 	Partitions  []groupPartition     `json:"partitions"`
 }
@@ -269,6 +270,9 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 		for i, name := range names {
 			all.Go(func() error {
 				groups[i], errs[i] = describeGroup(ctx, client, name, visibility)
+				if errs[i] == nil {
+					errs[i] = a.addAggregateLag(ctx, client, groups[i])
+				}
 				return nil
 			})
 		}
@@ -298,6 +302,9 @@ func (g *describedGroup) write(w io.Writer) {
 		lag = fmt.Sprintf("at least %d (unknown for %d partitions)", g.Lag, g.LagUnknown)
 	}
 	fmt.Fprintf(w, "%s: %s (%s), %d members, lag %s, coordinator %d\n", cli.Printable(g.Group), cli.Printable(g.State), g.Type, len(g.Members), lag, g.Coordinator)
+	if g.Aggregate != "" {
+		fmt.Fprintf(w, "the group runs the aggregate %s; \"leat aggregate list\" shows its state\n", cli.Printable(g.Aggregate))
+	}
 	if len(g.Partitions) > 0 {
 		fmt.Fprintln(w)
 		row(w, "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER")

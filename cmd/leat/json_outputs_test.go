@@ -72,6 +72,7 @@ var jsonOutputs = map[string][]jsonOutput{
 	"queue list":            {{value: []adminclient.Queue{}}},
 	"queue pause":           {{value: changes("queue", "paused")}},
 	"queue redrive":         {{value: []redrivenQueue{}}},
+	"aggregate delete":      {{value: []deletedTopic{}}},
 	"aggregate list":        {{value: []aggregatestate.Status{}}},
 	"queue reschedule":      {{value: []changedJob{}}},
 	"queue resume":          {{value: changes("queue", "resumed")}},

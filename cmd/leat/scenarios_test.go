@@ -52,6 +52,7 @@ var scenarios = []scenario{
 	{on: withRows, line: "table put accounts ada 4"},
 	{on: withRows, line: "table delete accounts ada"},
 	{on: withAggregate, line: "aggregate list"},
+	{on: withAggregate, line: "aggregate delete usage", fails: true},
 	{on: withData, line: "group list"},
 	{on: threeBrokers, line: "group list"},
 	{on: withData, line: "group describe idle", marksUnknown: "unknown for"},

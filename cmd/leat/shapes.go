@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
@@ -21,9 +22,17 @@ func (a *app) loadShapes(ctx context.Context, client *kgo.Client, shapes topicSh
 	for _, topic := range topics {
 		if _, known := shapes[topic]; !known && err == nil {
 			shapes[topic], err = adminclient.TopicShapes(ctx, client, topic, a.client.timeout)
+			a.warnOfTotals(shapes[topic])
 		}
 	}
 	return err
+}
+
+// warnOfTotals warns before a command prints the rows of an aggregate that is half built or has stopped.
+func (a *app) warnOfTotals(shapes adminclient.Shapes) {
+	if shapes.Notice != "" {
+		a.warn(errors.New("the totals may not be current: " + shapes.Notice))
+	}
 }
 
 // shapeTopic returns the topic whose shapes a record has: for a dead letter, the one that it came from.

@@ -112,6 +112,7 @@ func (a *app) withTable(ctx context.Context, topic string, flags *keyFlags, f fu
 	table := adminclient.NewTable(client, topic, a.client.timeout)
 	shapes, err := table.Shapes(ctx)
 	if err == nil {
+		a.warnOfTotals(shapes)
 		shapes.Key = flags.encoding.Keys(shapes.Key).Shape
 		err = f(table, shapes)
 	}

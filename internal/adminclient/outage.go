@@ -63,7 +63,7 @@ func (c *Cluster) Outage(v Visibility) (o Outage) {
 	slices.SortFunc(o.Topics, func(a, b AffectedTopic) int { return CompareTopics(a.Name, b.Name) })
 
 	// A drain needs a quorum in each shard, and another node for each replica.
-	o.Advice = "Restart it. It catches up by itself. If it is lost for good, add a node first; then drain and remove the lost one."
+	o.Advice = "Restart it. It catches up by itself. If it is lost permanently, add a node first; then drain and remove the lost one."
 	switch {
 	case !c.Quorum() || all.WithoutLeader > 0:
 		o.Verdict = "Some data is unavailable until the nodes that are down return. Keep their disks: they may have the only copy of some records."

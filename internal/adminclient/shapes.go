@@ -25,13 +25,14 @@ const ShapesMax = 100
 // version knows, or if the broker is too old to report it.
 type Shapes struct {
 	Key, Value keyshape.Shape
-	placed     bool // see tableapi.Layout
+	Notice     string // see tableapi.Layout
+	placed     bool   // see tableapi.Layout
 }
 
 func shapesOf(l tableapi.Layout) Shapes {
 	key, _ := keyshape.Parse(l.KeyShape)
 	value, _ := keyshape.Parse(l.ValueShape)
-	return Shapes{key, value, l.Placed}
+	return Shapes{key, value, l.Notice, l.Placed}
 }
 
 // TopicShapes returns the shapes of any topic. They are zero if the brokers have no tables, or if the client may

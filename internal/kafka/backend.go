@@ -93,8 +93,8 @@ type Backend interface {
 	// CreateTopic creates a topic whose name passed CheckNewTopic. With validateOnly it only
 	// returns what would be created.
 	CreateTopic(ctx context.Context, t NewTopic, validateOnly bool) (CreatedTopic, error)
-	// DeleteTopic deletes t. It never deletes another topic with the same name.
-	DeleteTopic(ctx context.Context, t Topic) error
+	// DeleteTopic deletes t. It never deletes another topic with the same name. ofAggregate is wire.IsAggregateDeletion.
+	DeleteTopic(ctx context.Context, t Topic, ofAggregate bool) error
 	// AddPartitions increases a topic's partition count to total. assignment is nil or lists the
 	// replicas of each new partition.
 	AddPartitions(ctx context.Context, name string, total int32, assignment [][]int32, validateOnly bool) error

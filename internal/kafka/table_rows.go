@@ -60,7 +60,11 @@ func (c *conn) readRows(ctx context.Context, field []byte) (*tableapi.Builder, e
 	}
 	if req.Op == tableapi.Check {
 		page := tableapi.NewBuilder(0, 0)
-		return page, c.server.backend.ReadTable(ctx, req, page)
+		err := c.server.backend.ReadTable(ctx, req, page)
+		if page.HasNotice() && !c.isAllowedQuietly(ctx, access.OnTopic(kmsg.ACLOperationRead, req.Topic)) { // it may name a row
+			page.SetLayout(tableapi.Layout{})
+		}
+		return page, err
 	}
 	limit := c.fetchable(min(rowsPageBytes, c.server.limits.FetchBytes))
 	if limit == 0 {

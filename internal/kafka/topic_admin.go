@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // createTopics creates topics.
@@ -219,7 +220,7 @@ func deleteTopics(ctx context.Context, c *conn, req *kmsg.DeleteTopicsRequest) k
 			if err := denied.of(i); err != nil {
 				return nil, err // does not reveal whether the topic exists
 			}
-			return c.deleteTopic(limited, &o)
+			return c.deleteTopic(limited, &o, wire.IsAggregateDeletion(req))
 		}, func(err error) {
 			o.ErrorCode, o.ErrorMessage = c.describe(err)
 			resp.Topics = append(resp.Topics, o)
@@ -236,7 +237,7 @@ const (
 )
 
 // deleteTopic prepares the deletion of the topic whose name or ID is in o, and fills in the other.
-func (c *conn) deleteTopic(ctx context.Context, o *kmsg.DeleteTopicsResponseTopic) (fanout.Step, error) {
+func (c *conn) deleteTopic(ctx context.Context, o *kmsg.DeleteTopicsResponseTopic, ofAggregate bool) (fanout.Step, error) {
 	b, name, id := c.server.backend, o.Topic, o.TopicID
 	var t Topic
 	var err error
@@ -254,7 +255,7 @@ func (c *conn) deleteTopic(ctx context.Context, o *kmsg.DeleteTopicsResponseTopi
 		return nil, err
 	}
 	o.Topic, o.TopicID = new(t.Name()), t.UniqueID()
-	return func() error { return b.DeleteTopic(ctx, t) }, c.mutate(t.NumPartitions())
+	return func() error { return b.DeleteTopic(ctx, t, ofAggregate) }, c.mutate(t.NumPartitions())
 }
 
 // deleteRecords advances log start offsets.

@@ -32,7 +32,8 @@ func (b *backend) readPage(ctx context.Context, req *tableapi.Request, page *tab
 		cfg := topic.Given()
 		// A topic that grew before it became a table still has the earlier records of a key in another partition.
 		placed := topic.Config().Table && cfg.Placed && !cfg.KeysMoved
-		page.SetLayout(tableapi.Layout{KeyShape: cfg.BareKeyShape(), ValueShape: cfg.ValueShape(), Placed: placed})
+		page.SetLayout(tableapi.Layout{KeyShape: cfg.BareKeyShape(), ValueShape: cfg.ValueShape(), Placed: placed,
+			Aggregate: cfg.Aggregate, Notice: b.o.Tables.Of(topic).Notice(ctx)})
 	}
 	t, err := b.o.Tables.Open(ctx, topic)
 	if err != nil {
@@ -43,13 +44,13 @@ func (b *backend) readPage(ctx context.Context, req *tableapi.Request, page *tab
 	}
 	switch req.Op {
 	case tableapi.Get:
-		r, ok, err := t.Get(ctx, req.Key, table.Current)
+		r, ok, err := t.Get(ctx, req.Key, table.Unchecked)
 		if ok {
 			_, err = add(r)
 		}
 		return err
 	case tableapi.Scan:
-		for r, err := range t.Scan(ctx, storetype.KeyRange{From: req.From, To: req.To, Reverse: req.Reverse}, table.Current) {
+		for r, err := range t.Scan(ctx, storetype.KeyRange{From: req.From, To: req.To, Reverse: req.Reverse}, table.Unchecked) {
 			if err != nil {
 				return err
 			}

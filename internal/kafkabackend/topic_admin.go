@@ -108,7 +108,7 @@ func (b *backend) CreateTopic(ctx context.Context, n kafka.NewTopic, validateOnl
 	return created, nil
 }
 
-func (b *backend) DeleteTopic(ctx context.Context, t kafka.Topic) error {
+func (b *backend) DeleteTopic(ctx context.Context, t kafka.Topic, ofAggregate bool) error {
 	if err := b.o.Calls.Begin(ctx); err != nil {
 		return err
 	}
@@ -116,7 +116,11 @@ func (b *backend) DeleteTopic(ctx context.Context, t kafka.Topic) error {
 	if b.o.DisableTopicDeletion {
 		return &kafkatype.Error{Code: kafkatype.TopicDeletionDisabled, Text: "topic deletion is disabled (delete.topic.enable=false)"}
 	}
-	return b.o.Admin.Delete(ctx, t.(topic).entry) // never a newer topic with the same name
+	entry := t.(topic).entry // never a newer topic with the same name
+	if ofAggregate {
+		return b.o.Admin.DeleteUnprotected(ctx, entry)
+	}
+	return b.o.Admin.Delete(ctx, entry)
 }
 
 func (b *backend) AddPartitions(ctx context.Context, name string, total int32, assignment [][]int32, validateOnly bool) error {

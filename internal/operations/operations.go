@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/queue/schedule"
 	"github.com/leatlog/leat/internal/queue/worker"
+	"github.com/leatlog/leat/internal/table/aggregate"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/maintenance"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
@@ -36,6 +37,10 @@ type Operator interface {
 	Retain(ctx context.Context, t *catalog.Topic) (engine.Retained, error)
 	Compact(ctx context.Context, t *catalog.Topic) (engine.Compacted, error)
 	PollErasure(ctx context.Context, id string) ([]eraseapi.Status, error)
+
+	// AggregateNotice is table.Options.Notice. A client needs no ACLs for the topics and the group that it looks at.
+	AggregateNotice(ctx context.Context, rows *catalog.Topic) (string, error)
+	DeleteAggregateTable(ctx context.Context, t *catalog.Topic) error
 }
 
 // Local is the Operator of the Log that has the directory.
@@ -49,6 +54,7 @@ type Local struct {
 	Jobs        *jobadmin.Admin
 	DeadLetters *deadletter.Mover
 	Schedules   *schedule.Service
+	Aggregates  func() aggregate.Env
 }
 
 var _ Operator = (*Local)(nil)
@@ -163,4 +169,14 @@ func (l *Local) Compact(ctx context.Context, t *catalog.Topic) (engine.Compacted
 // PollErasure implements Operator.
 func (l *Local) PollErasure(ctx context.Context, id string) ([]eraseapi.Status, error) {
 	return l.Engine.PollErasure(ctx, id)
+}
+
+// AggregateNotice implements Operator.
+func (l *Local) AggregateNotice(ctx context.Context, rows *catalog.Topic) (string, error) {
+	return aggregate.Notice(ctx, l.Aggregates(), rows)
+}
+
+// DeleteAggregateTable implements Operator.
+func (l *Local) DeleteAggregateTable(ctx context.Context, t *catalog.Topic) error {
+	return l.Topics.DeleteUnprotected(ctx, t)
 }

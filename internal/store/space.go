@@ -56,18 +56,41 @@ func (s *Store) ProposalCost(batches []*storetype.Append, othersLow bool) (bytes
 	return bytes
 }
 
-// OnlyDelete reports whether batches have only tombstones, for partitions in which they free space.
-func OnlyDelete(batches []*storetype.Append) bool {
-	return !slices.ContainsFunc(batches, func(a *storetype.Append) bool { return !onlyDeletes(PartitionOf(a.Partition), a.Batch) })
+// ReserveUse says which batches of a partition a full disk still admits.
+type ReserveUse int8
+
+const (
+	ReserveForNothing    ReserveUse = iota
+	ReserveForTombstones            // of a compacted topic, in which they free space
+	ReserveForAll                   // of a table of positions: an aggregate needs them to start, and to report the full disk
+)
+
+// SetReserveUse tells the store about its partitions. Only a disk that is low on space calls of, which must not use the store.
+func (s *Store) SetReserveUse(of func(base.PartitionID) ReserveUse) { s.reserveUse.Store(&of) }
+
+// MayUseReserve reports whether a full disk admits all the batches.
+func MayUseReserve(batches []*storetype.Append) bool {
+	return !slices.ContainsFunc(batches, func(a *storetype.Append) bool { return !mayUseReserve(PartitionOf(a.Partition), a.Batch) })
 }
 
-// SetCompacted tells the store which partitions are compacted, so that a full disk admits their tombstones. Only such a
-// disk calls compacted, which must not use the store.
-func (s *Store) SetCompacted(compacted func(base.PartitionID) bool) { s.compacted.Store(&compacted) }
+func mayUseReserve(p *Partition, batch []byte) bool {
+	if p == nil {
+		return false
+	}
+	use := ReserveForNothing
+	if of := p.store.reserveUse.Load(); of != nil {
+		use = (*of)(p.id)
+	}
+	if use == ReserveForAll {
+		return true
+	}
+	isCompacted := use == ReserveForTombstones || p.rows.Load() != nil
+	return isCompacted && hasOnlyTombstones(batch)
+}
 
-func onlyDeletes(p *Partition, batch []byte) bool {
+func hasOnlyTombstones(batch []byte) bool {
 	var it recordbatch.Iterator
-	if p == nil || it.Reset(batch, nil) != nil {
+	if it.Reset(batch, nil) != nil {
 		return false
 	}
 	for it.Next() {
@@ -75,11 +98,7 @@ func onlyDeletes(p *Partition, batch []byte) bool {
 			return false
 		}
 	}
-	if it.Err() != nil {
-		return false
-	}
-	compacted := p.store.compacted.Load()
-	return p.rows.Load() != nil || (compacted != nil && (*compacted)(p.id))
+	return it.Err() == nil
 }
 
 // AdmitEntry is AdmitInternal for a follower's Raft entry. otherBytes is what the entry writes besides the batches
@@ -98,7 +117,7 @@ func (s *Store) AdmitEntry(e *LogEntry, otherBytes int, committed bool) error {
 	for id, batch := range e.batches {
 		p := s.openPartition(id)
 		bytes += replicatedCost(p, batch)
-		addsRows := committed && s.Volume().Low() && p != nil && p.rows.Load() != nil && !onlyDeletes(p, batch)
+		addsRows := committed && s.Volume().Low() && p != nil && p.rows.Load() != nil && !mayUseReserve(p, batch)
 		if addsRows {
 			priority = volume.PriorityCatchUp
 		}
@@ -148,7 +167,7 @@ func (s *Store) admitSpace(group []*storetype.Append) bool {
 		return true
 	}
 	err := s.AdmitRecords(bytes)
-	if err != nil && !slices.ContainsFunc(group, func(a *storetype.Append) bool { return a.Records && !onlyDeletes(PartitionOf(a.Partition), a.Batch) }) {
+	if err != nil && !slices.ContainsFunc(group, func(a *storetype.Append) bool { return a.Records && !mayUseReserve(PartitionOf(a.Partition), a.Batch) }) {
 		err = s.AdmitTombstones(bytes)
 	}
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -92,7 +93,27 @@ func (f *changeFeed) run(ctx context.Context, from Position) (err error) {
 	if err := f.watcher.Start(f.keys, offsets, logStarts, ends); err != nil {
 		return f.t.watchError(err)
 	}
+	if f.t.hasTotals() {
+		return f.followTotals(ctx)
+	}
 	return f.follow(ctx)
+}
+
+// followTotals is follow for the rows of an aggregate.
+func (f *changeFeed) followTotals(ctx context.Context) error {
+	if err := f.t.enterAndCheck(ctx); err != nil { // a resumed iteration has not read any rows
+		return err
+	}
+	var checking sync.WaitGroup
+	defer checking.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	checking.Go(func() { f.t.cancelOnceStopped(ctx, cancel) })
+	err := f.follow(ctx)
+	if cause := context.Cause(ctx); err != errLoopEnded && errors.Is(cause, ErrAggregateBehind) {
+		return cause
+	}
+	return err
 }
 
 // open sets the cursors to from or, if that is zero, to the last stable offsets. For a resumed iteration,

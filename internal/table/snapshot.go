@@ -45,6 +45,9 @@ func (t *Table) snapshot(ctx context.Context, c Consistency) (*Snapshot, error) 
 	if err != nil {
 		return nil, err
 	}
+	if err := t.CheckCurrent(ctx, c); err != nil {
+		return nil, err
+	}
 	s := &Snapshot{t: t, parts: parts, expiry: t.startExpiryCheck()}
 	if c == Stored {
 		s.expiry = ExpiryCheck{now: time.UnixMilli(0)}

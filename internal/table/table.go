@@ -6,6 +6,7 @@ import (
 	"iter"
 	"log/slog"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -42,6 +43,8 @@ type Options struct {
 	// ReadAt yields, for each partition that has one, the first record at or after the given offset, whether or
 	// not it is committed.
 	ReadAt func(ctx context.Context, offsets map[*catalog.Partition]base.Offset) iter.Seq2[engine.Record, error]
+	// Notice returns aggregatestate.Status.Notice for the rows of an aggregate.
+	Notice func(ctx context.Context, rows *catalog.Topic) (string, error)
 	// Fetched counts a read of the log that has returned data, and Delivered counts changes.
 	Fetched   func(bytes int)
 	Delivered func(records int)
@@ -94,7 +97,8 @@ func (s *Set) Has(t *Table) bool { return t.set == s }
 type Table struct {
 	Topic *catalog.Topic
 
-	set *Set
+	set       *Set
+	currentAt atomic.Pointer[time.Time] // see CheckCurrent
 }
 
 // Partitions returns the topic's partitions, or an error if the topic is not a table.
@@ -155,9 +159,10 @@ func (t *Table) MapError(err error) error {
 type Consistency int8
 
 const (
-	Current Consistency = iota // as for leat.Table.Get
-	Stale                      // as for leat.Table.AllowStale
-	Stored                     // like Current, but with the expired rows that have not been deleted; only for GetMany
+	Current   Consistency = iota // as for leat.Table.Get
+	Stale                        // as for leat.Table.AllowStale
+	Unchecked                    // like Current, but without CheckCurrent
+	Stored                       // like Unchecked, but with the expired rows that have not been deleted; only for GetMany
 )
 
 // Get returns the row for key, or false if there is none.
@@ -168,6 +173,9 @@ func (t *Table) Get(ctx context.Context, key []byte, c Consistency) (r engine.Re
 	defer t.set.opts.Calls.End()
 	p, err := t.PartitionOf(key)
 	if err != nil {
+		return r, false, err
+	}
+	if err := t.CheckCurrent(ctx, c); err != nil {
 		return r, false, err
 	}
 	check := t.startExpiryCheck()

@@ -257,7 +257,7 @@ func (d *Disks) AdmitRecords(shard base.ShardID, batches []*storetype.Append, ot
 	if err == nil {
 		return nil
 	}
-	if store.OnlyDelete(batches) {
+	if store.MayUseReserve(batches) {
 		// Tombstones may use space that records may not, so that deleting rows can free a full disk.
 		err = d.admit(shard, bytes, true)
 		if err == nil {

@@ -81,8 +81,30 @@ func (c *Client) AddPartitions(ctx context.Context, id engine.TopicID, total fun
 
 // DeleteTopic implements engine.Topics.
 func (c *Client) DeleteTopic(ctx context.Context, id engine.TopicID) error {
+	return c.deleteTopic(ctx, id, protocol.DeleteTopic)
+}
+
+// DeleteAggregateTable implements operations.Operator.
+func (c *Client) DeleteAggregateTable(ctx context.Context, t *catalog.Topic) error {
+	err := c.deleteTopic(ctx, t.ID, protocol.DeleteAggregateTable)
+	if errors.Is(err, errors.ErrUnsupported) { // such a server does not protect the table
+		return c.DeleteTopic(ctx, t.ID)
+	}
+	return err
+}
+
+// AggregateNotice implements operations.Operator.
+func (c *Client) AggregateNotice(ctx context.Context, rows *catalog.Topic) (string, error) {
+	notice, err := callAt(ctx, rows.Partitions()[0].At, protocol.AggregateNotice, none{})
+	if errors.Is(err, errors.ErrUnsupported) { // until the server is upgraded, its tables are read as that release reads them
+		return "", nil
+	}
+	return notice, err
+}
+
+func (c *Client) deleteTopic(ctx context.Context, id engine.TopicID, op protocol.Op[protocol.At[none], none]) error {
 	t := c.meta.topic(id)
-	_, err := callTopic(ctx, t, protocol.DeleteTopic, none{})
+	_, err := callTopic(ctx, t, op, none{})
 	if err = c.changed(ctx, err); err == nil {
 		c.o.Host.CallTopicHooks(t.Name, len(t.Parts), true)
 	}

@@ -107,6 +107,12 @@ const (
 	ReadMany Op[ReadManyRequest, []ReadReply] = 37 | Query | Reads
 )
 
+// The operations on the tables of aggregates. A server of release 0.7.0 has neither.
+const (
+	AggregateNotice      Op[At[None], string] = 38 | Query
+	DeleteAggregateTable Op[At[None], None]   = 39
+)
+
 // The operations on consumer groups.
 const (
 	Heartbeat     Op[coordinator.HeartbeatRequest, coordinator.HeartbeatResponse] = 40 | Repeatable | Urgent

@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 
@@ -35,10 +36,16 @@ func (s *Server) handleTopics() {
 		return none{}, c.mutate(total-len(p.Topic.Partitions()), func() error { return c.Topics.AddPartitions(c.Ctx, p.Topic.Name, total, false) })
 	})
 	onPartition(s, protocol.DeleteTopic, aclDelete, func(c *call, p *catalog.Partition, _ none) (none, error) {
-		if c.DisableTopicDeletion {
-			return none{}, fmt.Errorf("%w: topic deletion is disabled on the server (delete.topic.enable)", engine.ErrDenied)
+		return none{}, c.deleteTopic(p.Topic, c.Topics.Delete)
+	})
+	onPartition(s, protocol.DeleteAggregateTable, aclDelete, func(c *call, p *catalog.Partition, _ none) (none, error) {
+		return none{}, c.deleteTopic(p.Topic, c.Operator.DeleteAggregateTable)
+	})
+	onPartition(s, protocol.AggregateNotice, aclRead, func(c *call, p *catalog.Partition, _ none) (string, error) {
+		if !p.Topic.Config().Aggregate { // the client must not learn of an aggregate through a topic with a similar name
+			return "", nil
 		}
-		return none{}, c.mutate(len(p.Topic.Partitions()), func() error { return c.Topics.Delete(c.Ctx, p.Topic) })
+		return c.Operator.AggregateNotice(c.Ctx, p.Topic)
 	})
 	onPartition(s, protocol.DescribeTopic, aclDescribe, func(c *call, p *catalog.Partition, _ none) ([]engine.Info, error) {
 		return c.Engine.Infos(c.Ctx, p.Topic.ID, false)
@@ -74,6 +81,13 @@ func (c *call) createTopic(q *protocol.NewTopic) error {
 		c.events.show(t)
 		return err
 	})
+}
+
+func (c *call) deleteTopic(t *catalog.Topic, remove func(context.Context, *catalog.Topic) error) error {
+	if c.DisableTopicDeletion {
+		return fmt.Errorf("%w: topic deletion is disabled on the server (delete.topic.enable)", engine.ErrDenied)
+	}
+	return c.mutate(len(t.Partitions()), func() error { return remove(c.Ctx, t) })
 }
 
 // mutate makes a change that creates or deletes partitions, within the client's quota.

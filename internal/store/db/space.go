@@ -15,7 +15,7 @@ func (db *DB) AdmitRecords(bytes int) error {
 	return db.volume.Admit(int64(bytes), volume.PriorityRecords)
 }
 
-// AdmitTombstones is AdmitRecords for batches that OnlyDelete.
+// AdmitTombstones is AdmitRecords for batches that MayUseReserve.
 func (db *DB) AdmitTombstones(bytes int) error {
 	return db.volume.Admit(int64(bytes), volume.PriorityTombstones)
 }

@@ -1,6 +1,7 @@
 package aggregate
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -27,8 +28,12 @@ import (
 // ErrMissingHistory is documented in the root package.
 var ErrMissingHistory = errors.New("the source lacks records that the aggregate needs")
 
-// retryDelay is how long a process that has failed leaves the aggregate to the others.
-const retryDelay = 30 * time.Second
+const (
+	// retryDelay is how long a process that has failed leaves the aggregate to the others.
+	retryDelay = 30 * time.Second
+	// diskFullWait is how long Sync gives the writer to find that a full disk has space again.
+	diskFullWait = 3 * diskFullRetry
+)
 
 // Env is what aggregates need of their Log.
 type Env struct {
@@ -44,11 +49,12 @@ type Env struct {
 
 // Options describes a version. The root package's AggregateConfig documents the settings.
 type Options struct {
-	Name     string
-	Version  int
-	Source   *catalog.Topic
-	KeyShape string
-	Folder   Folder
+	Name    string
+	Version int
+	Source  *catalog.Topic
+	// KeyShape and ValueShape are stored with a new table.
+	KeyShape, ValueShape string
+	Folder               Folder
 
 	Interval                                   time.Duration
 	AllowMissingHistory, AllowChangedFunctions bool
@@ -71,24 +77,17 @@ type Aggregate struct {
 
 // state is what a process knows about a version.
 type state struct {
-	rows, positions *table.Table // of the latest session
-	latest          stored       // as the watch has delivered it
+	rows, positions *table.Table          // of the latest session
+	latest          aggregatestate.Stored // as the watch has delivered it
 	// failure has ended the latest session, at the position with the offset failedAt.
 	failure  error
 	failedAt base.Offset
 	unused   []string // the writer's alerts about other versions
 }
 
-// stored is a position with the offset of its row.
-type stored struct {
-	aggregatestate.Position
-	at       base.Offset
-	replaced bool // session.compare has changed it
-}
-
 // failed returns this process's failure, unless another writer has got past it.
 func (s *state) failed() error {
-	if s.failure != nil && (s.latest.at <= s.failedAt || s.latest.Failure.Text == failureOf(s.failure).Text) {
+	if s.failure != nil && (s.latest.At <= s.failedAt || s.latest.Failure.Text == failureOf(s.failure).Text) {
 		return s.failure
 	}
 	return nil
@@ -137,31 +136,46 @@ func (a *Aggregate) Sync(ctx context.Context) (_ *table.Table, err error) {
 	defer cancel(nil)
 	defer context.AfterFunc(a.open, func() { cancel(calls.ErrClosing) })()
 	ends, err := a.env.Topics.Ends(ctx, a.opts.Source)
-	for err == nil {
+	patience := time.NewTimer(diskFullWait)
+	defer patience.Stop()
+	for hasWaited := false; err == nil; {
 		changed := a.changed.Next()
 		s := a.read()
 		if s.failed() != nil { // a corrected program may have committed meanwhile
 			s = a.current(ctx)
 		}
 		// A visible position belongs to a committed transaction, whose rows every later Get and Scan sees.
-		current := s.latest.TableID == aggregatestate.ID(s.rows.Topic.ID) && !s.rows.Topic.Deleted()
+		isOfRows := s.latest.TableID == aggregatestate.ID(s.rows.Topic.ID) && !s.rows.Topic.Deleted()
+		isReadable := isOfRows && s.latest.Built && s.latest.Failure.Text == ""
 		switch {
 		case a.open.Err() != nil:
 			return nil, engine.ErrClosed
-		case current && s.latest.Covers(ends):
+		case isReadable && s.latest.Covers(ends):
+			s.rows.NoteCurrent()
 			return s.rows, nil
 		case s.failed() != nil:
+			s.rows.ForgetCurrent()
 			return nil, a.wrap(s.failure)
+		case s.latest.Failure.DiskFull && hasWaited:
+			return nil, a.wrap(errDiskFull)
 		}
 		select {
 		case <-changed:
+		case <-patience.C:
+			hasWaited = true
 		case <-ctx.Done():
 			lag, _ := s.latest.Lag(ends)
 			err = fmt.Errorf("still %d offsets behind: %w", lag, ctx.Err())
+			if cause := s.latest.Failure.Text; cause != "" {
+				err = fmt.Errorf("%w; the aggregate has stopped: %s", err, cause)
+			}
 		}
 	}
 	return nil, a.wrap(calls.ClosedError(ctx, err))
 }
+
+// Rows returns the table of the rows, whatever their state.
+func (a *Aggregate) Rows() *table.Table { return a.read().rows }
 
 // Alerts describes a failure of any process, and the unused versions that the writer may not delete.
 func (a *Aggregate) Alerts() []string {
@@ -183,6 +197,7 @@ func (a *Aggregate) Close() error {
 	}
 	a.cancel(calls.ErrClosing)
 	a.running.Wait()
+	a.read().rows.ForgetCurrent()
 	return nil
 }
 
@@ -198,7 +213,7 @@ func (a *Aggregate) read() state {
 // be read, the state keeps the delivered one, so that the caller reports the aggregate's failure instead of the failed read.
 func (a *Aggregate) current(ctx context.Context) state {
 	s := a.read()
-	if p, err := a.loadFrom(ctx, s.positions); err == nil {
+	if p, err := readPosition(ctx, s.positions, a.opts.Version); err == nil {
 		s.latest = p
 	}
 	return s
@@ -232,7 +247,7 @@ func (a *Aggregate) run(s *session) {
 		}
 		a.env.Logger.Error("aggregate stopped; retrying in 30 s", "err", err)
 		if at <= 0 { // no writer has stored the failure, and the session's own commits must not count as getting past it
-			at = a.current(a.open).latest.at
+			at = a.current(a.open).latest.At
 		}
 		a.change(func(s *state) { s.failure, s.failedAt = err, at })
 		if base.Sleep(a.open, base.SystemClock{}, retryDelay) != nil {
@@ -251,22 +266,45 @@ func (a *Aggregate) isTemporary(err error) bool {
 
 // watch keeps state.latest current, until Close.
 func (a *Aggregate) watch() {
-	key := aggregatestate.Key(a.opts.Version)
-	keys := storetype.KeyRange{From: key, To: append(slices.Clone(key), 0)}
 	for {
-		for c, err := range a.read().positions.Changes(a.open, keys, table.Position{}) {
-			now := stored{at: c.Record.Offset}
-			if c.Kind == table.ChangePut {
-				_, now.Position, err = aggregatestate.Decode(key, c.Record.Value)
-			}
-			if err != nil {
-				a.env.Logger.Debug("watching the position failed", "err", err) // the sessions report a lasting cause
-			} else if c.Kind == table.ChangePut || c.Kind == table.ChangeDelete {
-				a.change(func(s *state) { s.latest = now })
-			}
-		}
+		err := a.followPosition()
+		a.env.Logger.Debug("watching the position failed", "err", err) // the sessions report a lasting cause
 		if base.Sleep(a.open, base.SystemClock{}, time.Second) != nil {
 			return
 		}
 	}
+}
+
+// followPosition publishes the position after the initial rows, and then after each commit, whose last row is the head.
+func (a *Aggregate) followPosition() error {
+	version, all, isReady := a.opts.Version, make(aggregatestate.Versions), false
+	head := aggregatestate.Key(version)
+	for c, err := range a.read().positions.Changes(a.open, keysOf(version), table.Position{}) {
+		isHead := bytes.Equal(c.Record.Key, head)
+		switch {
+		case c.Kind == table.ChangePut:
+			err = all.Apply(c.Record.Key, c.Record.Value, c.Record.Offset)
+		case c.Kind == table.ChangeDelete && isHead:
+			all[version] = aggregatestate.Stored{At: c.Record.Offset}
+		case c.Kind == table.ChangeReady:
+			isReady = true
+		}
+		if err != nil {
+			return err
+		}
+		if c.Kind == table.ChangeReady || (isReady && isHead) {
+			a.publish(all[version])
+		}
+	}
+	return nil
+}
+
+func (a *Aggregate) publish(p aggregatestate.Stored) {
+	p.Partitions = slices.Clone(p.Partitions) // the next pages change them in place
+	a.change(func(s *state) {
+		s.latest = p
+		if p.Failure.Text != "" {
+			s.rows.ForgetCurrent()
+		}
+	})
 }

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"reflect"
 	"runtime/debug"
 	"slices"
-	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
@@ -15,62 +15,49 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/table"
 	rowexpiry "github.com/leatlog/leat/internal/table/expiry"
+	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/tx/process"
+	"github.com/leatlog/leat/internal/tx/txbuf"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
-// ErrDeleteRow is the result of a fold that deletes its row.
-var ErrDeleteRow = errors.New("leat: delete the row")
-
-// Functions are the program's functions and codecs. E is a decoded record. All of them may panic.
-type Functions[E, K, V any] struct {
-	// Decode may be called concurrently. Its error names the record, which is left out if Skip accepts that error.
-	Decode      func(*engine.Record) (E, error)
-	Skip        func(error) bool
-	Rows        func(E) []K
-	Fold        func(K, *V, E) error
-	Expires     func(K) time.Time // may be nil
-	EncodeKey   func(K) ([]byte, error)
-	EncodeValue func(V) ([]byte, error)
-	DecodeValue func([]byte) (V, error)
-}
-
-// Folder is a *Functions without its types.
-type Folder interface {
-	newBatch(*expiry) batch
-	// foldAlone returns a checksum of the rows that a record would give by itself, or 0 if the functions fail for it.
-	foldAlone(*engine.Record) uint32
-	// rowType returns a checksum of the zero row.
-	rowType() uint32
-}
-
-// batch has the rows that the next commit changes. After an error it must be discarded.
+// batch has the rows that the next commit changes. After an error it must be discarded. A *recordError blames the last record
+// that was added, which is only certain to be the cause if it is also the first.
 type batch interface {
 	// decodeAhead decodes the records that add is about to get, on two cores.
 	decodeAhead([]engine.Record)
 	// add folds a record into the rows that have been read, and keeps it for the others. It returns false if it is left out.
 	add(*engine.Record) (counted bool, _ error)
 	size() (rows, unread, waitingBytes int)
+	// lateRecords returns how many records have come after one of their rows expired.
+	lateRecords() int64
 	// unreadKeys returns the keys of the rows that load needs, in the same order.
 	unreadKeys() [][]byte
 	load([]engine.Record) error
 	// records returns the changed rows. All must have been loaded.
 	records(topic string) ([]engine.Record, aggregatestate.Written, error)
-	// blameLast returns an error as that of the last record.
-	blameLast(error) error
+	// tooLarge returns the error for a batch whose records do not fit into a transaction.
+	tooLarge() error
 }
 
 type typedBatch[E, K, V any] struct {
 	*Functions[E, K, V]
+	// isolate is set if a row could keep a map, a slice or a pointer of a record. Each row then gets its own copy of the record.
+	// Otherwise a later fold of one row would also change the others, but only until the next commit.
+	isolate      bool
 	expiry       *expiry
 	rows         map[string]*row[K, V]
 	loaded       []*row[K, V] // in runs that are sorted by key
 	unread       []*row[K, V]
 	waiting      []waitingFold[E, K, V]
 	waitingBytes int
-	last         origin
 	decoded      []decoded[E] // by decodeAhead; add takes them from next on
 	next         int
+
+	last     origin     // of the records that were added
+	current  *row[K, V] // the row that an error names; may be nil
+	late     int64
+	lastLate origin
 }
 
 // decoded is a record in its decoded form. It is zero if decoding has failed.
@@ -112,19 +99,31 @@ type waitingFold[E, K, V any] struct {
 }
 
 func (f *Functions[E, K, V]) newBatch(x *expiry) batch {
-	return &typedBatch[E, K, V]{Functions: f, expiry: x, rows: make(map[string]*row[K, V])}
+	return &typedBatch[E, K, V]{Functions: f, isolate: canShare(reflect.TypeFor[V]()), expiry: x, rows: make(map[string]*row[K, V])}
 }
 
 func originOf(r *engine.Record) origin { return origin{r.Topic, r.Partition, r.Offset} }
 
-func (o origin) fail(err error) error {
+// fail returns an error as that of the last record and the current row.
+func (b *typedBatch[E, K, V]) fail(err error) error {
+	if b.current != nil {
+		err = fmt.Errorf("row %s: %w", base.QuoteShort(keyText(b.current.key)), err)
+	}
+	o := b.last
 	return &recordError{o.partition, o.offset, &process.ProcessError{Topic: o.topic, Partition: o.partition, Offset: o.offset, Err: err}}
 }
 
-// blamePanic makes a panic the error of a record. It must be deferred.
-func blamePanic(o *origin, err *error) {
+func keyText(key any) string {
+	if b, ok := key.([]byte); ok {
+		return string(b)
+	}
+	return fmt.Sprint(key)
+}
+
+// failOnPanic makes a panic the error of a record. It must be deferred.
+func (b *typedBatch[E, K, V]) failOnPanic(err *error) {
 	if v := recover(); v != nil {
-		*err = o.fail(&goroutine.PanicError{Callback: "OpenAggregate", Value: v, Stack: debug.Stack()})
+		*err = b.fail(&goroutine.PanicError{Callback: "OpenAggregate", Value: v, Stack: debug.Stack()})
 	}
 }
 
@@ -133,7 +132,7 @@ func (b *typedBatch[E, K, V]) decodeAhead(run []engine.Record) {
 	fanout.Each(2, func(half int) {
 		defer func() { _ = recover() }() // add meets any failure again, and reports it
 		for i := half * len(run) / 2; i < (half+1)*len(run)/2; i++ {
-			if e, err := b.Decode(&run[i]); err == nil {
+			if e, err := b.decode(&run[i]); err == nil {
 				b.decoded[i] = decoded[E]{originOf(&run[i]), e}
 			}
 		}
@@ -141,39 +140,57 @@ func (b *typedBatch[E, K, V]) decodeAhead(run []engine.Record) {
 }
 
 func (b *typedBatch[E, K, V]) decode(r *engine.Record) (E, error) {
-	if b.next++; b.next <= len(b.decoded) && b.decoded[b.next-1].from == originOf(r) {
-		return b.decoded[b.next-1].value, nil
+	if b.isolate {
+		return b.decodeCopy(r)
 	}
 	return b.Decode(r)
 }
 
+// decodeNext is decode for the next record of the source, which decodeAhead may have decoded.
+func (b *typedBatch[E, K, V]) decodeNext(r *engine.Record) (E, error) {
+	b.next++
+	if b.next <= len(b.decoded) && b.decoded[b.next-1].from == originOf(r) {
+		return b.decoded[b.next-1].value, nil
+	}
+	return b.decode(r)
+}
+
 func (b *typedBatch[E, K, V]) add(r *engine.Record) (counted bool, err error) {
-	b.last = originOf(r)
-	defer blamePanic(&b.last, &err)
-	e, err := b.decode(r)
+	b.last, b.current = originOf(r), nil
+	defer b.failOnPanic(&err)
+	e, err := b.decodeNext(r)
 	if err != nil && b.Skip(err) {
 		return false, nil
 	} else if err != nil {
 		return false, &recordError{r.Partition, r.Offset, fmt.Errorf("%w; to leave out such records, use AggregateConfig.Skip", err)}
 	}
 	var kept *E
-	for _, key := range b.Rows(e) {
+	for i, key := range b.Rows(e) {
+		b.current = nil
 		row, err := b.rowOf(key)
 		if err != nil {
-			return false, b.last.fail(fmt.Errorf("encoding a key: %w", err))
+			return false, b.fail(fmt.Errorf("encoding the key %s: %w", base.QuoteShort(keyText(key)), err))
 		}
 		if row.last == b.last { // a key that is returned twice counts once
 			continue
 		}
 		row.last = b.last
+		if b.isolate && i > 0 {
+			kept = nil
+			e, err = b.decode(r)
+			if err != nil {
+				return false, b.fail(err)
+			}
+		}
 		if row.state != rowUnread {
-			if err := b.fold(row, &e); err != nil {
-				return false, b.last.fail(err)
+			if err := b.fold(row, &e, b.last); err != nil {
+				return false, err
 			}
 			continue
 		}
 		if kept == nil {
-			kept, b.waitingBytes = new(e), b.waitingBytes+len(r.Key)+len(r.Value)+256
+			kept = new(e)
+			b.waitingBytes += len(r.Key) + len(r.Value) + 256
 		}
 		b.waiting = append(b.waiting, waitingFold[E, K, V]{row, kept, b.last})
 	}
@@ -200,21 +217,31 @@ func (b *typedBatch[E, K, V]) rowOf(key K) (*row[K, V], error) {
 	return r, nil
 }
 
-func (b *typedBatch[E, K, V]) fold(r *row[K, V], e *E) error {
+func (b *typedBatch[E, K, V]) fold(r *row[K, V], e *E, from origin) error {
 	if r.state == rowExpired {
+		if from != b.lastLate { // a record counts once, however many of its rows have expired
+			b.late++
+		}
+		b.lastLate = from
 		return nil
 	}
+	b.current, r.state = r, rowLive
 	err := b.Fold(r.key, &r.value, *e)
-	r.state = rowLive
-	if err != nil && errors.Is(err, ErrDeleteRow) {
-		r.state, r.value, err = rowDeleted, *new(V), nil
+	if err == nil {
+		return nil
 	}
-	return err
+	if !errors.Is(err, ErrDeleteRow) {
+		return b.fail(err)
+	}
+	r.state, r.value = rowDeleted, *new(V)
+	return nil
 }
 
 func (b *typedBatch[E, K, V]) size() (rows, unread, waitingBytes int) {
 	return len(b.rows), len(b.unread), b.waitingBytes
 }
+
+func (b *typedBatch[E, K, V]) lateRecords() int64 { return b.late }
 
 func (b *typedBatch[E, K, V]) unreadKeys() [][]byte {
 	slices.SortFunc(b.unread, func(x, y *row[K, V]) int { return bytes.Compare(x.encoded, y.encoded) }) // neighbors share blocks
@@ -226,27 +253,25 @@ func (b *typedBatch[E, K, V]) unreadKeys() [][]byte {
 }
 
 func (b *typedBatch[E, K, V]) load(found []engine.Record) (err error) {
-	var current origin
-	defer blamePanic(&current, &err)
+	defer b.failOnPanic(&err)
 	for i, r := range b.unread {
-		current, r.stored = r.last, found[i].Topic != ""
+		b.current, r.stored, r.state = r, found[i].Topic != "", rowLive
 		counts, err := b.expiry.stillCounts(r.deadline, r.stored)
 		if err != nil {
 			return err
 		}
-		if r.state = rowLive; !counts {
+		if !counts {
 			r.state = rowExpired
 		} else if r.stored {
 			r.value, err = b.DecodeValue(found[i].Value)
 		}
 		if err != nil {
-			return fmt.Errorf("decoding the row at offset %d: %w; raise Version if its type has changed", found[i].Offset, err)
+			return b.fail(fmt.Errorf("decoding the stored row: %w; raise Version if its type has changed", err))
 		}
 	}
 	for _, w := range b.waiting {
-		current = w.origin
-		if err := b.fold(w.row, w.record); err != nil {
-			return current.fail(err)
+		if err := b.fold(w.row, w.record, w.origin); err != nil {
+			return err
 		}
 	}
 	clear(b.waiting)
@@ -255,12 +280,14 @@ func (b *typedBatch[E, K, V]) load(found []engine.Record) (err error) {
 	return nil
 }
 
+// records leaves the largest row as the current one, for tooLarge.
 func (b *typedBatch[E, K, V]) records(topic string) (out []engine.Record, w aggregatestate.Written, err error) {
-	var current origin
-	defer blamePanic(&current, &err)
+	defer b.failOnPanic(&err)
 	out = make([]engine.Record, 0, len(b.loaded))
+	var largest *row[K, V]
+	largestBytes := -1
 	for _, r := range b.loaded {
-		current = r.last
+		b.current = r
 		record := engine.Record{Topic: topic, Key: r.encoded}
 		if r.state == rowDeleted && r.stored {
 			out = append(out, record)
@@ -270,15 +297,24 @@ func (b *typedBatch[E, K, V]) records(topic string) (out []engine.Record, w aggr
 		}
 		value, err := b.EncodeValue(r.value)
 		if err != nil {
-			return nil, w, current.fail(fmt.Errorf("encoding a row: %w", err))
+			return nil, w, b.fail(fmt.Errorf("encoding the value: %w", err))
+		}
+		if len(value) > largestBytes {
+			largest, largestBytes = r, len(value)
 		}
 		record.Value = append([]byte{}, value...)
 		if r.deadline != rowexpiry.Never {
 			record.Headers, record.Timestamp = []recordbatch.RecordHeader{table.ExpiresAt(r.deadline)}, b.expiry.timestamp(r.deadline)
 		}
-		out, w.Rows, w.Until = append(out, record), w.Rows+1, max(w.Until, r.deadline)
+		out = append(out, record)
+		w.Rows++
+		w.Until = max(w.Until, r.deadline)
 	}
+	b.current = largest
 	return out, w, nil
 }
 
-func (b *typedBatch[E, K, V]) blameLast(err error) error { return b.last.fail(err) }
+func (b *typedBatch[E, K, V]) tooLarge() error {
+	return b.fail(fmt.Errorf("the row is too large: the rows that one record changes may have %d MiB together; keep less in a row, "+
+		"or divide it among more keys%.0w", txbuf.BytesMax>>20, produce.ErrRecordTooLarge))
+}

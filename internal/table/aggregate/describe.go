@@ -3,50 +3,154 @@ package aggregate
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
-// Describe returns the versions of all aggregates in a Log. After an error, it also returns those that it could read. The
-// caller must have entered Env.Calls.
-func Describe(ctx context.Context, env Env) (all []aggregatestate.Status, first error) {
-	var topics []string
+// version is one version of an aggregate, as it is stored.
+type version struct {
+	name   string
+	number int
+	aggregatestate.Position
+}
+
+func (v *version) table() string { return aggregatestate.Table(v.name, v.number) }
+
+// topics returns the names of the tables that belong to aggregates.
+func topics(env Env) (names []string) {
 	for _, t := range env.Catalog.All() {
 		if t.Config().Aggregate {
-			topics = append(topics, t.Name)
+			names = append(names, t.Name)
 		}
 	}
-	for _, name := range aggregatestate.Names(topics) {
+	return names
+}
+
+// versions returns the versions that have a table, sorted by name and number. After an error, it also returns those that it
+// could read.
+func versions(ctx context.Context, env Env) (all []version, first error) {
+	tables := topics(env)
+	for _, name := range aggregatestate.Names(tables) {
 		t := env.Catalog.Topic(name + aggregatestate.PositionsSuffix)
 		if t == nil {
 			continue // deleted concurrently
 		}
-		positions, err := readPositions(ctx, env.Tables.Of(t))
+		positions, err := readPositions(ctx, env.Tables.Of(t), everyVersion)
 		first = cmp.Or(first, err)
-		for _, version := range slices.Sorted(maps.Keys(positions)) {
-			p, table := positions[version], aggregatestate.Table(name, version)
-			if !slices.Contains(topics, table) {
-				continue
+		for _, number := range slices.Sorted(maps.Keys(positions)) {
+			if v := (version{name, number, positions[number].Position}); slices.Contains(tables, v.table()) {
+				all = append(all, v)
 			}
-			ends, err := sourceEnds(ctx, env, &p.Position)
-			status := p.Status(name, version, ends)
-			first = cmp.Or(first, err)
-			status.Processes, err = processes(ctx, env, table)
-			first = cmp.Or(first, err)
-			all = append(all, status)
 		}
 	}
 	return all, first
 }
 
-func sourceEnds(ctx context.Context, env Env, p *aggregatestate.Position) ([]base.Offset, error) {
-	source := env.Catalog.Topic(p.Source)
-	if source == nil || aggregatestate.ID(source.ID) != p.SourceID {
+// versionOf returns the version whose rows are in t. Its position is zero if there is none for that table.
+func versionOf(ctx context.Context, env Env, t *catalog.Topic) (v version, _ error) {
+	v.name, v.number = aggregatestate.ParseTable(t.Name)
+	positions := env.Catalog.Topic(v.name + aggregatestate.PositionsSuffix)
+	if positions == nil {
+		return v, nil
+	}
+	p, err := readPosition(ctx, env.Tables.Of(positions), v.number)
+	if p.TableID == aggregatestate.ID(t.ID) {
+		v.Position = p.Position
+	}
+	return v, err
+}
+
+// Describe returns the versions of all aggregates in a Log. After an error, it also returns those that it could read. The
+// caller must have entered Env.Calls.
+func Describe(ctx context.Context, env Env) (all []aggregatestate.Status, _ error) {
+	stored, first := versions(ctx, env)
+	for i := range stored {
+		status, err := stored[i].status(ctx, env, true)
+		first = cmp.Or(first, err)
+		all = append(all, status)
+	}
+	return all, first
+}
+
+// status returns what is known, also with an error. Unless exact is set, the lag of a running version includes markers.
+func (v *version) status(ctx context.Context, env Env, exact bool) (aggregatestate.Status, error) {
+	ends, unknownEnds := sourceEnds(ctx, env, &v.Position)
+	status := v.Status(v.name, v.number, ends)
+	if errors.Is(unknownEnds, engine.ErrTopicDeleted) {
+		status.SetSourceDeleted()
+		unknownEnds = nil
+	}
+	var unknownProcesses error
+	status.Processes, unknownProcesses = processes(ctx, env, v.table())
+	if status.Lag > 0 && (exact || status.Processes == 0) {
+		status.Lag, unknownEnds = v.countLag(ctx, env, ends)
+	}
+	return status, cmp.Or(unknownEnds, unknownProcesses)
+}
+
+// countLag returns the number of records below the ends that the rows lack, or -1 with an error. A deleted offset counts as one.
+func (v *version) countLag(ctx context.Context, env Env, ends []base.Offset) (lag int64, _ error) {
+	t, err := source(env, &v.Position)
+	if err != nil {
+		return -1, err
+	}
+	lags, err := fanout.Map(t.Partitions()[:min(len(ends), len(t.Partitions()))], func(p *catalog.Partition) (int64, error) {
+		next, end := v.Next(int(p.Number)), ends[p.Number]
+		if next >= end {
+			return 0, nil
+		}
+		start, _, err := p.LeaderBounds(ctx)
+		if err != nil {
+			return 0, err
+		}
+		records, err := p.CountRecords(ctx, max(next, start), end, true)
+		return records + int64(max(0, start-next)), err
+	})
+	if err != nil {
+		return -1, err
+	}
+	for _, n := range lags {
+		lag += n
+	}
+	return lag, nil
+}
+
+// Notice is table.Options.Notice. The caller must have entered Env.Calls.
+func Notice(ctx context.Context, env Env, t *catalog.Topic) (string, error) {
+	v, err := versionOf(ctx, env, t)
+	if err != nil {
+		return "", err
+	}
+	if v.TableID == "" {
+		return "aggregate " + t.Name + " has not been built, or has lost its position", nil
+	}
+	status, err := v.status(ctx, env, false)
+	if status.Failure != "" || status.Lag == 0 { // the rest makes no difference
+		err = nil
+	}
+	return status.Notice(), err
+}
+
+// source returns the topic that a position is in, or ErrTopicDeleted.
+func source(env Env, p *aggregatestate.Position) (*catalog.Topic, error) {
+	t := env.Catalog.Topic(p.Source)
+	if t == nil || aggregatestate.ID(t.ID) != p.SourceID {
 		return nil, engine.WithTopic(p.Source, engine.ErrTopicDeleted)
 	}
-	return env.Topics.Ends(ctx, source)
+	return t, nil
+}
+
+func sourceEnds(ctx context.Context, env Env, p *aggregatestate.Position) ([]base.Offset, error) {
+	t, err := source(env, p)
+	if err != nil {
+		return nil, err
+	}
+	return env.Topics.Ends(ctx, t)
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/group/member"
 	"github.com/leatlog/leat/internal/table"
+	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 	"github.com/leatlog/leat/internal/tx/update"
@@ -23,8 +23,8 @@ import (
 const (
 	// sessionTimeout is how long a writer that has died keeps its role.
 	sessionTimeout = 10 * time.Second
-	// partitionsMax keeps a position below a quarter of a transaction.
-	partitionsMax = 10_000
+	// clientID is that of the group's members. Those of release 0.7.0 have another.
+	clientID = "leat-aggregate"
 )
 
 // session is a process's membership of the group, with the tables that it has checked. It ends with the first error.
@@ -34,22 +34,24 @@ type session struct {
 	member          *member.Member
 	elected         chan bool   // has the latest change of the role; never closed
 	failedAt        base.Offset // the offset of the position at which the writer has failed
+	// checkedSample is the offset of a sample that agrees with this process's functions, or base.NoOffset.
+	checkedSample base.Offset
 }
 
 // openSession creates what is missing, checks the position, and joins the group. The caller must call serve.
 func (a *Aggregate) openSession(ctx context.Context) (s *session, err error) {
-	s = &session{Aggregate: a, elected: make(chan bool, 1)}
+	s = &session{Aggregate: a, elected: make(chan bool, 1), checkedSample: base.NoOffset}
 	if err := a.checkSource(); err != nil {
 		return nil, err
 	}
-	s.positions, err = a.openTable(ctx, a.opts.Name+aggregatestate.PositionsSuffix, "")
+	s.positions, err = a.openTable(ctx, a.opts.Name+aggregatestate.PositionsSuffix, "", "")
 	if err != nil {
 		return nil, err
 	}
-	if _, err := readPositions(ctx, s.positions); err != nil { // the table may be the program's own
+	if _, err := readPositions(ctx, s.positions, everyVersion); err != nil { // the table may be the program's own
 		return nil, err
 	}
-	s.rows, err = a.openTable(ctx, a.name, a.opts.KeyShape)
+	s.rows, err = a.openTable(ctx, a.name, a.opts.KeyShape, a.opts.ValueShape)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +61,14 @@ func (a *Aggregate) openSession(ctx context.Context) (s *session, err error) {
 	if err := cmp.Or(a.claim(ctx, s.positions), a.claim(ctx, s.rows)); err != nil {
 		return nil, err
 	}
-	if _, err := s.loadVerified(ctx); err != nil {
+	v, err := s.loadVerified(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.pinSourcePolicy(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.touch(ctx, &v); err != nil {
 		return nil, err
 	}
 	if err := s.join(ctx); err != nil {
@@ -74,12 +83,28 @@ func (a *Aggregate) checkSource() error {
 	switch {
 	case source.Config().CleanupPolicy.Compacts():
 		rule = "must not be a table or compacted, because compaction removes history"
-	case len(source.Partitions()) > partitionsMax:
-		rule = fmt.Sprintf("must have at most %d partitions", partitionsMax)
+	case len(source.Partitions()) > aggregatestate.PartitionsMax:
+		rule = fmt.Sprintf("must have at most %d partitions", aggregatestate.PartitionsMax)
 	default:
 		return source.Err()
 	}
 	return &engine.ConfigError{Property: "source", Value: source.Name, Rule: rule}
+}
+
+// pinSourcePolicy makes the source's cleanup policy its own, so that no later default of the Log compacts it. A dialed Log
+// needs no ACL for that: without one, the source keeps following the default.
+func (a *Aggregate) pinSourcePolicy(ctx context.Context) error {
+	if a.opts.Source.Given().CleanupPolicy != 0 {
+		return nil
+	}
+	err := a.env.Topics.Alter(ctx, a.opts.Source, func(cfg *topicconfig.Config) error {
+		cfg.CleanupPolicy = cmp.Or(cfg.CleanupPolicy, topicconfig.Delete)
+		return nil
+	}, false)
+	if errors.Is(err, engine.ErrDenied) {
+		return nil
+	}
+	return err
 }
 
 // configure gives a table the settings that an aggregate relies on, whatever the Log's defaults are.
@@ -89,14 +114,13 @@ func configure(cfg *topicconfig.Config) error {
 	return nil
 }
 
-func (a *Aggregate) openTable(ctx context.Context, name, keyShape string) (*table.Table, error) {
+func (a *Aggregate) openTable(ctx context.Context, name, keyShape, valueShape string) (*table.Table, error) {
 	t, err := a.env.Topics.Lookup(ctx, name)
 	if errors.Is(err, engine.ErrUnknownTopic) {
-		cfg := topicconfig.Config{Partitions: 1}
-		cfg.SetKeyShape(keyShape)
-		if err = configure(&cfg); err == nil {
-			t, err = a.env.Topics.Create(ctx, name, cfg, false)
-		}
+		t, err = a.createTable(ctx, name, keyShape, valueShape)
+	}
+	if errors.Is(err, engine.ErrInvalidConfig) { // a server of 0.7.0 rejects a value shape; any other error recurs
+		t, err = a.createTable(ctx, name, keyShape, "")
 	}
 	if errors.Is(err, engine.ErrTopicExists) { // created concurrently
 		t, err = a.env.Topics.Lookup(ctx, name)
@@ -108,6 +132,16 @@ func (a *Aggregate) openTable(ctx context.Context, name, keyShape string) (*tabl
 		return nil, nameInUse(name, "is not a table with one partition")
 	}
 	return a.env.Tables.Open(ctx, t)
+}
+
+func (a *Aggregate) createTable(ctx context.Context, name, keyShape, valueShape string) (*catalog.Topic, error) {
+	cfg := topicconfig.Config{Partitions: 1}
+	cfg.SetKeyShape(keyShape)
+	cfg.SetValueShape(valueShape)
+	if err := configure(&cfg); err != nil {
+		return nil, err
+	}
+	return a.env.Topics.Create(ctx, name, cfg, false)
 }
 
 func nameInUse(topic, why string) error {
@@ -122,59 +156,7 @@ func (a *Aggregate) claim(ctx context.Context, t *table.Table) error {
 	return a.env.Topics.Alter(ctx, t.Topic, configure, false)
 }
 
-// readPositions returns the positions of all versions.
-func readPositions(ctx context.Context, positions *table.Table) (map[int]stored, error) {
-	all := make(map[int]stored)
-	for r, err := range positions.Scan(ctx, storetype.KeyRange{}, table.Current) {
-		if err != nil {
-			return nil, err
-		}
-		version, p, err := aggregatestate.Decode(r.Key, r.Value)
-		if err != nil {
-			return nil, nameInUse(positions.Topic.Name, "has other rows")
-		}
-		all[version] = stored{Position: p, at: r.Offset}
-	}
-	return all, nil
-}
-
-// load returns the stored position, which is zero if there is none.
-func (s *session) load(ctx context.Context) (stored, error) { return s.loadFrom(ctx, s.positions) }
-
-func (a *Aggregate) loadFrom(ctx context.Context, positions *table.Table) (p stored, _ error) {
-	key := aggregatestate.Key(a.opts.Version)
-	r, ok, err := positions.Get(ctx, key, table.Current)
-	if !ok {
-		return stored{at: base.NoOffset}, err
-	}
-	_, p.Position, err = aggregatestate.Decode(key, r.Value)
-	p.at = r.Offset
-	return p, err
-}
-
-// store replaces a version's position, together with rows of this session's table. It returns update.ErrConflict unless the
-// position is at the given offset. A nil value deletes the position.
-func (s *session) store(ctx context.Context, version int, at base.Offset, value []byte, rows []engine.Record) (position, lastRow base.Offset, _ error) {
-	key := aggregatestate.Key(version)
-	var committed *update.Tx
-	err := s.env.Updates.Update(ctx, func(tx *update.Tx) error {
-		committed = tx
-		if err := tx.ExpectRow(s.positions, key, at); err != nil {
-			return err
-		}
-		return cmp.Or(tx.ProduceOwn(s.rows, rows...), tx.PutInternal(s.positions, key, value))
-	})
-	if err != nil {
-		return at, 0, err
-	}
-	for p := range committed.Positions() {
-		lastRow, position = position, p.Offset
-	}
-	return position, lastRow, nil
-}
-
-// bind starts the position from zero if it belongs to a table that has been deleted. If no other process has the version open,
-// it rewrites the position, which tells removeUnused of a use that is too short to be seen in the group.
+// bind starts the position from zero if it belongs to a table that has been deleted.
 func (s *session) bind(ctx context.Context) error {
 	for {
 		// Another process may bind and commit rows meanwhile. If the table had rows by now, the position below is at least as new.
@@ -184,32 +166,37 @@ func (s *session) bind(ctx context.Context) error {
 		}
 		p, err := s.load(ctx)
 		id := aggregatestate.ID(s.rows.Topic.ID)
-		if err != nil {
+		if err != nil || p.TableID == id {
 			return err
-		}
-		if p.TableID == id {
-			return s.touch(ctx, p)
 		}
 		if end > 0 {
 			return nameInUse(s.name, "has rows but no position")
 		}
-		fresh := aggregatestate.Position{Source: s.opts.Source.Name, SourceID: aggregatestate.ID(s.opts.Source.ID), TableID: id, RowType: s.opts.Folder.rowType()}
+		fresh := aggregatestate.Position{Source: s.opts.Source.Name, SourceID: aggregatestate.ID(s.opts.Source.ID), TableID: id,
+			ZeroRow: s.opts.Folder.zeroRow(), RowType: s.opts.Folder.rowType()}
 		// The table may itself have been replaced, and the position be that of its successor.
 		if _, err := s.env.Topics.Ends(ctx, s.rows.Topic); err != nil {
 			return err
 		}
-		if _, _, err = s.store(ctx, s.opts.Version, p.at, fresh.Encode(), nil); !errors.Is(err, update.ErrConflict) {
+		if _, _, err = s.store(ctx, s.opts.Version, p, &fresh, nil, nil); !errors.Is(err, update.ErrConflict) {
 			return err
 		}
 	}
 }
 
-func (s *session) touch(ctx context.Context, p stored) error {
+// touch rewrites the position if no other process has the version open. That tells removeUnused of a use that is too short to
+// be seen in the group, and keeps the checksums that such a use has adopted.
+func (s *session) touch(ctx context.Context, v *verified) error {
 	n, err := processes(ctx, s.env, s.name)
-	if err == nil && n == 0 {
-		_, _, err = s.store(ctx, s.opts.Version, p.at, p.Encode(), nil)
+	if err != nil || n > 0 {
+		return err
 	}
-	if errors.Is(err, update.ErrConflict) {
+	var adopted *sample
+	if v.adopted {
+		adopted = &v.sample
+	}
+	_, _, err = s.store(ctx, s.opts.Version, v.Stored, &v.Position, adopted, nil)
+	if errors.Is(err, update.ErrConflict) { // another process has just opened the version
 		return nil
 	}
 	return err
@@ -243,7 +230,7 @@ func (s *session) join(ctx context.Context) (err error) {
 	}
 	o := member.DefaultOptions()
 	o.AutoCommit, o.SessionTimeout, o.ToleratedTimeouts = 0, sessionTimeout, 5
-	o.OnlyElects = true
+	o.OnlyElects, o.ClientID = true, clientID
 	o.OnAssigned, o.OnRevoked, o.OnLost = become(true), become(false), become(false)
 	s.member, err = member.Join(ctx, s.env.Env, s.name, []string{s.positions.Topic.Name}, o)
 	if s.env.NoElection {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
@@ -38,7 +37,7 @@ func (s *session) removeUnused(ctx context.Context) {
 }
 
 func (s *session) checkUnused(ctx context.Context, seen map[int]disuse) (alerts []string, _ error) {
-	all, err := readPositions(ctx, s.positions)
+	all, err := readPositions(ctx, s.positions, everyVersion)
 	if err != nil {
 		return nil, err
 	}
@@ -51,48 +50,45 @@ func (s *session) checkUnused(ctx context.Context, seen map[int]disuse) (alerts 
 		if err != nil {
 			return alerts, err
 		}
-		if was, ok := seen[version]; !ok || n > 0 || p.at != was.at {
-			seen[version] = disuse{p.at, time.Now()}
+		if was, ok := seen[version]; !ok || n > 0 || p.At != was.at {
+			seen[version] = disuse{p.At, time.Now()}
 		}
 		if time.Since(seen[version].since) < unusedAfter || !own.Built {
 			continue
 		}
 		if err := s.remove(ctx, version, p); err != nil {
-			alerts = append(alerts, fmt.Sprintf("aggregate %s has not run for an hour; if no program needs it, delete its table: %v", name, err))
+			alerts = append(alerts, fmt.Sprintf("aggregate %s has not run for an hour; if no program needs it, run \"leat aggregate delete %s --version %d\": %v",
+				name, s.opts.Name, version, err))
 		}
 	}
 	return alerts, nil
 }
 
 // remove deletes a version's table if the source could rebuild it, and then its position.
-func (s *session) remove(ctx context.Context, version int, p stored) error {
+func (s *session) remove(ctx context.Context, version int, p aggregatestate.Stored) error {
 	t, err := s.env.Topics.Lookup(ctx, aggregatestate.Table(s.opts.Name, version))
 	if err == nil && aggregatestate.ID(t.ID) == p.TableID {
-		if err = s.checkRebuildable(ctx, p); err == nil {
-			err = s.env.Topics.Delete(ctx, t)
-		}
-		if err == nil {
-			s.env.Logger.Info("unused version of an aggregate deleted", "table", t.Name)
-		}
+		err = s.removeTable(ctx, t, &p.Position)
 	} else if errors.Is(err, engine.ErrUnknownTopic) && !errors.Is(err, engine.ErrNoQuorum) {
 		err = nil
 	}
 	if err == nil {
-		_, _, err = s.store(ctx, version, p.at, nil, nil)
+		_, _, err = s.store(ctx, version, p, &aggregatestate.Position{}, nil, nil)
 	}
 	return err
 }
 
-func (s *session) checkRebuildable(ctx context.Context, p stored) error {
-	starts, err := fanout.Map(s.opts.Source.Partitions(), func(part *catalog.Partition) (base.Offset, error) {
-		low, _, err := part.LeaderBounds(ctx)
-		return low, err
-	})
-	switch {
-	case err != nil:
+func (s *session) removeTable(ctx context.Context, t *catalog.Topic, p *aggregatestate.Position) error {
+	whole, err := hasWholeSource(ctx, s.env, p)
+	if err != nil {
 		return err
-	case p.SourceID != aggregatestate.ID(s.opts.Source.ID), slices.Max(starts) > 0, s.opts.AllowMissingHistory:
+	}
+	if !whole || s.opts.AllowMissingHistory {
 		return errors.New("the source may lack records to rebuild it")
 	}
+	if err := s.env.Topics.Delete(ctx, t); err != nil {
+		return err
+	}
+	s.env.Logger.Info("unused version of an aggregate deleted", "table", t.Name)
 	return nil
 }

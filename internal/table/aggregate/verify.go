@@ -1,15 +1,18 @@
 package aggregate
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/consume"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
@@ -17,7 +20,10 @@ import (
 
 // errTorn is possible because a cluster's backup that could not pause commits, or the recovery from a lost quorum, can bring
 // back the source, the rows and the position as of different moments.
-var errTorn = errors.New("the position does not match the rows or the source, as after a partial restore: raise Version, or delete the table")
+var errTorn = errors.New("the position does not match the rows or the source, as after a partial restore: " + startOver)
+
+// startOver is the remedy for rows that cannot be continued.
+const startOver = "raise Version, or delete this version with Log.DeleteAggregate or leat aggregate delete"
 
 // verifiedAtOnce limits the records that are in memory while the source is compared.
 const verifiedAtOnce = 64
@@ -27,43 +33,134 @@ func checksum(r *engine.Record) uint32 {
 	return crc32.Update(crc32.Update(sum, crc32.IEEETable, r.Key), crc32.IEEETable, r.Value)
 }
 
-// loadVerified returns the position, if it matches the topics and the program's functions. If other functions are allowed, the
-// result has their checksums.
-func (s *session) loadVerified(ctx context.Context) (stored, error) {
-	p, err := s.load(ctx)
-	switch {
-	case err != nil:
-		return p, err
-	case p.TableID != aggregatestate.ID(s.rows.Topic.ID):
-		return p, engine.WithTopic(s.name, engine.ErrTopicDeleted)
-	case p.SourceID != aggregatestate.ID(s.opts.Source.ID):
-		return p, fmt.Errorf("%w: the rows are from another topic, or %q was created again: raise Version, or delete the table", ErrMissingHistory, s.opts.Source.Name)
-	}
-	if err := s.compare(&p, &p.RowType, s.opts.Folder.rowType(), "the row type has changed"); err != nil {
-		return p, err
-	}
-	if err := s.verifySource(ctx, &p); err != nil {
-		return p, err
-	}
-	if err = s.verifyRows(ctx, &p.Position); err == errTorn {
-		// A writer, which has passed this check itself, may have added rows since the position was read.
-		if now, err := s.load(ctx); err != nil || now.at != p.at {
-			return p, err
-		}
-	}
-	return p, err
+// verified is a position that matches the topics and the program's functions, with its sample.
+type verified struct {
+	aggregatestate.Stored
+	sample sample
+	// adopted is set if some checksums are not the stored ones but this process's, because those were unknown, or because
+	// changed functions are allowed.
+	adopted bool
 }
 
-// compare returns an error if one of the position's checksums is not that of this process, unless it may be replaced.
-func (s *session) compare(p *stored, was *uint32, own uint32, change string) error {
+func (s *session) loadVerified(ctx context.Context) (v verified, err error) {
+	v.Stored, err = s.load(ctx)
 	switch {
-	case *was == 0 || *was == own:
-		return nil
-	case s.opts.AllowChangedFunctions:
-		*was, p.replaced = own, true
+	case err != nil:
+		return v, err
+	case v.TableID != aggregatestate.ID(s.rows.Topic.ID):
+		return v, engine.WithTopic(s.name, engine.ErrTopicDeleted)
+	case v.SourceID != aggregatestate.ID(s.opts.Source.ID):
+		return v, fmt.Errorf("%w: the rows are from another topic, or %q was created again: %s", ErrMissingHistory, s.opts.Source.Name, startOver)
+	}
+	if err := cmp.Or(s.compareType(&v, &v.ZeroRow, s.opts.Folder.zeroRow()), s.compareType(&v, &v.RowType, s.opts.Folder.rowType())); err != nil {
+		return v, err
+	}
+	if err := s.verifySource(ctx, &v.Position); err != nil {
+		return v, err
+	}
+	if err := s.verifyFunctions(ctx, &v); err != nil {
+		return v, err
+	}
+	err = s.verifyRows(ctx, &v.Position)
+	if err == errTorn {
+		// A writer, which has passed this check itself, may have added rows since the position was read.
+		if now, err := s.load(ctx); err != nil || now.At != v.At {
+			return v, err
+		}
+	}
+	return v, err
+}
+
+// compareType returns an error if a checksum of the row's type is not that of this process, unless it may be replaced.
+func (s *session) compareType(v *verified, stored *uint32, own uint32) error {
+	if *stored == own {
 		return nil
 	}
+	if *stored != 0 && !s.opts.AllowChangedFunctions {
+		return changeError("the row type has changed")
+	}
+	*stored, v.adopted = own, true
+	return nil
+}
+
+func changeError(change string) error {
 	return errors.New(change + ": raise Version to rebuild the rows, or set AggregateConfig.AllowChangedFunctions to keep them")
+}
+
+// verifyFunctions loads the sample, and checks that the functions still give the same rows for its records.
+func (s *session) verifyFunctions(ctx context.Context, v *verified) (err error) {
+	v.sample, err = s.loadSample(ctx, &v.Position)
+	if err != nil {
+		return err
+	}
+	if v.sample.at != base.NoOffset && v.sample.at == s.checkedSample {
+		return nil
+	}
+	slices.SortFunc(v.sample.Records, func(a, b aggregatestate.Sampled) int {
+		return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
+	})
+	replaced := false
+	for some := range slices.Chunk(v.sample.Records, verifiedAtOnce) {
+		records, err := s.readSampled(ctx, some)
+		if err != nil {
+			return err
+		}
+		for i, r := range records {
+			switch stored := some[i].Sum; {
+			case r == nil:
+			case stored == 0, s.opts.AllowChangedFunctions && s.opts.Folder.foldAlone(r) != stored:
+				some[i].Sum, replaced = stableSum(s.opts.Folder, r), true
+			case contradicts(s.opts.Folder, r, stored):
+				return changeError(fmt.Sprintf("the functions have changed or depend on the local time zone, and give other rows for topic %q partition %d offset %d",
+					r.Topic, r.Partition, r.Offset))
+			}
+		}
+	}
+	v.sample.removeUnknown()
+	if replaced {
+		v.adopted = true
+	} else {
+		s.checkedSample = v.sample.at
+	}
+	return nil
+}
+
+// sampledGapMax is the number of offsets that are cheaper to read through than to skip.
+const sampledGapMax = 64
+
+// readSampled returns copies of the records of a sorted sample. A record is nil if the source does not have it, or cannot read
+// it from the bucket. The other records then have to do.
+func (s *session) readSampled(ctx context.Context, sorted []aggregatestate.Sampled) ([]*engine.Record, error) {
+	var runs [][]aggregatestate.Sampled
+	from := 0
+	for i, x := range sorted {
+		isLast := i+1 == len(sorted) || sorted[i+1].Partition != x.Partition || sorted[i+1].Offset-x.Offset > sampledGapMax
+		if isLast {
+			runs = append(runs, sorted[from:i+1])
+			from = i + 1
+		}
+	}
+	records, err := fanout.Map(runs, func(run []aggregatestate.Sampled) ([]*engine.Record, error) { return s.readRun(ctx, run) })
+	return slices.Concat(records...), err
+}
+
+func (s *session) readRun(ctx context.Context, run []aggregatestate.Sampled) ([]*engine.Record, error) {
+	part, err := s.opts.Source.Partition(run[0].Partition)
+	if err != nil {
+		return nil, err
+	}
+	records := make([]*engine.Record, len(run))
+	for r, err := range consume.Between(ctx, s.env.Env.Env, part, run[0].Offset, run[len(run)-1].Offset+1) {
+		if errors.Is(err, engine.ErrOffsetOutOfRange) || errors.Is(err, storetype.ErrRemote) {
+			break
+		} else if err != nil {
+			return nil, err
+		}
+		if i := slices.IndexFunc(run, func(x aggregatestate.Sampled) bool { return x.Offset == r.Offset }); i >= 0 {
+			records[i] = clone(r)
+		}
+	}
+	return records, nil
 }
 
 // verifyRows checks that the table ends with the rows of the position's commit. Only expiry can have removed them.
@@ -91,9 +188,8 @@ func (s *session) verifyRows(ctx context.Context, p *aggregatestate.Position) er
 	return nil
 }
 
-// verifySource checks that each partition still has the last record that was folded, and that the functions still give the
-// same rows for it.
-func (s *session) verifySource(ctx context.Context, p *stored) error {
+// verifySource checks that each partition still has the last record that was folded.
+func (s *session) verifySource(ctx context.Context, p *aggregatestate.Position) error {
 	ends, err := s.env.Topics.Ends(ctx, s.opts.Source)
 	if err != nil {
 		return err
@@ -101,43 +197,35 @@ func (s *session) verifySource(ctx context.Context, p *stored) error {
 	if len(ends) < len(p.Partitions) {
 		return errTorn
 	}
-	for parts := s.opts.Source.Partitions()[:len(p.Partitions)]; len(parts) > 0; parts = parts[min(verifiedAtOnce, len(parts)):] {
-		records, err := fanout.Map(parts[:min(verifiedAtOnce, len(parts))], func(part *catalog.Partition) (*engine.Record, error) {
-			return s.lastRead(ctx, part, p.Partitions[part.Number], ends[part.Number])
+	for parts := range slices.Chunk(s.opts.Source.Partitions()[:len(p.Partitions)], verifiedAtOnce) {
+		errs := make([]error, len(parts))
+		fanout.Each(len(parts), func(i int) {
+			number := parts[i].Number
+			errs[i] = s.verifyPartition(ctx, parts[i], p.Partitions[number], ends[number])
 		})
-		if err != nil {
+		if err := cmp.Or(errs...); err != nil {
 			return err
-		}
-		for _, r := range records {
-			if r == nil {
-				continue
-			}
-			change := fmt.Sprintf("the functions have changed, and give other rows for topic %q partition %d offset %d", r.Topic, r.Partition, r.Offset)
-			if err := s.compare(p, &p.Partitions[r.Partition].Folded, s.sample(r), change); err != nil {
-				return err
-			}
 		}
 	}
 	return nil
 }
 
-// lastRead returns the last record that was folded from a partition, or nil if there is none or retention has deleted it.
-func (s *session) lastRead(ctx context.Context, part *catalog.Partition, at aggregatestate.Progress, end base.Offset) (*engine.Record, error) {
+func (s *session) verifyPartition(ctx context.Context, part *catalog.Partition, at aggregatestate.Progress, end base.Offset) error {
 	if at.Next > end {
-		return nil, errTorn
+		return errTorn
 	}
 	if at.Read == 0 {
-		return nil, nil
+		return nil
 	}
 	for r, err := range consume.Between(ctx, s.env.Env.Env, part, at.Read-1, at.Read) {
 		switch {
-		case errors.Is(err, engine.ErrOffsetOutOfRange):
-			return nil, nil
+		case errors.Is(err, engine.ErrOffsetOutOfRange): // retention has deleted it
+			return nil
 		case err != nil:
-			return nil, err
+			return err
 		case checksum(r) == at.Sum:
-			return new(*r), nil
+			return nil
 		}
 	}
-	return nil, errTorn
+	return errTorn
 }

@@ -10,10 +10,9 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/table"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/consume"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 	"github.com/leatlog/leat/internal/tx/update"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
@@ -30,6 +29,8 @@ const (
 	fetchBytesMax = 16 << 20
 	// decodeAheadMin is the least number of records for which a second core pays.
 	decodeAheadMin = 64
+	// diskFullRetry is how long the writer waits after a full disk has rejected a commit.
+	diskFullRetry = time.Second
 	// failureBytesMax limits the stored text of a failure.
 	failureBytesMax = 1000
 )
@@ -39,6 +40,10 @@ var (
 	errIdle = errors.New("no record is available")
 	// errRowsTooLarge ends a batch whose stored rows could not be written again.
 	errRowsTooLarge = errors.New("the rows are too large for a transaction")
+	// errHalve ends a batch of several records, of which one has failed or which are too much for one transaction.
+	errHalve = errors.New("the batch must be smaller")
+	// errDiskFull has no numbers, so that it is stored only once.
+	errDiskFull = fmt.Errorf("%w; the aggregate continues once there is space", storetype.ErrDiskFull)
 )
 
 // recordError is the failure of the program's functions or codecs for a record. Err names the record.
@@ -54,7 +59,7 @@ func (e *recordError) Unwrap() error { return e.err }
 // failureOf returns the stored form of an error: its first line, without the stack of a panic.
 func failureOf(err error) aggregatestate.Failure {
 	text, _, _ := strings.Cut(err.Error(), "\n")
-	f := aggregatestate.Failure{Text: strings.ToValidUTF8(text[:min(len(text), failureBytesMax)], "?"), Offset: -1}
+	f := aggregatestate.Failure{Text: strings.ToValidUTF8(text[:min(len(text), failureBytesMax)], "?"), Offset: -1, DiskFull: err == errDiskFull}
 	if e, ok := errors.AsType[*recordError](err); ok {
 		f.Partition, f.Offset = e.partition, e.offset
 	}
@@ -64,68 +69,95 @@ func failureOf(err error) aggregatestate.Failure {
 // writer is the state of one term as the writer.
 type writer struct {
 	*session
-	position stored
+	position aggregatestate.Stored
+	sample   sample
 	tableEnd base.Offset   // above the rows of all earlier commits
 	backlog  []base.Offset // the ends of the source at the start
 	batch    batch         // of the current step
 	limit    int           // of the rows in a batch
-	// bad has the first record of each partition that is known to fail.
-	bad map[int32]*recordError
+	// suspects is the number of records after the position among which a batch has failed, or 0.
+	//
+	// A failed batch is discarded, and need not show which record is the cause: a row that cannot be encoded may have been
+	// spoiled by any of its records. So the next batch takes half of the suspects. It is either committed, or halves them again.
+	// That ends with a batch of the one record that fails, after about twice the work of the first batch.
+	suspects int
 }
 
 // write folds the source into the rows until ctx ends or the writer fails.
 func (s *session) write(ctx context.Context) error {
 	defer s.env.Callouts.Enter(s.Aggregate)()
-	w := &writer{session: s, limit: rowsFirst, bad: make(map[int32]*recordError)}
-	for {
-		err := w.follow(ctx)
-		failed, isOfRecord := errors.AsType[*recordError](err)
+	w := &writer{session: s, limit: rowsFirst}
+	err := w.resume(ctx)
+	for ctx.Err() == nil {
+		_, isOfRecord := errors.AsType[*recordError](err) // a function may return any error
 		switch {
-		case ctx.Err() != nil || s.isTemporary(err):
+		case err == nil || err == errHalve:
+			err = w.follow(ctx)
+		case !isOfRecord && errors.Is(err, update.ErrConflict): // another process has changed the position
+			err = w.resume(ctx)
+		case err == errDiskFull:
+			err = w.pauseForSpace(ctx)
+		case s.isTemporary(err):
 			return err
-		case isOfRecord && w.bad[failed.partition] != failed:
-			// A failed fold may have changed some rows of the batch. The next batch ends before that record.
-			w.bad[failed.partition] = failed
-		case !isOfRecord && errors.Is(err, update.ErrConflict): // another writer has committed
-		case !isOfRecord && w.limit > 1 && (err == errRowsTooLarge || produce.IsTooLarge(err)):
-			w.limit /= 2
 		default:
 			w.report(ctx, err)
 			return err
 		}
 	}
+	return ctx.Err()
+}
+
+// pauseForSpace reports a full disk. The writer keeps its role, because every other process would meet the same.
+func (w *writer) pauseForSpace(ctx context.Context) (err error) {
+	w.report(ctx, errDiskFull)
+	if err := base.Sleep(ctx, base.SystemClock{}, diskFullRetry); err != nil {
+		return err
+	}
+	w.backlog, err = w.env.Topics.Ends(ctx, w.opts.Source) // to have covered the old one must not clear the failure
+	return err
 }
 
 // report stores a failure in the position.
 func (w *writer) report(ctx context.Context, failure error) {
 	p, err := w.load(ctx)
 	if f := failureOf(failure); err == nil && p.TableID != "" && p.Failure != f {
-		p.Failure = f
-		p.at, _, err = w.store(ctx, w.opts.Version, p.at, p.Encode(), nil)
+		isOwn := p.At == w.position.At
+		failed := p.Position
+		failed.Failure = f
+		p, _, err = w.store(ctx, w.opts.Version, p, &failed, nil, nil)
+		if isOwn { // otherwise the next commit must conflict, and so check the other writer's work
+			w.position = p
+		}
 	}
 	if err != nil {
 		w.env.Logger.Debug("storing the failure failed", "err", err) // this process still reports it
 	}
-	w.failedAt = p.at
+	w.failedAt = p.At
 }
 
-// follow commits batches from the stored position on, until an error.
-func (w *writer) follow(ctx context.Context) (err error) {
-	w.position, err = w.loadVerified(ctx)
-	if err == nil && w.position.replaced { // the next release then needs no AllowChangedFunctions
-		w.position.at, _, err = w.store(ctx, w.opts.Version, w.position.at, w.position.Encode(), nil)
-	}
+// resume loads and checks what the writer continues from.
+func (w *writer) resume(ctx context.Context) error {
+	v, err := w.loadVerified(ctx)
 	if err != nil {
 		return err
+	}
+	w.position, w.sample, w.suspects = v.Stored, v.sample, 0
+	if v.adopted { // the next release then needs no AllowChangedFunctions
+		w.position, _, err = w.store(ctx, w.opts.Version, v.Stored, &v.Position, &v.sample, nil)
+		if err != nil {
+			return err
+		}
 	}
 	w.tableEnd, err = w.rows.Topic.Partitions()[0].End(ctx, false)
 	if err != nil {
 		return err
 	}
 	w.backlog, err = w.env.Topics.Ends(ctx, w.opts.Source)
-	if err != nil {
-		return err
-	}
+	return err
+}
+
+// follow commits batches from the position on, until an error.
+func (w *writer) follow(ctx context.Context) error {
 	var c *consume.Consumer
 	o := consume.DefaultOptions()
 	o.FetchBytes = w.env.Memory.Scale(min(fetchBytesMax, max(o.FetchBytes, 4*fetchBytesMax/len(w.backlog))))
@@ -137,13 +169,13 @@ func (w *writer) follow(ctx context.Context) (err error) {
 		return nil
 	}
 	o.BeforeRun = func(run []engine.Record) {
-		if len(run) >= decodeAheadMin && w.limit >= len(run) { // a small batch would discard most of them
+		if len(run) >= decodeAheadMin && w.limit >= len(run) && w.suspects == 0 { // a small batch would discard most of them
 			w.batch.decodeAhead(run)
 		}
 	}
 	c = consume.New(w.env.Env.Env, o)
 	defer c.Close()
-	err = c.AssignTopic(w.opts.Source.Name, nil, consume.Start{Offset: func(_ context.Context, p *catalog.Partition, _ bool) (base.Offset, error) {
+	err := c.AssignTopic(w.opts.Source.Name, nil, consume.Start{Offset: func(_ context.Context, p *catalog.Partition, _ bool) (base.Offset, error) {
 		return w.position.Next(int(p.Number)), w.opts.Source.Err()
 	}})
 	for err == nil {
@@ -161,7 +193,7 @@ func (w *writer) advanced(c *consume.Consumer) (next aggregatestate.Position, be
 		if at <= next.Next(int(partition)) {
 			return
 		}
-		next.Partitions = append(next.Partitions, make([]aggregatestate.Progress, max(0, int(partition)+1-len(next.Partitions)))...)
+		next.Extend(int(partition) + 1)
 		next.Partitions[partition].Next, moved = at, true
 	})
 	caughtUp := next.Covers(w.backlog)
@@ -178,160 +210,27 @@ func sameProgress(a, b *aggregatestate.Position) bool {
 
 // step collects and commits one batch. If that has caught up, it lets the records of the next one accumulate.
 func (w *writer) step(ctx context.Context, c *consume.Consumer) error {
-	s := &step{writer: w, last: make(map[int32]*engine.Record), expiry: expiry{clock: w.env.Guard.Read(), horizon: w.position.Expired}}
-	s.batch = w.opts.Folder.newBatch(&s.expiry)
-	if err := s.collect(ctx, c); err != nil {
-		return err
-	}
-	next, behind := w.advanced(c) // records that arrive from now on are no backlog
-	if err := s.readRows(ctx); err != nil {
-		return err
-	}
-	if !sameProgress(&next, &w.position.Position) {
-		if err := s.commit(ctx, next); err != nil {
+	if time.Since(w.sample.measured) >= measureEvery {
+		if _, err := w.measure(ctx, &w.sample, &w.position.Position); err != nil {
 			return err
 		}
 	}
-	if s.stopped != nil || behind {
-		return s.stopped
-	}
-	return base.Sleep(ctx, base.SystemClock{}, w.opts.Interval)
-}
-
-// step is the state of one batch.
-type step struct {
-	*writer
-	expiry    expiry
-	last      map[int32]*engine.Record // by partition
-	skipped   int64
-	readBytes int
-	stopped   error // of the record before which the batch has ended
-}
-
-// collect adds records to the batch, until it is full or none is available.
-func (s *step) collect(ctx context.Context, c *consume.Consumer) error {
-	var began time.Time
-	var last *engine.Record
-	count := 0
-	for r, err := range c.Records(ctx) {
-		if err == errIdle {
-			break
-		} else if err != nil {
-			if err := s.skipDeleted(c, err); err != nil {
-				return err
-			}
-			continue
-		}
-		if bad := s.bad[r.Partition]; bad != nil && bad.offset == r.Offset {
-			s.stopped = bad
-			if err := c.Seek(base.TopicPartition{Topic: r.Topic, Partition: r.Partition}, r.Offset); err != nil {
-				return err
-			}
-			break
-		}
-		if last == nil || last.Partition != r.Partition {
-			last = new(engine.Record)
-			s.last[r.Partition] = last
-		}
-		*last = *r
-		counted, err := s.batch.add(r)
-		if !counted {
-			s.skipped++
-		}
-		rows, unread, waitingBytes := s.batch.size()
-		if err == nil && (unread >= unreadMax || waitingBytes >= waitingBytesMax) {
-			err = s.readRows(ctx)
-		}
-		if err != nil {
-			return err
-		}
-		if count++; count == 1 {
-			began = time.Now()
-		}
-		if rows >= s.limit || count%16 == 0 && time.Since(began) >= batchTime {
-			break
-		}
-	}
-	return nil
-}
-
-// skipDeleted explains an error of the consumer, or moves past deleted records if that is allowed.
-func (s *step) skipDeleted(c *consume.Consumer, err error) error {
-	const remedy = "set AggregateConfig.AllowMissingHistory to continue without them"
-	if _, ok := errors.AsType[*consume.GapError](err); ok {
-		return fmt.Errorf("%w: %w; %s", ErrMissingHistory, err, remedy)
-	}
-	gap, ok := errors.AsType[*engine.OffsetOutOfRangeError](err)
+	s := w.newStep()
+	behind, err := s.run(ctx, c)
+	_, isOfRecord := errors.AsType[*recordError](err)
 	switch {
-	case !ok:
+	case (isOfRecord || err == errRowsTooLarge) && s.count > 1:
+		w.suspects = s.count
+		return errHalve
+	case !isOfRecord && errors.Is(err, storetype.ErrDiskFull):
+		w.suspects = s.count // so that the attempts soon cost little
+		return errDiskFull
+	case err != nil:
 		return err
-	case gap.Offset > gap.LogStart:
-		return errTorn
-	case !s.opts.AllowMissingHistory:
-		return fmt.Errorf("%w: offsets %d to %d of topic %q partition %d are deleted; %s", ErrMissingHistory, gap.Offset, gap.LogStart-1, gap.Topic, gap.Partition, remedy)
 	}
-	s.env.Logger.Warn("aggregate continues without deleted records", "topic", gap.Topic, "partition", gap.Partition, "offset", gap.Offset, "to", gap.LogStart)
-	s.skipped += int64(gap.LogStart - gap.Offset)
-	return c.Seek(base.TopicPartition{Topic: gap.Topic, Partition: gap.Partition}, gap.LogStart)
-}
-
-// readRows reads the rows that the batch lacks, and folds the records that have waited for them.
-func (s *step) readRows(ctx context.Context) error {
-	keys := s.batch.unreadKeys()
-	if len(keys) == 0 {
+	w.suspects = max(0, w.suspects-s.count)
+	if behind {
 		return nil
 	}
-	rows, err := s.rows.GetMany(ctx, keys, table.Stored)
-	if err != nil {
-		return err
-	}
-	for i := range rows {
-		s.readBytes += len(rows[i].Value)
-	}
-	if s.readBytes > 2*txbuf.BytesMax && s.limit > 1 {
-		return errRowsTooLarge
-	}
-	s.expiry.clock = s.env.Guard.Read() // later than the deletion of any row that is missing
-	return s.batch.load(rows)
-}
-
-// commit stores the batch with its position.
-func (s *step) commit(ctx context.Context, next aggregatestate.Position) error {
-	if err := s.checkSource(); err != nil {
-		return err
-	}
-	records, written, err := s.batch.records(s.name)
-	if err != nil {
-		return err
-	}
-	for partition, r := range s.last {
-		p := &next.Partitions[partition]
-		p.Read, p.Sum, p.Folded = r.Offset+1, checksum(r), s.sample(r)
-	}
-	if len(records) > 0 {
-		next.Wrote, next.Wrote.From = written, s.tableEnd
-	}
-	next.Expired, next.Skipped = s.expiry.nextHorizon(), next.Skipped+s.skipped
-	rows, _, _ := s.batch.size()
-	at, lastRow, err := s.store(ctx, s.opts.Version, s.position.at, next.Encode(), records)
-	if produce.IsTooLarge(err) && s.limit == 1 { // only the last record has changed rows
-		return s.batch.blameLast(err)
-	} else if produce.IsTooLarge(err) {
-		s.limit = min(s.limit, max(2, rows))
-	}
-	if err != nil {
-		return err
-	}
-	if next.Built && !s.position.Built {
-		s.env.Logger.Info("aggregate has caught up with its source")
-	}
-	s.position = stored{Position: next, at: at}
-	if len(records) > 0 {
-		bytes := 0
-		for i := range records {
-			bytes += len(records[i].Key) + len(records[i].Value) + 12 + 32*len(records[i].Headers)
-		}
-		s.tableEnd, s.limit = lastRow+1, min(rowsMax, 4*s.limit, 1+int(int64(len(records))*commitBytes/int64(bytes)))
-	}
-	return nil
+	return base.Sleep(ctx, base.SystemClock{}, w.opts.Interval)
 }

@@ -11,9 +11,13 @@ import (
 
 // KeyType describes what determines the bytes of a T, such as {user string, day number omitempty}. Topics store the text, so
 // it never changes for a type.
-func (c *Codec[T]) KeyType() string { return c.survey.root.describe(nil) }
+func (c *Codec[T]) KeyType() string { return c.survey.root.describe(nil, false) }
 
-func (l *layout) describe(enclosing []*layout) string {
+// ValueType is like KeyType, but also tells apart the types that JSON writes alike, such as int and float64. Aggregates store
+// a checksum of the text.
+func (c *Codec[T]) ValueType() string { return c.survey.root.describe(nil, true) }
+
+func (l *layout) describe(enclosing []*layout, exact bool) string {
 	if slices.Contains(enclosing, l) {
 		return "recursive"
 	}
@@ -21,25 +25,31 @@ func (l *layout) describe(enclosing []*layout) string {
 	switch kind := l.Kind(); {
 	case l.Type == reflect.TypeFor[time.Time]():
 		return "time"
+	case l.encodesItself && exact:
+		return l.String()
 	case l.encodesItself:
 		return "custom"
+	case kind == reflect.Pointer && exact:
+		return "*" + l.elem.describe(enclosing, exact)
 	case kind == reflect.Pointer:
-		return l.elem.describe(enclosing)
+		return l.elem.describe(enclosing, exact)
 	case kind == reflect.Slice && l.elem.Kind() == reflect.Uint8:
 		return "bytes"
 	case kind == reflect.Slice:
-		return "[]" + l.elem.describe(enclosing)
+		return "[]" + l.elem.describe(enclosing, exact)
 	case kind == reflect.Array:
-		return fmt.Sprintf("[%d]%s", l.Len(), l.elem.describe(enclosing))
+		return fmt.Sprintf("[%d]%s", l.Len(), l.elem.describe(enclosing, exact))
+	case kind == reflect.Map && exact:
+		return fmt.Sprintf("map[%v]%s", l.Key().Kind(), l.elem.describe(enclosing, exact))
 	case kind == reflect.Map:
-		return "map " + l.elem.describe(enclosing)
+		return "map " + l.elem.describe(enclosing, exact)
 	case kind == reflect.Struct:
 		var members []string
 		for _, f := range l.members {
-			members = append(members, strings.TrimSpace(f.name+" "+f.layout.describe(enclosing)+" "+f.options))
+			members = append(members, strings.TrimSpace(f.name+" "+f.layout.describe(enclosing, exact)+" "+f.options))
 		}
 		return "{" + strings.Join(members, ", ") + "}"
-	case kind == reflect.String, kind == reflect.Bool, kind == reflect.Interface:
+	case exact, kind == reflect.String, kind == reflect.Bool, kind == reflect.Interface:
 		return kind.String()
 	}
 	return "number"

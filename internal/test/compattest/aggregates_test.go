@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -111,17 +112,28 @@ func (m *metered) checkDigests(l *leat.Log) {
 		case "records":
 			got = hexDigest(slices.DeleteFunc(m.records(l, name), func(r leat.Record) bool { return r.Offset >= m.Ends[name][r.Partition] }))
 		case "rows":
-			table, err := l.Table(m.Context(), name)
-			require.NoError(m, err)
-			var rows []leat.Record
-			for r, err := range table.Scan(m.Context(), leat.KeyRange{}) {
-				require.NoError(m, err)
-				rows = append(rows, r)
-			}
-			got = hexDigest(rows)
+			got = hexDigest(m.rows(l, name))
 		}
 		require.Equal(m, want, got, key)
 	}
+}
+
+// rows returns the rows of a table. Those of an aggregate that the kill has left behind can only be taken from its log.
+func (m *metered) rows(l *leat.Log, name string) (rows []leat.Record) {
+	table, err := l.Table(m.Context(), name)
+	require.NoError(m, err)
+	for r, err := range table.Scan(m.Context(), leat.KeyRange{}) {
+		if errors.Is(err, leat.ErrAggregateBehind) {
+			latest := make(map[string]leat.Record)
+			for _, r := range m.records(l, name) {
+				latest[string(r.Key)] = r
+			}
+			return slices.DeleteFunc(slices.Collect(maps.Values(latest)), func(r leat.Record) bool { return r.Value == nil })
+		}
+		require.NoError(m, err)
+		rows = append(rows, r)
+	}
+	return rows
 }
 
 // hexDigest returns the number of records, and the SHA-256 of their sorted lines.
@@ -235,6 +247,17 @@ func checkUsage[V any](m *metered, calls *leat.TypedTopic[int64, callValue], all
 		got[r.Key] = r.Value
 	}
 	require.Equal(m, want, got, "version %d", version)
+
+	// That release stored no sample, so the first start has had to take one.
+	require.NoError(m, usage.Close())
+	_, err = leat.OpenAggregate(m.Context(), calls, "usage", leat.TupleCodec[usageKey](), leat.JSONCodec[V](), rows,
+		func(key usageKey, row *V, r meteredCall) error {
+			if r.Offset%20 == 0 && r.Offset < m.Ends["calls"][r.Partition]/2 {
+				return nil
+			}
+			return fold(key, row, r)
+		}, leat.AggregateConfig[usageKey]{Version: version, Expires: usageExpires})
+	require.ErrorContains(m, err, "the functions have changed")
 }
 
 // checkPlaces requires that the position and the cursors that a program has saved are still valid.

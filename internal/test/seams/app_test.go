@@ -135,10 +135,15 @@ func (a *app) stopReaders() {
 func (a *app) checkReaders() {
 	for len(a.failures) > 0 {
 		f := <-a.failures
-		reportsGap := errors.Is(f.err, leat.ErrOffsetOutOfRange) || errors.Is(f.err, kerr.OffsetOutOfRange)
+		reportsGap := errors.Is(f.err, leat.ErrOffsetOutOfRange) || errors.Is(f.err, kerr.OffsetOutOfRange) || errors.Is(f.err, leat.ErrMissingHistory)
 		require.True(a.t, a.expectsGap && reportsGap, "the reader of %q has ended: %v", f.feature.name, f.err)
 		a.t.Logf("%s has reported the gap: %v", f.feature.name, f.err)
-		a.await(func() error { return a.log().DeleteGroup(a.ctx, f.feature.group) })
+		a.await(func() error {
+			if f.feature.remove != nil {
+				return f.feature.remove(a)
+			}
+			return a.log().DeleteGroup(a.ctx, f.feature.group)
+		})
 		a.features = slices.DeleteFunc(a.features, func(other feature) bool { return other.name == f.feature.name })
 		a.values = nil // the oracle cannot know which of them that reader has copied
 	}

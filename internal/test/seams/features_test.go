@@ -29,6 +29,8 @@ type feature struct {
 	read func(ctx context.Context, m *machines, log *leat.Log) error
 	// group is the reader's consumer group, if it has one. The application deletes the group after a gap.
 	group string
+	// remove replaces that deletion, for a reader whose position is not in a group.
+	remove func(a *app) error
 	// declare returns a further way to read a topic in Go, such as an index. It is called once for each Log.
 	declare func(a *app, log *leat.Log) query
 }
@@ -120,6 +122,16 @@ var features = []feature{
 		},
 		write: requestMails,
 		read:  sendMails,
+	},
+	{
+		name: "aggregate",
+		topics: []topic{
+			{name: "visits", config: plain, copiedTo: "visitors.v1"},
+			{name: "visitors.v1", config: table, isDerived: true, isCreatedByLeat: true},
+		},
+		write:  func(a *app) { a.appendRecords("visits") },
+		read:   collectVisits,
+		remove: func(a *app) error { return a.log().DeleteAggregate(a.ctx, "visitors") },
 	},
 	copying("group", plain, copyWithGroup),
 	copying("group-of-rows", table, copyWithGroup),
@@ -319,4 +331,32 @@ func sendMails(ctx context.Context, _ *machines, log *leat.Log) error {
 			return errors.Join(storeResult(tx, "sent", job.Record), tx.Ack(job))
 		})
 	})
+}
+
+// collectVisits appends each visit to the row of its key. Every key occurs once, so a visit that is counted twice shows.
+func collectVisits(ctx context.Context, _ *machines, log *leat.Log) (err error) {
+	type visit = leat.TypedRecord[string, string]
+	existing, err := log.Topic(ctx, "visits")
+	if err != nil {
+		return err
+	}
+	text := leat.StringCodec()
+	declared := existing.Config() // events change the partitions and the retention
+	visits, err := leat.OpenTopic(ctx, log, "visits", text, text, leat.TopicConfig{Partitions: declared.Partitions})
+	if err != nil {
+		return err
+	}
+	visitors, err := leat.OpenAggregate(ctx, visits, "visitors", text, text, func(v visit) []string { return []string{v.Key} },
+		func(_ string, row *string, v visit) error {
+			*row += v.Value
+			return nil
+		}, leat.AggregateConfig[string]{})
+	if err != nil {
+		return err
+	}
+	for err == nil {
+		time.Sleep(time.Second)
+		_, err = visitors.Sync(ctx)
+	}
+	return errors.Join(err, visitors.Close())
 }

@@ -29,6 +29,15 @@ type Admin struct {
 	Sync func(ctx context.Context, missing string) error
 	// ServerAutoCreates replaces AutoCreate in a dialed Log, whose server can restart with another setting.
 	ServerAutoCreates func() bool
+	// Protector is nil in a dialed Log, whose server has one.
+	Protector Protector
+}
+
+// A Protector rejects the changes of a topic that would break something which depends on it.
+type Protector interface {
+	CheckDelete(context.Context, *Topic) error
+	// CheckCompact is called before a topic starts to be compacted.
+	CheckCompact(context.Context, *Topic) error
 }
 
 // AutoCreates reports whether ForProduce creates missing topics.
@@ -216,7 +225,7 @@ func (a *Admin) Alter(ctx context.Context, t *Topic, alter func(*topicconfig.Con
 		old := a.Catalog.ConfigOf(t.Name, now)
 		cfg, err := a.altered(t.Name, old, alter)
 		if err == nil {
-			err = a.checkCanCompact(ctx, t, old, cfg)
+			err = a.checkStartOfCompaction(ctx, t, old, cfg)
 		}
 		switch {
 		case err != nil:
@@ -230,6 +239,21 @@ func (a *Admin) Alter(ctx context.Context, t *Topic, alter func(*topicconfig.Con
 		return nil
 	}
 	return t.MapError(err)
+}
+
+// checkStartOfCompaction returns a ConfigError if a change from old to cfg starts to compact a topic, and must not.
+func (a *Admin) checkStartOfCompaction(ctx context.Context, t *Topic, old, cfg topicconfig.Config) error {
+	policy := a.Catalog.Effective(cfg).CleanupPolicy
+	starts := policy.Compacts() && !a.Catalog.Effective(old).CleanupPolicy.Compacts()
+	if !starts || a.Sync != nil { // the server of a dialed Log checks it
+		return nil
+	}
+	if a.Protector != nil {
+		if err := a.Protector.CheckCompact(ctx, t); err != nil {
+			return err
+		}
+	}
+	return t.checkMovedKeys(ctx, cfg, policy)
 }
 
 // altered applies alter to cfg and validates the result.
@@ -268,7 +292,7 @@ func (a *Admin) altered(topic string, cfg topicconfig.Config, alter func(*topicc
 // checkAggregate returns a ConfigError for a change with which the table of an aggregate would lose or reject rows.
 func checkAggregate(old, cfg *topicconfig.Config) error {
 	was, is := old.Given(), cfg.Given()
-	for _, name := range []string{topicconfig.TableProperty, topicconfig.RowTTLProperty, "message.timestamp.type", "message.timestamp.before.max.ms"} {
+	for _, name := range []string{topicconfig.TableProperty, topicconfig.RowTTLProperty, "max.message.bytes", "message.timestamp.type", "message.timestamp.before.max.ms"} {
 		if was[name] != is[name] {
 			return &engine.ConfigError{Property: name, Value: is[name], Rule: "must stay " + was[name] + " for the table of an aggregate"}
 		}
@@ -324,7 +348,12 @@ func (t *Topic) checkGrowth(n, total int) error {
 }
 
 // Delete deletes t, and never a later topic with the same name.
-func (a *Admin) Delete(ctx context.Context, t *Topic) error {
+func (a *Admin) Delete(ctx context.Context, t *Topic) error { return a.delete(ctx, t, a.Protector) }
+
+// DeleteUnprotected is Delete without the Protector.
+func (a *Admin) DeleteUnprotected(ctx context.Context, t *Topic) error { return a.delete(ctx, t, nil) }
+
+func (a *Admin) delete(ctx context.Context, t *Topic, protector Protector) error {
 	if t.OwnedByLog() {
 		return RejectInternal(t.Name, "cannot be deleted")
 	}
@@ -332,5 +361,10 @@ func (a *Admin) Delete(ctx context.Context, t *Topic) error {
 		return err
 	}
 	defer a.Calls.End()
+	if protector != nil {
+		if err := protector.CheckDelete(ctx, t); err != nil {
+			return err
+		}
+	}
 	return t.MapError(a.Topics.DeleteTopic(ctx, t.ID))
 }

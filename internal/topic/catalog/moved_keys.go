@@ -38,14 +38,10 @@ func (a *Admin) moveKeys(ctx context.Context, t *Topic, total int, validateOnly 
 	}, validateOnly)
 }
 
-// checkCanCompact returns a ConfigError if a change from old to cfg starts to compact a topic whose keys have moved. A topic
-// that becomes a table is exempt, because the engine then checks the partition of each record.
-func (a *Admin) checkCanCompact(ctx context.Context, t *Topic, old, cfg topicconfig.Config) error {
-	if !cfg.KeysMoved || cfg.Table || a.Sync != nil { // the server of a dialed Log checks it
-		return nil
-	}
-	policy := a.Catalog.Effective(cfg).CleanupPolicy
-	if !policy.Compacts() || a.Catalog.Effective(old).CleanupPolicy.Compacts() {
+// checkMovedKeys returns a ConfigError if a topic that starts to be compacted has keys that have moved. A topic that becomes a
+// table is exempt, because the engine then checks the partition of each record.
+func (t *Topic) checkMovedKeys(ctx context.Context, cfg topicconfig.Config, policy topicconfig.CleanupPolicy) error {
+	if !cfg.KeysMoved || cfg.Table {
 		return nil
 	}
 	empty, err := t.isEmpty(ctx)

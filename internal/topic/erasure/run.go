@@ -81,6 +81,9 @@ func (r *run) run(ctx context.Context) (err error) {
 	releaseLogs := func(ctx context.Context, partitions []base.PartitionID) error {
 		return r.o.Engine.ReleaseLogs(ctx, partitions, r.report)
 	}
+	if !r.scheduled() { // a record that was acknowledged before the request may delete a row
+		err = r.o.AwaitAggregates(ctx, r.report, patience)
+	}
 	behind, wait := catchUp(), patience
 	awaitTransactions := func() error {
 		err := r.awaitTransactions(ctx, wait)

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/detach"
 	"github.com/leatlog/leat/internal/base/goroutine"
+	"github.com/leatlog/leat/internal/base/progress"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/store"
@@ -43,9 +44,11 @@ type Options struct {
 	Queues      maintenance.Queues
 	Policy      maintenance.Policy
 	Positions   Positions
-	Clock       base.Clock
-	Logger      *slog.Logger
-	Labels      *goroutine.Labels
+	// AwaitAggregates is aggregate.Await.
+	AwaitAggregates func(ctx context.Context, report progress.Reporter, patience time.Duration) error
+	Clock           base.Clock
+	Logger          *slog.Logger
+	Labels          *goroutine.Labels
 }
 
 // Service runs the erasures of one node. It is safe for concurrent use.

@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
 // appliedRetention is what retainAtOnce has last applied to a partition. It is guarded by Manager.retaining.
@@ -72,12 +75,19 @@ func (m *Manager) retainAtOnce(ctx context.Context, full bool) (urgent bool) {
 	return true
 }
 
-// isCompacted reports whether a partition belongs to a compacted topic.
-func (m *Manager) isCompacted(id base.PartitionID) bool {
+// reserveUse is the argument of store.Store.SetReserveUse.
+func (m *Manager) reserveUse(id base.PartitionID) store.ReserveUse {
 	hasID := func(p *catalog.Partition) bool { return p.At.ID() == id }
-	return slices.ContainsFunc(m.o.Catalog.All(), func(t *catalog.Topic) bool {
-		return t.Config().CleanupPolicy.Compacts() && slices.ContainsFunc(t.Partitions(), hasID)
-	})
+	for _, t := range m.o.Catalog.All() {
+		if !t.Config().CleanupPolicy.Compacts() || !slices.ContainsFunc(t.Partitions(), hasID) {
+			continue
+		}
+		if t.Config().Aggregate && strings.HasSuffix(t.Name, aggregatestate.PositionsSuffix) {
+			return store.ReserveForAll
+		}
+		return store.ReserveForTombstones
+	}
+	return store.ReserveForNothing
 }
 
 // reclaimWait is how long compactInSteps gives reclaimPromptly, which also frees the write-ahead log.

@@ -120,7 +120,7 @@ func New(o Options) *Manager {
 // Start starts the background goroutines, which end when Options.Calls closes. The timers of retention and
 // compaction are running when it returns. On a full disk, it first applies retention.
 func (m *Manager) Start() {
-	m.o.Store.SetCompacted(m.isCompacted)
+	m.o.Store.SetReserveUse(m.reserveUse)
 	m.backlog.load()
 	ctx := m.o.Calls.Context()
 	m.o.Calls.Go(func() { m.backlog.run(ctx) })

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/table"
 )
 
 // Errors that this package shares with the root package.
@@ -64,5 +65,6 @@ func (e *ConflictError) As(target any) bool { return base.AsPublic(e, target) }
 // IsOutage reports whether err means that the Log is unavailable for now.
 func (r *Runner) IsOutage(err error) bool {
 	return r.IsLeaderError(err) || errors.Is(err, engine.ErrNotEnoughReplicas) || errors.Is(err, engine.ErrNoQuorum) || errors.Is(err, storetype.ErrDiskFull) ||
-		errors.Is(err, engine.ErrOutcomeUnknown) || errors.Is(err, coordinator.ErrNotAvailable) || errors.Is(err, engine.ErrUnavailable)
+		errors.Is(err, engine.ErrOutcomeUnknown) || errors.Is(err, coordinator.ErrNotAvailable) || errors.Is(err, engine.ErrUnavailable) ||
+		errors.Is(err, table.ErrAggregateBehind)
 }

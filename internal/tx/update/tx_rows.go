@@ -66,6 +66,9 @@ func (tx *Tx) getRowBefore(n int, t *table.Table, key []byte, needOffset bool, f
 	if err != nil {
 		return r, false, err
 	}
+	if err := t.CheckCurrent(tx.ctx, table.Current); err != nil {
+		return r, false, tx.fail(err)
+	}
 	if !needOffset {
 		tx.noteCombinable()
 	}
@@ -150,6 +153,9 @@ func (tx *Tx) next(t *table.Table, rows **txbuf.Rows, keys storetype.KeyRange) (
 func (tx *Tx) partitionsOf(t *table.Table) ([]engine.Partition, error) {
 	if err := tx.checkTable(t); err != nil {
 		return nil, err
+	}
+	if err := t.CheckCurrent(tx.ctx, table.Current); err != nil {
+		return nil, tx.fail(err)
 	}
 	parts, err := t.Partitions()
 	at := make([]engine.Partition, len(parts))

@@ -8,10 +8,16 @@ type Layout struct {
 	ValueShape string // the property leat.value.shape
 	// Placed reports that the topic is a table whose records are in the partitions that recordbatch.KeyPartition returns.
 	Placed bool
+	// Aggregate reports that the topic is a table of an aggregate. Notice is then aggregatestate.Status.Notice.
+	Aggregate bool
+	Notice    string
 }
 
 // SetLayout sets what AddLayout adds.
 func (b *Builder) SetLayout(l Layout) { b.layout = l }
+
+// HasNotice reports whether the layout has a Notice.
+func (b *Builder) HasNotice() bool { return b.layout.Notice != "" }
 
 // AddLayout adds the layout to a response, even to the error of a topic that is not a table. b may be nil.
 func (b *Builder) AddLayout(resp *kmsg.DescribeProducersResponse) {
@@ -27,6 +33,9 @@ func (b *Builder) AddLayout(resp *kmsg.DescribeProducersResponse) {
 	if b.layout.Placed {
 		resp.UnknownTags.Set(placedTag, nil)
 	}
+	if b.layout.Aggregate {
+		resp.UnknownTags.Set(aggregateTag, []byte(b.layout.Notice))
+	}
 }
 
 // ParseLayout returns the layout among the tagged fields of a response.
@@ -39,6 +48,8 @@ func ParseLayout(tags *kmsg.Tags) (l Layout) {
 			l.ValueShape = string(b)
 		case placedTag:
 			l.Placed = true
+		case aggregateTag:
+			l.Aggregate, l.Notice = true, string(b)
 		}
 	})
 	return l

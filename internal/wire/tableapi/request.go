@@ -15,6 +15,7 @@ const (
 	keyShapeTag   = 1<<20 + 16
 	valueShapeTag = 1<<20 + 18
 	placedTag     = 1<<20 + 19
+	aggregateTag  = 1<<20 + 20
 	// requestBytesMax limits an encoded request, and so the memory for decoding it.
 	requestBytesMax = 8 << 20
 )

@@ -36,6 +36,9 @@ func TestLateRecordsCountUntilTheirRowExpires(t *testing.T) {
 			got := s.contents(s.sync(a))
 			require.Equal(s, want, got[key{"minute", "c", at}].Count)
 			require.Equal(s, int64(i+1), got[all].Count)
+			infos, err := s.log.Aggregates(s.ctx)
+			require.NoError(s, err)
+			require.Equal(s, []int64{0, 0, 1, 4}[i], infos[len(infos)-1].Late)
 			time.Sleep(45 * time.Second)
 		}
 	})

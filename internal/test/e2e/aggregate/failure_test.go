@@ -2,6 +2,7 @@ package aggregate
 
 import (
 	"errors"
+	"math"
 	"runtime"
 	"strings"
 	"testing"
@@ -36,15 +37,15 @@ func TestFailedFoldStopsBeforeItsRecord(t *testing.T) {
 				var failed *leat.ProcessError
 				require.ErrorAs(s, s.syncError(second), &failed)
 				require.ErrorAs(s, s.syncError(first), &failed)
-				rows, err := leat.OpenTable(s.ctx, s.log, "totals.v1", leat.TupleCodec[key](), leat.JSONCodec[total](), leat.TopicConfig{})
-				require.NoError(s, err)
-				require.Equal(s, total{7, 21}, s.contents(rows)[all])
+				require.ErrorContains(s, failed, `row "{order `)
+				require.Equal(s, total{7, 21}, s.storedRows()[all])
 
 				time.Sleep(35 * time.Second) // both try again
 				infos, err := s.log.Aggregates(s.ctx)
 				require.NoError(s, err)
 				text, _, _ := strings.Cut(failed.Error(), "\n")
 				require.Equal(s, text, infos[0].Failure)
+				require.Equal(s, []int64{int64(failed.Partition), int64(failed.Offset)}, []int64{int64(infos[0].FailedPartition), int64(infos[0].FailedOffset)})
 				require.GreaterOrEqual(s, infos[0].Lag, int64(13))
 				require.Less(s, infos[0].Progress, 0.5)
 				require.Len(s, s.log.Alerts(), 1)
@@ -59,6 +60,34 @@ func TestFailedFoldStopsBeforeItsRecord(t *testing.T) {
 	}
 }
 
+func TestUnencodableRowIsFoundInLinearTime(t *testing.T) {
+	const records, bad = 3000, 1234
+	standalone(t, func(s *site) {
+		all := make([]leat.Record, records)
+		for i := range all {
+			all[i] = eventOf("boiler", event{})
+		}
+		s.produce(all...)
+		folds := 0
+		a, err := leat.OpenAggregate(s.ctx, s.events, "sums", leat.StringCodec(), leat.JSONCodec[float64](), byCustomer,
+			func(_ string, sum *float64, r record) error {
+				folds++
+				*sum++
+				if r.Offset == bad {
+					*sum = math.NaN()
+				}
+				return nil
+			}, leat.AggregateConfig[string]{})
+		require.NoError(s, err)
+		_, err = a.Sync(s.ctx)
+		var failed *leat.ProcessError
+		require.ErrorAs(s, err, &failed)
+		require.EqualValues(s, bad, failed.Offset)
+		require.ErrorContains(s, err, `row "boiler"`)
+		require.Less(s, folds, 5*records)
+	})
+}
+
 func TestUndecodableRecordStopsUnlessSkipped(t *testing.T) {
 	for _, value := range [][]byte{[]byte("{"), nil} {
 		standalone(t, func(s *site) {
@@ -70,7 +99,8 @@ func TestUndecodableRecordStopsUnlessSkipped(t *testing.T) {
 			require.Equal(s, int64(4000), s.count(s.open(config{Skip: func(*leat.DecodeError) bool { return true }})))
 			infos, err := s.log.Aggregates(s.ctx)
 			require.NoError(s, err)
-			require.Equal(s, []leat.AggregateInfo{{Name: "totals", Version: 1, Source: "events", Processes: 1, Progress: 1, Skipped: 1}}, infos)
+			require.Equal(s, []leat.AggregateInfo{{Name: "totals", Version: 1, Source: "events", Processes: 1, Progress: 1, Skipped: 1,
+				FailedPartition: -1, FailedOffset: -1}}, infos)
 		})
 	}
 }
@@ -109,6 +139,7 @@ func TestLargeRowsAreCommittedInParts(t *testing.T) {
 		_, err = open(2, 5<<20).Sync(s.ctx)
 		require.ErrorAs(s, err, new(*leat.ProcessError))
 		require.ErrorIs(s, err, leat.ErrRecordTooLarge)
+		require.Regexp(s, `offset 0: row "c\d+": the row is too large`, err.Error())
 	})
 }
 
@@ -128,7 +159,7 @@ func TestMisuseIsAnError(t *testing.T) {
 		opened := make(chan struct{})
 		a = s.openWith(func(key, *total, record) error {
 			<-opened
-			for _, err := range []error{s.syncError(a), a.Close(), s.log.Close()} {
+			for _, err := range []error{s.syncError(a), a.Close(), s.log.Close(), fixture.OnlyError(s.log.Erase(s.ctx, nil))} {
 				assert.ErrorIs(s, err, leat.ErrInCallback)
 			}
 			runtime.Goexit()

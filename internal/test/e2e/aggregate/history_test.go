@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -37,14 +36,17 @@ func TestDeletedTableIsRebuilt(t *testing.T) {
 	})
 }
 
+// Release 0.7.0 allowed the deletion.
 func TestRowsWithoutPositionAreRefused(t *testing.T) {
 	standalone(t, func(s *site) {
 		s.add(50)
-		a := s.exact(s.open(config{}), 1)
-		require.NoError(s, s.log.DeleteTopic(s.ctx, "totals.positions"))
+		a := s.open(config{})
+		table := s.sync(a)
+		s.deleteUnprotected("totals.positions")
 		s.add(1)
 		require.ErrorContains(s, s.syncError(a), "has rows but no position")
-		require.NoError(s, s.log.DeleteTopic(s.ctx, "totals.v1"))
+		require.ErrorIs(s, s.getError(table), leat.ErrAggregateBehind)
+		require.NoError(s, s.log.DeleteAggregate(s.ctx, "totals"))
 		time.Sleep(time.Minute)
 		s.exact(a, 1)
 	})
@@ -99,16 +101,13 @@ func TestDeletedRecordsMustHaveBeenCounted(t *testing.T) {
 
 func TestCompactedSourceIsRefused(t *testing.T) {
 	standalone(t, func(s *site) {
-		a := s.open(config{})
 		setPolicy := func(p leat.CleanupPolicy) {
 			require.NoError(s, s.log.AlterTopic(s.ctx, "events", func(c *leat.TopicConfig) { c.CleanupPolicy = p }))
 		}
 		setPolicy(leat.Compact)
 		s.add(200)
-		require.ErrorIs(s, s.syncError(a), leat.ErrInvalidConfig)
-		require.ErrorContains(s, s.failure(foldOf(2), config{Version: 2}), "compacted")
+		require.ErrorContains(s, s.failure(foldOf(1), config{}), "compacted")
 
-		require.NoError(s, a.Close())
 		require.NoError(s, fixture.OnlyError(s.events.Untyped().Compact(s.ctx)))
 		setPolicy(leat.Delete)
 		require.ErrorIs(s, s.failure(foldOf(1), config{}), leat.ErrMissingHistory)
@@ -139,7 +138,6 @@ func TestChangedFunctionsNeedANewVersion(t *testing.T) {
 
 		allowed := s.openWith(foldOf(2), config{AllowChangedFunctions: true})
 		before := s.contents(s.sync(allowed))[all]
-		synctest.Wait()
 		require.NoError(s, allowed.Close())
 		s.produce(eventOf("c", event{Units: 5}))
 		a := s.openWith(foldOf(2), config{})
@@ -296,7 +294,7 @@ func TestUnusedVersionIsDeletedIfItCanBeRebuilt(t *testing.T) {
 				if trimmed {
 					require.Len(s, s.log.Alerts(), 1)
 					require.Contains(s, s.log.Alerts()[0], "aggregate totals.v1 has not run for an hour")
-					require.NoError(s, s.log.DeleteTopic(s.ctx, "totals.v1"))
+					require.NoError(s, s.log.DeleteAggregate(s.ctx, "totals", 1))
 					time.Sleep(6 * time.Minute)
 				} else {
 					s.exact(s.open(config{}), 1) // a late rollback

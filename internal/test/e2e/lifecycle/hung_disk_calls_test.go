@@ -211,7 +211,11 @@ func hungCalls() map[string]func(h *hungCall) error {
 			prepared(h.typed().Produce(h.ctx, "d", "v")) // its commit is due after the disk has begun to hang
 			return errOf(a.Sync(h.hang()))
 		},
-		"Log.Aggregates":    func(h H) error { prepared(aggregate(h.ctx, h.typed())); return errOf(h.Aggregates(h.hang())) },
+		"Log.Aggregates": func(h H) error { prepared(aggregate(h.ctx, h.typed())); return errOf(h.Aggregates(h.hang())) },
+		"Log.DeleteAggregate": func(h H) error {
+			prepared(0, prepared(aggregate(h.ctx, h.typed())).Close())
+			return h.DeleteAggregate(h.hang(), "count")
+		},
 		"Log.WaitProcessed": func(h H) error { return h.withGroup().WaitProcessed(h.hang(), "g", "t") },
 
 		"Consumer.Poll":               func(h H) error { return errOf(h.consumer().Poll(h.hang(), 1)) },
