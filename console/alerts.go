@@ -36,7 +36,7 @@ func (c *Console) alerts(s *snapshot, samples []sample) (out []alert) {
 	if c.log != nil && c.log.Metrics().Storage.Failed {
 		out = append(out, alert{true, "Storage has failed, and writes are rejected.", "Free disk space or replace the disk, then restart the process. Acknowledged records are not lost.", link("cluster")})
 	}
-	for i, gap := range s.Gaps[:len(s.Gaps)-len(s.Limits)] {
+	for i, gap := range reworded(s.Gaps[:len(s.Gaps)-len(s.Limits)]) {
 		if i == 0 && s.NoQuorum() {
 			out = append(out, alert{true, gap, "Start a majority of the nodes, and check the network between them.", link("cluster")})
 		} else {
