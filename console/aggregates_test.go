@@ -43,7 +43,7 @@ func TestAggregates(t *testing.T) {
 		_, question := v.submit("aggregate?name=usage.v2", "name", "usage.v2")
 		require.Contains(t, question, "still has all records")
 		require.NoError(t, fixture.Partition(t, log, "calls", 0).DeleteRecords(t.Context(), 1))
-		time.Sleep(time.Minute)
+		time.Sleep(45 * time.Second) // the console looks again, between two attempts of the process
 		_, question = v.agree("aggregate?name=usage.v2", question)
 		require.Contains(t, question, "cannot be built again")
 		_, done := v.agree("aggregate?name=usage.v2", question)
