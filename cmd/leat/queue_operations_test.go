@@ -136,9 +136,13 @@ func TestQueueOperationsNeedTheirACLs(t *testing.T) {
 	root.must(t, "secret\n", "user set ops")
 	root.must(t, "", "topic create secrets")
 	root.must(t, "", "queue schedule set hidden -t secrets --every 1000h")
-	run := func(line string) string {
+	outputs := func(line string) (stdout, stderr string) {
 		r := leatIn(t, testContext(t), "", append(strings.Fields("queue "+line), "--brokers", addr, "--user", "ops", "--password-file", passwordFile(t, "secret"))...)
-		return r.stdout + r.stderr
+		return r.stdout, r.stderr
+	}
+	run := func(line string) string {
+		stdout, stderr := outputs(line)
+		return stdout + stderr
 	}
 	for _, step := range [][]string{
 		{"jobs mailer --state ready", "mails:0:6", "describe group:mailer", "read topic:mails"},
@@ -151,7 +155,9 @@ func TestQueueOperationsNeedTheirACLs(t *testing.T) {
 	} {
 		for _, acl := range step[2:] {
 			require.Regexp(t, `(?i)authorization.failed`, run(step[0]), step[0])
-			require.Equal(t, "[]\n", run("schedule list --json"))
+			schedules, warning := outputs("schedule list --json")
+			require.Equal(t, "[]\n", schedules)
+			require.Equal(t, "warning: schedules are missing: this user may not read their topics\n", warning)
 			root.must(t, "", "acl allow ops "+acl)
 		}
 		require.Contains(t, run(step[0]), step[1])

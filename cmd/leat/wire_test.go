@@ -164,7 +164,11 @@ func TestCommandsReportPartialFailure(t *testing.T) {
 			require.Equal(t, exitFailed, r.status, tt.args)
 			require.Regexp(t, tt.stdout, r.stdout, tt.args)
 			require.Contains(t, r.stderr, `"none": `, tt.args)
-			require.NotContains(t, r.stderr, `"a"`, tt.args)
+			for line := range strings.Lines(r.stderr) {
+				if strings.Contains(line, `"a"`) { // only as a consequence of the change, never in an error
+					require.Regexp(t, `^warning: topic "a": (Records older than 86400000 ms will be deleted|Right now, that affects .* records)\.\n$`, line, tt.args)
+				}
+			}
 		}
 	})
 }
