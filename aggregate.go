@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/table/aggregate"
+	"github.com/leatlog/leat/internal/table/keyshape"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
@@ -52,7 +53,8 @@ type AggregateConfig[K any] struct {
 var ErrMissingHistory = aggregate.ErrMissingHistory
 
 // ErrAggregateBehind is matched by the error of a read of an aggregate's table whose totals are not current. The aggregate is
-// being built, has stopped, or has new records and no process that runs it. The message says which.
+// being built, has stopped, has new records and no process that runs it, or is [AggregateInfo].Overdue. The message says which.
+// [Table.AllowBehind] reads such rows.
 //
 // A read relies on a check for up to a second, or 10 s with [Table.AllowStale]. A loop over [Table.Changes] ends with this error
 // within 30 s, and can be resumed from its position.
@@ -103,11 +105,12 @@ func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK,
 		return typed, err
 	}
 	skip := func(err error) bool { return cfg.Skip != nil && cfg.Skip(err.(*DecodeError)) }
+	shape, _ := keyshape.Parse(keys.shape) // zero for a codec without a shape
 	open, err := source.topic.log.openAggregate(ctx, aggregate.Options{
 		Name: name, Version: cmp.Or(cfg.Version, 1), Source: source.topic.entry, KeyShape: keys.shape, ValueShape: values.valueShape(),
 		Interval: cmp.Or(cfg.Interval, 100*time.Millisecond), AllowMissingHistory: cfg.AllowMissingHistory, AllowChangedFunctions: cfg.AllowChangedFunctions,
 		Folder: &aggregate.Functions[TypedRecord[SK, SV], K, V]{Decode: decode, Skip: skip, Rows: rows, Fold: fold, Expires: cfg.Expires,
-			EncodeKey: keys.Encode, EncodeValue: values.Encode, DecodeValue: values.decodeToRewrite},
+			ValueCodec: values.shape, EncodeKey: keys.Encode, KeyShape: shape, EncodeValue: values.Encode, DecodeValue: values.decodeToRewrite},
 	})
 	if err != nil {
 		return nil, err
@@ -175,6 +178,8 @@ type AggregateInfo struct {
 	Lag int64
 	// Progress is the share of the source that the first build has read, from 0 to 1. It then stays 1.
 	Progress float64
+	// Overdue is set if the aggregate has a lag, and has not caught up for 15 s beyond its AggregateConfig.Interval.
+	Overdue bool
 	// Skipped counts the records that AggregateConfig.Skip has left out, and the offsets that retention or DeleteRecords had
 	// removed under AggregateConfig.AllowMissingHistory.
 	Skipped int64
@@ -202,8 +207,8 @@ func (l *Log) Aggregates(ctx context.Context) ([]AggregateInfo, error) {
 // DeleteAggregate deletes the given versions of an aggregate, or without any the whole aggregate. Unlike [Log.DeleteTopic], it
 // also deletes totals that the source cannot rebuild. It does not change the source.
 //
-// It returns [ErrGroupNotEmpty] and deletes nothing if a process has one of the versions open, and [ErrUnknownTopic] if none of them
-// exists. After another error, call it again to delete the rest.
+// It returns [ErrGroupNotEmpty] and deletes nothing if a process runs one of the versions, and [ErrUnknownTopic] if none of them
+// exists. After another error, call it again to delete the rest. A process in which the aggregate has stopped builds it again.
 func (l *Log) DeleteAggregate(ctx context.Context, name string, versions ...int) error {
 	if err := l.begin(ctx); err != nil {
 		return err

@@ -67,6 +67,10 @@ func (t *Table) Topic() *Topic { return t.topic }
 // A dialed Log reads the replica of its server. If it reconnects to another node, its reads can go backwards.
 func (t *Table) AllowStale() *Table { return &Table{t.topic, t.rows, table.Stale} }
 
+// AllowBehind returns the same table with a Get, a GetMany and a Scan that never return [ErrAggregateBehind]. Use it for
+// totals that cannot become current, as in a read-only Log or after their source was deleted. It undoes [Table.AllowStale].
+func (t *Table) AllowBehind() *Table { return &Table{t.topic, t.rows, table.Unchecked} }
+
 // Get returns the row for key, or false if there is none. The row is durable, and the caller owns
 // its bytes.
 //

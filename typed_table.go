@@ -59,6 +59,11 @@ func (t *TypedTable[K, V]) AllowStale() *TypedTable[K, V] {
 	return &TypedTable[K, V]{t.table.AllowStale(), t.topic}
 }
 
+// AllowBehind returns the same table with reads that accept totals which are not current; see [Table.AllowBehind].
+func (t *TypedTable[K, V]) AllowBehind() *TypedTable[K, V] {
+	return &TypedTable[K, V]{t.table.AllowBehind(), t.topic}
+}
+
 // Get returns the value for key, or the zero value and false if there is no such row; see
 // [Table.Get].
 func (t *TypedTable[K, V]) Get(ctx context.Context, key K) (value V, ok bool, err error) {

@@ -66,13 +66,16 @@ func (a *app) aggregateDeleteCommand() *cobra.Command {
 		Aliases: []string{"rm"},
 		Short:   "Delete an aggregate, or some of its versions",
 		Long: "Delete also deletes totals that the source cannot rebuild. It does not change the source, and fails while a process\n" +
-			"has one of the versions open.",
-		Example: "  leat aggregate delete usage --version 1",
+			"runs one of the versions. A program in which the aggregate has failed does not count, and builds it again.",
+		Example: "  leat aggregate delete usage --version 1\n  leat aggregate delete usage.v1",
 		Args:    cobra.ExactArgs(1),
 	}
 	versions := cmd.Flags().IntSlice("version", nil, "delete only these `versions` (default: all)")
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, args []string) error {
 		tables, err := adminclient.DeleteAggregate(ctx, client, args[0], *versions, a.client.timeout)
+		if name, version := aggregatestate.ParseTable(args[0]); errors.Is(err, adminclient.ErrNoAggregate) && name != "" && len(*versions) == 0 {
+			tables, err = adminclient.DeleteAggregate(ctx, client, name, []int{version}, a.client.timeout) // as alerts name it
+		}
 		err = annotate(err, "", "aggregate %q", args[0])
 		if errors.Is(err, adminclient.ErrNoAggregate) {
 			err = cli.Hintf(err, `"leat aggregate list" shows the names and the versions`)

@@ -56,12 +56,13 @@ func TestAggregateDelete(t *testing.T) {
 	require.Contains(t, fail(1, "aggregate", "delete", "orders"), "does not exist")
 	require.Contains(t, fail(1, "aggregate", "delete", "usage"), "usage.v1: a process has the aggregate open")
 	require.Contains(t, fail(1, "topic", "delete", "usage.positions"), "leat aggregate delete usage")
+	require.Contains(t, fail(1, "aggregate", "delete", "usage", "--version", "3"), "no such version")
 
 	require.NoError(t, program.Close())
 	in("", "topic", "delete", "calls")
 	require.Contains(t, in("", "aggregate", "list"), `its source "calls" has been deleted`)
 	require.Contains(t, fail(1, "topic", "delete", "usage.v2"), "leat aggregate delete usage --version 2")
-	require.Equal(t, "deleted usage.v2\n", in("", "aggregate", "delete", "usage", "--version", "2"))
+	require.Equal(t, "deleted usage.v2\n", in("", "aggregate", "delete", "usage.v2"))
 	require.Equal(t, "deleted usage.v1\ndeleted usage.positions\n", in("", "aggregate", "delete", "usage"))
 	require.NotContains(t, in("", "topic", "list")+in("", "group", "list"), "usage")
 }

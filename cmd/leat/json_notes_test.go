@@ -121,6 +121,7 @@ var jsonNotes = map[string]string{
 	"Status.processes":                    "The processes that have the version open, or -1 if unknown",
 	"Status.lag":                          "The records of the source that the table does not include, or -1 if unknown",
 	"Status.progress":                     "The share of the source that the first build has read, from 0 to 1, or -1 if unknown",
+	"Status.overdue":                      "The aggregate has a lag, and has not caught up for 15 s beyond its interval",
 	"Status.late":                         "The records that came after one of their rows had expired",
 	"Status.failed_partition":             "The partition of the record that has stopped the aggregate, or -1",
 	"Status.failed_offset":                "The offset of that record, or -1",

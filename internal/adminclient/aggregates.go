@@ -83,7 +83,7 @@ func processes(ctx context.Context, client *kgo.Client, group string) (int, erro
 // also with an error.
 func measureAggregate(ctx context.Context, client *kgo.Client, name string, version int, p *aggregatestate.Position,
 	source *kmsg.MetadataResponseTopic) (aggregatestate.Status, error) {
-	s := p.Status(name, version, nil)
+	s := p.Status(name, version, nil, time.Now())
 	if source == nil {
 		if err := confirmDeleted(ctx, client, p.Source); err != nil {
 			return s, Annotate(err, "", "source %q", p.Source)
@@ -110,10 +110,16 @@ func measureAggregate(ctx context.Context, client *kgo.Client, name string, vers
 		ends[i] = base.Offset(end)
 		unread[i] = Unread{TopicPartition: tp, Leader: leaders[tp], Committed: int64(p.Next(i)), Start: start, End: end}
 	}
-	s, lags := p.Status(name, version, ends), CountLags(ctx, client, unread)
-	s.Lag = 0
+	var lag int64
+	lags := CountLags(ctx, client, unread)
 	for _, u := range unread {
-		s.Lag += lags.Of(u) + max(0, u.Start-u.Committed)
+		lag += lags.Of(u) + max(0, u.Start-u.Committed)
+	}
+	s = p.Status(name, version, ends, time.Now())
+	s.SetLag(lag)
+	if s.Overdue { // unless the writer only waits for an open transaction
+		stable := ListOffsets(ctx, client, maps.All(leaders), Latest, true)
+		s.Overdue = slices.ContainsFunc(unread, func(u Unread) bool { return stable.Of(u.Topic, u.Partition).Offset() != u.Committed })
 	}
 	return s, nil
 }
@@ -169,7 +175,7 @@ func DeleteAggregate(ctx context.Context, client *kgo.Client, name string, versi
 		if err != nil || len(resp.Topics) == 0 {
 			return deleted, cmp.Or(err, ErrNoResult)
 		}
-		if result := resp.Topics[0]; result.ErrorCode != 0 {
+		if result := resp.Topics[0]; result.ErrorCode != 0 && result.ErrorCode != kerr.UnknownTopicOrPartition.Code {
 			return deleted, Annotate(kerr.ErrorForCode(result.ErrorCode), wire.String(result.ErrorMessage), "topic %q", table)
 		}
 		deleted = append(deleted, table)

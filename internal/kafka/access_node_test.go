@@ -104,7 +104,7 @@ func (n *guardedNode) CreateTopic(_ context.Context, t NewTopic, _ bool) (Create
 	return CreatedTopic{Partitions: 1, ReplicationFactor: 1, Configs: n.Topic("t").Configs()}, nil
 }
 
-func (n *guardedNode) DeleteTopic(context.Context, Topic) error {
+func (n *guardedNode) DeleteTopic(context.Context, Topic, bool) error {
 	n.do("delete a topic")
 	return nil
 }

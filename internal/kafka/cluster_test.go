@@ -349,7 +349,7 @@ func (n *fakeNode) CreateTopic(_ context.Context, t NewTopic, _ bool) (CreatedTo
 	return CreatedTopic{}, kafkatype.Errorf(kafkatype.PolicyViolation, "no topics are made: %+v", t)
 }
 
-func (n *fakeNode) DeleteTopic(context.Context, Topic) error {
+func (n *fakeNode) DeleteTopic(context.Context, Topic, bool) error {
 	return kafkatype.Errorf(kafkatype.PolicyViolation, "no topics are deleted")
 }
 

@@ -118,7 +118,7 @@ func (b *backend) DeleteTopic(ctx context.Context, t kafka.Topic, ofAggregate bo
 	}
 	entry := t.(topic).entry // never a newer topic with the same name
 	if ofAggregate {
-		return b.o.Admin.DeleteUnprotected(ctx, entry)
+		return b.o.Operator.DeleteAggregateTable(ctx, entry)
 	}
 	return b.o.Admin.Delete(ctx, entry)
 }

@@ -178,5 +178,5 @@ func (l *Local) AggregateNotice(ctx context.Context, rows *catalog.Topic) (strin
 
 // DeleteAggregateTable implements Operator.
 func (l *Local) DeleteAggregateTable(ctx context.Context, t *catalog.Topic) error {
-	return l.Topics.DeleteUnprotected(ctx, t)
+	return aggregate.DeleteTable(ctx, l.Aggregates(), t)
 }

@@ -77,15 +77,16 @@ func mayUseReserve(p *Partition, batch []byte) bool {
 	if p == nil {
 		return false
 	}
-	use := ReserveForNothing
-	if of := p.store.reserveUse.Load(); of != nil {
-		use = (*of)(p.id)
+	isTable, onlyDeletes := p.rows.Load() != nil, hasOnlyTombstones(batch)
+	if isTable == onlyDeletes { // the usual cases need no search among the topics
+		return isTable
 	}
-	if use == ReserveForAll {
-		return true
+	of := p.store.reserveUse.Load()
+	if of == nil {
+		return false
 	}
-	isCompacted := use == ReserveForTombstones || p.rows.Load() != nil
-	return isCompacted && hasOnlyTombstones(batch)
+	use := (*of)(p.id)
+	return use == ReserveForAll || (use == ReserveForTombstones && onlyDeletes)
 }
 
 func hasOnlyTombstones(batch []byte) bool {

@@ -50,7 +50,7 @@ func (e behindError) Error() string { return ErrAggregateBehind.Error() + ": " +
 func (e behindError) Unwrap() error { return ErrAggregateBehind }
 
 // noticeTimeout keeps an unavailable source from delaying a tool, which shows the rows in any case.
-const noticeTimeout = time.Second
+const noticeTimeout = 2500 * time.Millisecond
 
 // Notice is CheckCurrent for tools. It returns why the rows may not be current, or "".
 func (t *Table) Notice(ctx context.Context) string {
@@ -69,12 +69,14 @@ func (t *Table) Notice(ctx context.Context) string {
 	return ""
 }
 
+// hasTotals reports whether t has the name of a version of an aggregate. A reader may have created it.
 func (t *Table) hasTotals() bool {
-	if !t.Topic.Config().Aggregate {
-		return false
-	}
 	name, _ := aggregatestate.ParseTable(t.Topic.Name)
-	return name != ""
+	if name == "" || t.Topic.Config().Aggregate {
+		return name != ""
+	}
+	positions := t.set.opts.Catalog.Topic(name + aggregatestate.PositionsSuffix)
+	return positions != nil && positions.Config().Aggregate
 }
 
 // NoteCurrent tells CheckCurrent that the table's aggregate is current.

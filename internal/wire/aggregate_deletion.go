@@ -3,7 +3,7 @@ package wire
 import "github.com/twmb/franz-go/pkg/kmsg"
 
 // aggregateDeletionTag is a leat-specific tagged field of DeleteTopics, without a value. It says that the client deletes an
-// aggregate on purpose, so that its tables are not protected. Other implementations skip it.
+// aggregate on purpose, including totals that cannot be rebuilt. Other implementations skip it.
 const aggregateDeletionTag = 1<<20 + 49
 
 // SetAggregateDeletion marks a DeleteTopics request as the deletion of an aggregate.

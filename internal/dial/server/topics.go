@@ -42,9 +42,6 @@ func (s *Server) handleTopics() {
 		return none{}, c.deleteTopic(p.Topic, c.Operator.DeleteAggregateTable)
 	})
 	onPartition(s, protocol.AggregateNotice, aclRead, func(c *call, p *catalog.Partition, _ none) (string, error) {
-		if !p.Topic.Config().Aggregate { // the client must not learn of an aggregate through a topic with a similar name
-			return "", nil
-		}
 		return c.Operator.AggregateNotice(c.Ctx, p.Topic)
 	})
 	onPartition(s, protocol.DescribeTopic, aclDescribe, func(c *call, p *catalog.Partition, _ none) ([]engine.Info, error) {

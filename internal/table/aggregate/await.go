@@ -18,16 +18,20 @@ const (
 )
 
 // Await waits until every aggregate has folded the records that were acknowledged before the call. It fails if one of them has
-// stopped, or if none advances for patience. The caller must have entered Env.Calls.
+// stopped, or if none advances for patience beyond its interval. The caller must have entered Env.Calls.
 func Await(ctx context.Context, env Env, report progress.Reporter, patience time.Duration) error {
 	w := waiter{env: env, began: time.Now(), ends: make(map[string][]base.Offset)}
-	return report.Await(ctx, "waiting for aggregates", patience, func() ([]string, error) { return w.behind(ctx) })
+	if left, err := w.behind(ctx); len(left) == 0 {
+		return err
+	}
+	return report.Await(ctx, "waiting for aggregates", patience+w.pause, func() ([]string, error) { return w.behind(ctx) })
 }
 
 type waiter struct {
 	env   Env
 	began time.Time
 	ends  map[string][]base.Offset // by the id of a source, as they were first seen
+	pause time.Duration            // the longest time for which one of them may still wait for its next commit
 }
 
 // behind describes the versions that have not reached the ends. It fails once all of them have stopped.
@@ -50,6 +54,7 @@ func (w *waiter) behind(ctx context.Context) (left []string, _ error) {
 		if lag == 0 {
 			continue
 		}
+		w.pause = max(w.pause, time.UnixMilli(v.CurrentUntil).Sub(w.env.Tables.Now()))
 		if time.Since(w.began) >= stoppedPatience {
 			status, err := v.status(ctx, w.env, false)
 			if err != nil {

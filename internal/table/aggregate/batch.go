@@ -107,17 +107,17 @@ func originOf(r *engine.Record) origin { return origin{r.Topic, r.Partition, r.O
 // fail returns an error as that of the last record and the current row.
 func (b *typedBatch[E, K, V]) fail(err error) error {
 	if b.current != nil {
-		err = fmt.Errorf("row %s: %w", base.QuoteShort(keyText(b.current.key)), err)
+		err = fmt.Errorf("row %s: %w", base.QuoteShort(b.keyText(b.current)), err)
 	}
 	o := b.last
 	return &recordError{o.partition, o.offset, &process.ProcessError{Topic: o.topic, Partition: o.partition, Offset: o.offset, Err: err}}
 }
 
-func keyText(key any) string {
-	if b, ok := key.([]byte); ok {
-		return string(b)
+func (b *typedBatch[E, K, V]) keyText(r *row[K, V]) string {
+	if b.KeyShape.Converts() {
+		return b.KeyShape.Format(r.encoded)
 	}
-	return fmt.Sprint(key)
+	return string(r.encoded)
 }
 
 // failOnPanic makes a panic the error of a record. It must be deferred.
@@ -164,12 +164,16 @@ func (b *typedBatch[E, K, V]) add(r *engine.Record) (counted bool, err error) {
 	} else if err != nil {
 		return false, &recordError{r.Partition, r.Offset, fmt.Errorf("%w; to leave out such records, use AggregateConfig.Skip", err)}
 	}
+	keys := b.Rows(e)
+	if b.isolate {
+		keys = slices.Clone(keys) // they may be a slice of the record, which the first row gets
+	}
 	var kept *E
-	for i, key := range b.Rows(e) {
+	for i, key := range keys {
 		b.current = nil
 		row, err := b.rowOf(key)
 		if err != nil {
-			return false, b.fail(fmt.Errorf("encoding the key %s: %w", base.QuoteShort(keyText(key)), err))
+			return false, b.fail(fmt.Errorf("encoding the key %s: %w", base.QuoteShort(fmt.Sprint(key)), err))
 		}
 		if row.last == b.last { // a key that is returned twice counts once
 			continue

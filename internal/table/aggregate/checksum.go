@@ -56,9 +56,7 @@ func (f *Functions[E, K, V]) foldAlone(r *engine.Record) (sum uint32) {
 			sum = 0
 		}
 	}()
-	portable := *r
-	portable.Timestamp = r.Timestamp.UTC()
-	e, err := f.decodeCopy(&portable)
+	e, err := f.decodeCopy(r)
 	if err != nil {
 		return 0
 	}
@@ -68,7 +66,7 @@ func (f *Functions[E, K, V]) foldAlone(r *engine.Record) (sum uint32) {
 		if f.Expires != nil && !f.Expires(key).IsZero() {
 			expires = f.Expires(key).UnixNano()
 		}
-		foldErr := errors.Join(f.foldCopy(key, &row, &portable), f.foldCopy(key, &row, &portable))
+		foldErr := errors.Join(f.foldCopy(key, &row, r), f.foldCopy(key, &row, r))
 		deleted := errors.Is(foldErr, ErrDeleteRow)
 		if deleted {
 			foldErr = nil
@@ -122,5 +120,5 @@ func (f *Functions[E, K, V]) zeroRow() uint32 {
 }
 
 func (f *Functions[E, K, V]) rowType() uint32 {
-	return crc32.ChecksumIEEE([]byte(jsoncodec.New[V]().ValueType()))
+	return crc32.ChecksumIEEE([]byte(f.ValueCodec + " " + jsoncodec.New[V]().ValueType()))
 }

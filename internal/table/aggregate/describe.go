@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
@@ -18,7 +19,7 @@ import (
 type version struct {
 	name   string
 	number int
-	aggregatestate.Position
+	aggregatestate.Stored
 }
 
 func (v *version) table() string { return aggregatestate.Table(v.name, v.number) }
@@ -45,7 +46,7 @@ func versions(ctx context.Context, env Env) (all []version, first error) {
 		positions, err := readPositions(ctx, env.Tables.Of(t), everyVersion)
 		first = cmp.Or(first, err)
 		for _, number := range slices.Sorted(maps.Keys(positions)) {
-			if v := (version{name, number, positions[number].Position}); slices.Contains(tables, v.table()) {
+			if v := (version{name, number, positions[number]}); slices.Contains(tables, v.table()) {
 				all = append(all, v)
 			}
 		}
@@ -62,7 +63,7 @@ func versionOf(ctx context.Context, env Env, t *catalog.Topic) (v version, _ err
 	}
 	p, err := readPosition(ctx, env.Tables.Of(positions), v.number)
 	if p.TableID == aggregatestate.ID(t.ID) {
-		v.Position = p.Position
+		v.Stored = p
 	}
 	return v, err
 }
@@ -79,20 +80,35 @@ func Describe(ctx context.Context, env Env) (all []aggregatestate.Status, _ erro
 	return all, first
 }
 
-// status returns what is known, also with an error. Unless exact is set, the lag of a running version includes markers.
+// status returns what is known, also with an error. Unless exact is set, the lag of a version that keeps up includes markers.
 func (v *version) status(ctx context.Context, env Env, exact bool) (aggregatestate.Status, error) {
 	ends, unknownEnds := sourceEnds(ctx, env, &v.Position)
-	status := v.Status(v.name, v.number, ends)
+	status := v.Status(v.name, v.number, ends, env.Tables.Now())
 	if errors.Is(unknownEnds, engine.ErrTopicDeleted) {
 		status.SetSourceDeleted()
 		unknownEnds = nil
 	}
 	var unknownProcesses error
 	status.Processes, unknownProcesses = processes(ctx, env, v.table())
-	if status.Lag > 0 && (exact || status.Processes == 0) {
-		status.Lag, unknownEnds = v.countLag(ctx, env, ends)
+	if status.Overdue {
+		status.Overdue, unknownEnds = v.lacksStableRecords(ctx, env)
+	}
+	if status.Lag > 0 && unknownEnds == nil && (exact || status.Processes == 0 || status.Overdue) {
+		var lag int64
+		lag, unknownEnds = v.countLag(ctx, env, ends)
+		status.SetLag(lag)
 	}
 	return status, cmp.Or(unknownEnds, unknownProcesses)
+}
+
+// lacksStableRecords reports whether the writer has something to read. Otherwise it only waits for an open transaction.
+func (v *version) lacksStableRecords(ctx context.Context, env Env) (bool, error) {
+	t, err := source(env, &v.Position)
+	if err != nil {
+		return true, err
+	}
+	stable, err := fanout.Map(t.Partitions(), func(p *catalog.Partition) (base.Offset, error) { return p.End(ctx, true) })
+	return err != nil || !v.Covers(stable), err
 }
 
 // countLag returns the number of records below the ends that the rows lack, or -1 with an error. A deleted offset counts as one.
@@ -124,18 +140,48 @@ func (v *version) countLag(ctx context.Context, env Env, ends []base.Offset) (la
 
 // Notice is table.Options.Notice. The caller must have entered Env.Calls.
 func Notice(ctx context.Context, env Env, t *catalog.Topic) (string, error) {
-	v, err := versionOf(ctx, env, t)
-	if err != nil {
+	if !t.Config().Aggregate {
+		return noticeOfUnclaimed(ctx, t)
+	}
+	// An idle writer does not renew CurrentUntil, so the first record after a pause makes the rows overdue until its commit.
+	// Another look tells that from a writer that is behind or hangs.
+	began, firstAt := time.Now(), base.NoOffset
+	for pause := time.Millisecond; ; pause = min(2*pause, wakeTime/10) {
+		v, err := versionOf(ctx, env, t)
+		if err != nil {
+			return "", err
+		}
+		if v.TableID == "" {
+			return "aggregate " + t.Name + " has not been built, or has lost its position", nil
+		}
+		status, err := v.status(ctx, env, false)
+		if status.Failure != "" || status.Lag == 0 { // the rest makes no difference
+			return status.Notice(), nil
+		}
+		if firstAt == base.NoOffset {
+			firstAt = v.At
+		}
+		mayJustHaveWoken := status.Overdue && status.Processes > 0 && v.At == firstAt && time.Since(began) < wakeTime
+		if err != nil || !mayJustHaveWoken {
+			return status.Notice(), err
+		}
+		if err := base.Sleep(ctx, base.SystemClock{}, pause); err != nil {
+			return "", err
+		}
+	}
+}
+
+// wakeTime is how long a writer may take from the first record after a pause to its commit.
+const wakeTime = 2 * batchTime
+
+// noticeOfUnclaimed returns the notice for a table that only has the name of a version. If it is empty, a reader has created it.
+// Otherwise it is the program's own.
+func noticeOfUnclaimed(ctx context.Context, t *catalog.Topic) (string, error) {
+	end, err := t.Partitions()[0].End(ctx, false)
+	if err != nil || end > 0 || len(t.Partitions()) > 1 {
 		return "", err
 	}
-	if v.TableID == "" {
-		return "aggregate " + t.Name + " has not been built, or has lost its position", nil
-	}
-	status, err := v.status(ctx, env, false)
-	if status.Failure != "" || status.Lag == 0 { // the rest makes no difference
-		err = nil
-	}
-	return status.Notice(), err
+	return "aggregate " + t.Name + " has been deleted, or no process has opened it yet", nil
 }
 
 // source returns the topic that a position is in, or ErrTopicDeleted.

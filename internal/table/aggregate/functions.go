@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/table/keyshape"
 )
 
 // ErrDeleteRow is the result of a fold that deletes its row.
@@ -22,8 +23,11 @@ type Functions[E, K, V any] struct {
 	Fold        func(K, *V, E) error
 	Expires     func(K) time.Time // may be nil
 	EncodeKey   func(K) ([]byte, error)
+	KeyShape    keyshape.Shape // by which errors show a key as the tools accept it
 	EncodeValue func(V) ([]byte, error)
 	DecodeValue func([]byte) (V, error)
+	// ValueCodec tells the built-in codecs apart, and is "" for others.
+	ValueCodec string
 }
 
 // Folder is a *Functions without its types.

@@ -24,7 +24,7 @@ func (p Protector) CheckDelete(ctx context.Context, t *catalog.Topic) error {
 	}
 	env, name := p(), aggregatestate.Owner(t.Name)
 	if t.Name == name+aggregatestate.PositionsSuffix {
-		if !slices.Contains(aggregatestate.Names(topics(env)), name) {
+		if !hasVersions(env, name) {
 			return nil
 		}
 		return refuseDeletion(t, fmt.Sprintf("has the positions of aggregate %q, whose rows need them", name), name)
@@ -103,4 +103,27 @@ func Delete(ctx context.Context, env Env, name string, only []int, deleteTable f
 		}
 	}
 	return nil
+}
+
+// DeleteTable deletes one table of an aggregate on purpose. The positions stay protected, and go with the last version.
+func DeleteTable(ctx context.Context, env Env, t *catalog.Topic) error {
+	name, _ := aggregatestate.ParseTable(t.Name)
+	if name == "" || !t.Config().Aggregate {
+		return env.Topics.Delete(ctx, t)
+	}
+	if err := env.Topics.DeleteUnprotected(ctx, t); err != nil {
+		return err
+	}
+	positions := env.Catalog.Topic(name + aggregatestate.PositionsSuffix)
+	if positions == nil || !positions.Config().Aggregate || hasVersions(env, name) {
+		return nil
+	}
+	if err := env.Topics.Delete(ctx, positions); !catalog.IsGone(err) {
+		return err
+	}
+	return nil
+}
+
+func hasVersions(env Env, name string) bool {
+	return slices.Contains(aggregatestate.Names(topics(env)), name)
 }

@@ -17,10 +17,10 @@ import (
 const (
 	// sampleSize records miss a change that affects a twentieth of all records once in 500,000 times.
 	sampleSize = 256
-	// populationMax keeps the sample of a long topic among its recent records, which are cheap to read.
-	populationMax = 100_000
-	// measureEvery is how often the writer looks at what retention has left of the source.
-	measureEvery = 10 * time.Minute
+	// tieredPopulationMax keeps the sample of a tiered source among its recent records, which need no download.
+	tieredPopulationMax = 100_000
+	// resampleEvery is how often the writer fits the sample to what retention has left of the source.
+	resampleEvery = time.Hour
 )
 
 // sample is a random choice of the records that the rows include and the source still has. The writer maintains it as a
@@ -29,11 +29,11 @@ type sample struct {
 	aggregatestate.Sample
 	at         base.Offset // of its row, or base.NoOffset if the table has no sample yet
 	population int64       // the n above
-	measured   time.Time
+	loaded     time.Time
 }
 
-// loadSample returns the sample for a position. If there is none, as after release 0.7.0, it chooses records whose sums
-// are unknown.
+// loadSample returns the sample for a position. Where it lacks records, as after retention or release 0.7.0, it gets others
+// whose sums are unknown.
 func (s *session) loadSample(ctx context.Context, p *aggregatestate.Position) (x sample, _ error) {
 	r, ok, err := s.positions.Get(ctx, aggregatestate.SampleKey(s.opts.Version), table.Current)
 	if ok {
@@ -46,43 +46,60 @@ func (s *session) loadSample(ctx context.Context, p *aggregatestate.Position) (x
 	if x.TableID != p.TableID {
 		x = sample{Sample: aggregatestate.Sample{TableID: p.TableID}, at: base.NoOffset}
 	}
-	counted, err := s.measure(ctx, &x, p)
-	if x.at == base.NoOffset {
-		x.choose(counted)
+	population, err := s.population(ctx, p)
+	if err != nil {
+		return x, err
 	}
-	return x, err
+	x.Records = slices.DeleteFunc(x.Records, func(r aggregatestate.Sampled) bool {
+		return int(r.Partition) >= len(population) || r.Offset < population[r.Partition].from
+	})
+	x.population, x.loaded = size(population), time.Now()
+	x.fill(population)
+	return x, nil
 }
 
 // offsetRange is [from, to).
 type offsetRange struct{ from, to base.Offset }
 
-// measure fits x to the records that the rows include and the source still has, and returns those by partition.
-func (s *session) measure(ctx context.Context, x *sample, p *aggregatestate.Position) ([]offsetRange, error) {
+func size(ranges []offsetRange) (offsets int64) {
+	for _, r := range ranges {
+		offsets += int64(r.to - r.from)
+	}
+	return offsets
+}
+
+// population returns, by partition, the offsets from which a sample is taken.
+func (s *session) population(ctx context.Context, p *aggregatestate.Position) ([]offsetRange, error) {
 	infos, err := s.env.Topics.Topics.Infos(ctx, s.opts.Source.ID, false)
 	if err != nil {
 		return nil, s.opts.Source.MapError(err)
 	}
 	counted := make([]offsetRange, len(infos))
-	x.population, x.measured = 0, time.Now()
 	for i, info := range infos {
 		counted[i] = offsetRange{info.LogStart, max(info.LogStart, p.Next(i))}
-		x.population += int64(counted[i].to - counted[i].from)
 	}
-	x.Records = slices.DeleteFunc(x.Records, func(r aggregatestate.Sampled) bool {
-		return int(r.Partition) >= len(counted) || r.Offset < counted[r.Partition].from
-	})
+	if all := size(counted); s.opts.Source.Config().RemoteStorage && all > tieredPopulationMax {
+		for i, r := range counted {
+			counted[i].from = r.to - (r.to-r.from)*tieredPopulationMax/base.Offset(all)
+		}
+	}
 	return counted, nil
 }
 
-// choose fills an empty sample as if the writer had offered it the last records of each partition.
-func (x *sample) choose(counted []offsetRange) {
-	share := min(1, populationMax/float64(max(1, x.population)))
-	x.population = 0
-	for partition, r := range counted {
-		for offset := r.to - base.Offset(share*float64(r.to-r.from)); offset < r.to; offset++ {
-			if slot, ok := x.offer(int32(partition), offset); ok {
-				x.Records[slot] = aggregatestate.Sampled{Partition: int32(partition), Offset: offset}
-			}
+// fill makes one attempt for each missing record to choose another. A small population thus may not be covered whole.
+func (x *sample) fill(population []offsetRange) {
+	random := rand.New(rand.NewPCG(uint64(x.population), uint64(x.at)))
+	for range min(sampleSize, x.population) - int64(len(x.Records)) {
+		partition, skipped := 0, base.Offset(random.Int64N(x.population))
+		for ; skipped >= population[partition].to-population[partition].from; partition++ {
+			skipped -= population[partition].to - population[partition].from
+		}
+		r := aggregatestate.Sampled{Partition: int32(partition), Offset: population[partition].from + skipped}
+		isSame := func(other aggregatestate.Sampled) bool {
+			return other.Partition == r.Partition && other.Offset == r.Offset
+		}
+		if !slices.ContainsFunc(x.Records, isSame) {
+			x.Records = append(x.Records, r)
 		}
 	}
 }
@@ -90,18 +107,17 @@ func (x *sample) choose(counted []offsetRange) {
 // offer returns the index in x.Records at which the caller must put a record, if it is chosen. The choice depends only on x and
 // the arguments, so that tests are repeatable.
 func (x *sample) offer(partition int32, offset base.Offset) (slot int, ok bool) {
-	x.population = min(x.population+1, populationMax)
+	x.population++
 	var random rand.PCG
 	random.Seed(uint64(partition), uint64(offset))
-	slot = int(random.Uint64() % uint64(x.population))
-	if slot >= sampleSize {
+	if random.Uint64()%uint64(x.population) >= sampleSize {
 		return 0, false
 	}
 	if len(x.Records) < sampleSize {
-		slot = len(x.Records)
 		x.Records = append(x.Records, aggregatestate.Sampled{})
+		return len(x.Records) - 1, true
 	}
-	return slot, true
+	return int(random.Uint64() % sampleSize), true
 }
 
 // put fills the slots that offer has returned.
@@ -113,8 +129,10 @@ func (x *sample) put(f Folder, chosen map[int]*engine.Record) {
 
 // removeUnknown removes the records whose results cannot be compared.
 func (x *sample) removeUnknown() {
-	x.Records = slices.DeleteFunc(x.Records, func(r aggregatestate.Sampled) bool { return r.Sum == 0 })
+	x.Records = slices.DeleteFunc(x.Records, isUnknown)
 }
+
+func isUnknown(r aggregatestate.Sampled) bool { return r.Sum == 0 }
 
 // clone returns a copy that can be changed without affecting x.
 func (x *sample) clone() sample {

@@ -43,6 +43,8 @@ func (s *step) run(ctx context.Context, c *consume.Consumer) (behind bool, _ err
 		return false, err
 	}
 	next, behind := s.advanced(c) // records that arrive from now on are no backlog
+	s.renew()
+	next.CurrentUntil = s.currentUntil
 	if err := s.readRows(ctx); err != nil {
 		return false, err
 	}
@@ -65,6 +67,7 @@ func (s *step) collect(ctx context.Context, c *consume.Consumer) error {
 			}
 			continue
 		}
+		s.renew() // before the fold, which may be slow
 		if last == nil || last.Partition != r.Partition {
 			last = new(engine.Record)
 			s.last[r.Partition] = last

@@ -93,7 +93,8 @@ func (s *session) verifyFunctions(ctx context.Context, v *verified) (err error) 
 	if err != nil {
 		return err
 	}
-	if v.sample.at != base.NoOffset && v.sample.at == s.checkedSample {
+	isComplete := !slices.ContainsFunc(v.sample.Records, isUnknown)
+	if isComplete && v.sample.at == s.checkedSample {
 		return nil
 	}
 	slices.SortFunc(v.sample.Records, func(a, b aggregatestate.Sampled) int {
@@ -128,8 +129,8 @@ func (s *session) verifyFunctions(ctx context.Context, v *verified) (err error) 
 // sampledGapMax is the number of offsets that are cheaper to read through than to skip.
 const sampledGapMax = 64
 
-// readSampled returns copies of the records of a sorted sample. A record is nil if the source does not have it, or cannot read
-// it from the bucket. The other records then have to do.
+// readSampled returns copies of the records of a sorted sample. A record is nil if it is out of reach, or if its offset has no
+// committed record.
 func (s *session) readSampled(ctx context.Context, sorted []aggregatestate.Sampled) ([]*engine.Record, error) {
 	var runs [][]aggregatestate.Sampled
 	from := 0
@@ -151,7 +152,7 @@ func (s *session) readRun(ctx context.Context, run []aggregatestate.Sampled) ([]
 	}
 	records := make([]*engine.Record, len(run))
 	for r, err := range consume.Between(ctx, s.env.Env.Env, part, run[0].Offset, run[len(run)-1].Offset+1) {
-		if errors.Is(err, engine.ErrOffsetOutOfRange) || errors.Is(err, storetype.ErrRemote) {
+		if isOutOfReach(err) {
 			break
 		} else if err != nil {
 			return nil, err
@@ -161,6 +162,12 @@ func (s *session) readRun(ctx context.Context, run []aggregatestate.Sampled) ([]
 		}
 	}
 	return records, nil
+}
+
+// isOutOfReach reports whether a record has been deleted, or is only in a bucket that fails. The aggregate has counted it, and can
+// continue without it.
+func isOutOfReach(err error) bool {
+	return errors.Is(err, engine.ErrOffsetOutOfRange) || errors.Is(err, storetype.ErrRemote)
 }
 
 // verifyRows checks that the table ends with the rows of the position's commit. Only expiry can have removed them.
@@ -219,7 +226,7 @@ func (s *session) verifyPartition(ctx context.Context, part *catalog.Partition, 
 	}
 	for r, err := range consume.Between(ctx, s.env.Env.Env, part, at.Read-1, at.Read) {
 		switch {
-		case errors.Is(err, engine.ErrOffsetOutOfRange): // retention has deleted it
+		case isOutOfReach(err):
 			return nil
 		case err != nil:
 			return err

@@ -29,6 +29,8 @@ const (
 	fetchBytesMax = 16 << 20
 	// decodeAheadMin is the least number of records for which a second core pays.
 	decodeAheadMin = 64
+	// overdueAfter is how long, beyond its interval, an aggregate that does not catch up is still read. It allows for a restart.
+	overdueAfter = 15 * time.Second
 	// diskFullRetry is how long the writer waits after a full disk has rejected a commit.
 	diskFullRetry = time.Second
 	// failureBytesMax limits the stored text of a failure.
@@ -42,6 +44,8 @@ var (
 	errRowsTooLarge = errors.New("the rows are too large for a transaction")
 	// errHalve ends a batch of several records, of which one has failed or which are too much for one transaction.
 	errHalve = errors.New("the batch must be smaller")
+	// errResample makes the writer load its sample again.
+	errResample = errors.New("the sample may be outdated")
 	// errDiskFull has no numbers, so that it is stored only once.
 	errDiskFull = fmt.Errorf("%w; the aggregate continues once there is space", storetype.ErrDiskFull)
 )
@@ -81,6 +85,17 @@ type writer struct {
 	// spoiled by any of its records. So the next batch takes half of the suspects. It is either committed, or halves them again.
 	// That ends with a batch of the one record that fails, after about twice the work of the first batch.
 	suspects int
+	// isIdle is set if the writer has found no further record, and has not renewed currentUntil since.
+	isIdle       bool
+	currentUntil int64 // for the next position
+}
+
+// renew extends currentUntil if the writer has been idle until now.
+func (w *writer) renew() {
+	if w.isIdle {
+		w.currentUntil = w.env.Tables.Now().Add(w.opts.Interval + overdueAfter).UnixMilli()
+	}
+	w.isIdle = false
 }
 
 // write folds the source into the rows until ctx ends or the writer fails.
@@ -93,7 +108,7 @@ func (s *session) write(ctx context.Context) error {
 		switch {
 		case err == nil || err == errHalve:
 			err = w.follow(ctx)
-		case !isOfRecord && errors.Is(err, update.ErrConflict): // another process has changed the position
+		case err == errResample, !isOfRecord && errors.Is(err, update.ErrConflict): // or another process has changed the position
 			err = w.resume(ctx)
 		case err == errDiskFull:
 			err = w.pauseForSpace(ctx)
@@ -142,7 +157,8 @@ func (w *writer) resume(ctx context.Context) error {
 		return err
 	}
 	w.position, w.sample, w.suspects = v.Stored, v.sample, 0
-	if v.adopted { // the next release then needs no AllowChangedFunctions
+	w.isIdle, w.currentUntil = false, max(1, v.CurrentUntil) // the rows of release 0.7.0 are of an unknown age
+	if v.adopted {                                           // the next release then needs no AllowChangedFunctions
 		w.position, _, err = w.store(ctx, w.opts.Version, v.Stored, &v.Position, &v.sample, nil)
 		if err != nil {
 			return err
@@ -201,6 +217,7 @@ func (w *writer) advanced(c *consume.Consumer) (next aggregatestate.Position, be
 		next.Failure = aggregatestate.Failure{}
 	}
 	next.Built = next.Built || caughtUp
+	w.isIdle = caughtUp && !behind
 	return next, behind
 }
 
@@ -210,10 +227,8 @@ func sameProgress(a, b *aggregatestate.Position) bool {
 
 // step collects and commits one batch. If that has caught up, it lets the records of the next one accumulate.
 func (w *writer) step(ctx context.Context, c *consume.Consumer) error {
-	if time.Since(w.sample.measured) >= measureEvery {
-		if _, err := w.measure(ctx, &w.sample, &w.position.Position); err != nil {
-			return err
-		}
+	if time.Since(w.sample.loaded) >= resampleEvery {
+		return errResample
 	}
 	s := w.newStep()
 	behind, err := s.run(ctx, c)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -112,28 +111,17 @@ func (m *metered) checkDigests(l *leat.Log) {
 		case "records":
 			got = hexDigest(slices.DeleteFunc(m.records(l, name), func(r leat.Record) bool { return r.Offset >= m.Ends[name][r.Partition] }))
 		case "rows":
-			got = hexDigest(m.rows(l, name))
+			table, err := l.Table(m.Context(), name)
+			require.NoError(m, err)
+			var rows []leat.Record
+			for r, err := range table.AllowBehind().Scan(m.Context(), leat.KeyRange{}) { // the kill has left the aggregates behind
+				require.NoError(m, err)
+				rows = append(rows, r)
+			}
+			got = hexDigest(rows)
 		}
 		require.Equal(m, want, got, key)
 	}
-}
-
-// rows returns the rows of a table. Those of an aggregate that the kill has left behind can only be taken from its log.
-func (m *metered) rows(l *leat.Log, name string) (rows []leat.Record) {
-	table, err := l.Table(m.Context(), name)
-	require.NoError(m, err)
-	for r, err := range table.Scan(m.Context(), leat.KeyRange{}) {
-		if errors.Is(err, leat.ErrAggregateBehind) {
-			latest := make(map[string]leat.Record)
-			for _, r := range m.records(l, name) {
-				latest[string(r.Key)] = r
-			}
-			return slices.DeleteFunc(slices.Collect(maps.Values(latest)), func(r leat.Record) bool { return r.Value == nil })
-		}
-		require.NoError(m, err)
-		rows = append(rows, r)
-	}
-	return rows
 }
 
 // hexDigest returns the number of records, and the SHA-256 of their sorted lines.

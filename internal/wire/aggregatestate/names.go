@@ -19,8 +19,11 @@ func Table(name string, version int) string { return name + ".v" + strconv.Itoa(
 func ParseTable(table string) (name string, version int) {
 	prefix := strings.TrimRight(table, "0123456789")
 	name, ok := strings.CutSuffix(prefix, ".v")
+	if !ok { // the usual case, in every read of a table
+		return "", 0
+	}
 	version, err := strconv.Atoi(table[len(prefix):])
-	if !ok || err != nil {
+	if err != nil {
 		return "", 0
 	}
 	return name, version
@@ -54,22 +57,17 @@ func Names(topics []string) (names []string) {
 	return names
 }
 
-// TablesToDelete returns those of the topics that deleting some versions of an aggregate deletes, in that order. No versions
-// mean all. The positions go with the last version.
+// TablesToDelete returns those of the topics that a client deletes for some versions of an aggregate, in that order. No versions
+// mean the whole aggregate. The server deletes the positions with the last version, because ACLs may hide versions from a client.
 func TablesToDelete(topics []string, name string, versions []int) (tables []string) {
-	versionRemains := false
 	for _, topic := range slices.Sorted(slices.Values(topics)) {
 		owner, version := ParseTable(topic)
-		if owner != name || owner == "" {
-			continue
-		}
-		if len(versions) == 0 || slices.Contains(versions, version) {
+		isSelected := len(versions) == 0 || slices.Contains(versions, version)
+		if owner != "" && owner == name && isSelected {
 			tables = append(tables, topic)
-		} else {
-			versionRemains = true
 		}
 	}
-	if !versionRemains && slices.Contains(topics, name+PositionsSuffix) {
+	if len(versions) == 0 && slices.Contains(topics, name+PositionsSuffix) { // they may be all that is left
 		tables = append(tables, name+PositionsSuffix)
 	}
 	return tables

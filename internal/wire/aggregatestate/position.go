@@ -23,6 +23,9 @@ type Position struct {
 	Expired int64 `json:"expired,omitempty"`
 	// Built is set once the aggregate has caught up for the first time.
 	Built bool `json:"built,omitempty"`
+	// CurrentUntil is the time, in Unix milliseconds, after which rows with a lag are overdue. The writer renews it whenever it has
+	// caught up. Release 0.7.0 stores none.
+	CurrentUntil int64 `json:"current_until,omitempty"`
 	// Skipped counts the undecodable records and the deleted offsets that the program has chosen to leave out.
 	Skipped int64 `json:"skipped,omitempty"`
 	// Late counts the records that were left out of a row because it had expired.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -64,7 +65,7 @@ func TestPagedPosition(t *testing.T) {
 func TestTablesToDelete(t *testing.T) {
 	topics := []string{"a.positions", "a.v2", "a.v1", "ab.v1", "b.positions"}
 	require.Equal(t, []string{"a.v1", "a.v2", "a.positions"}, TablesToDelete(topics, "a", nil))
-	require.Equal(t, []string{"a.v1", "a.v2", "a.positions"}, TablesToDelete(topics, "a", []int{2, 1}))
+	require.Equal(t, []string{"a.v1", "a.v2"}, TablesToDelete(topics, "a", []int{2, 1}))
 	require.Equal(t, []string{"a.v2"}, TablesToDelete(topics, "a", []int{2}))
 	require.Equal(t, []string{"b.positions"}, TablesToDelete(topics, "b", nil))
 	require.Empty(t, TablesToDelete(topics, "a", []int{3}))
@@ -81,7 +82,7 @@ func TestNames(t *testing.T) {
 func TestState(t *testing.T) {
 	p := Position{Partitions: []Progress{{Next: 30}}}
 	state := func(processes int, ends ...base.Offset) string {
-		s := p.Status("a", 1, ends)
+		s := p.Status("a", 1, ends, time.UnixMilli(10))
 		s.Processes = processes
 		return s.State()
 	}
@@ -89,6 +90,9 @@ func TestState(t *testing.T) {
 	require.Equal(t, "not running", state(0, 40))
 	p.Built = true
 	require.Equal(t, "running", state(1, 40, 80))
+	p.CurrentUntil = 9
+	require.Equal(t, "catching up", state(1, 40, 80))
+	require.Equal(t, "running", state(1, 30))
 	require.Equal(t, "unknown", state(1))
 	require.Equal(t, "unknown", state(-1, 30))
 }
@@ -109,7 +113,7 @@ func FuzzApply(f *testing.F) {
 				require.NoError(t, again.Apply(r.Key, r.Value, 0))
 			}
 			q := again[version]
-			require.Equal(t, p.Status("a", version, []base.Offset{5}), q.Status("a", version, []base.Offset{5}))
+			require.Equal(t, p.Status("a", version, []base.Offset{5}, time.Time{}), q.Status("a", version, []base.Offset{5}, time.Time{}))
 		}
 	})
 }

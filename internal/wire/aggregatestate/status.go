@@ -2,6 +2,7 @@ package aggregatestate
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 )
@@ -14,6 +15,7 @@ type Status struct {
 	Processes       int         `json:"processes"`
 	Lag             int64       `json:"lag"`
 	Progress        float64     `json:"progress"`
+	Overdue         bool        `json:"overdue"`
 	Skipped         int64       `json:"skipped"`
 	Late            int64       `json:"late"`
 	Failure         string      `json:"failure"`
@@ -22,7 +24,7 @@ type Status struct {
 }
 
 // Status describes a version, given the ends of its source, which are nil if they are unknown. Processes is unknown.
-func (p *Position) Status(name string, version int, ends []base.Offset) Status {
+func (p *Position) Status(name string, version int, ends []base.Offset, now time.Time) Status {
 	s := Status{Name: name, Version: version, Source: p.Source, Processes: -1, Lag: -1, Progress: -1, Skipped: p.Skipped, Late: p.Late,
 		Failure: p.Failure.Text, FailedPartition: -1, FailedOffset: -1}
 	if s.Failure != "" && p.Failure.Offset >= 0 {
@@ -30,7 +32,8 @@ func (p *Position) Status(name string, version int, ends []base.Offset) Status {
 	}
 	if ends != nil {
 		lag, share := p.Lag(ends)
-		s.Lag = lag
+		s.Overdue = p.Built && p.CurrentUntil != 0 && now.UnixMilli() > p.CurrentUntil
+		s.SetLag(lag)
 		s.Progress = min(1-share, unbuiltProgressMax)
 	}
 	if p.Built {
@@ -39,13 +42,19 @@ func (p *Position) Status(name string, version int, ends []base.Offset) Status {
 	return s
 }
 
+// SetLag replaces the number of offsets with that of the records.
+func (s *Status) SetLag(lag int64) {
+	s.Lag = lag
+	s.Overdue = s.Overdue && lag > 0
+}
+
 // unbuiltProgressMax keeps a build that has not committed its end from looking complete.
 const unbuiltProgressMax = 0.999
 
 // SetSourceDeleted records that the source does not exist, or is a later topic with the same name. No process may be left
 // that could have stored this failure.
 func (s *Status) SetSourceDeleted() {
-	s.Failure = fmt.Sprintf("its source %q has been deleted", s.Source)
+	s.Failure = fmt.Sprintf("its source %q has been deleted; to count a new topic with that name, raise Version", s.Source)
 	s.FailedPartition, s.FailedOffset = -1, -1
 }
 
@@ -63,12 +72,14 @@ func (s Status) State() string {
 		return "unknown"
 	case s.Progress < 1:
 		return fmt.Sprintf("building, %d %%", int(100*s.Progress))
+	case s.Overdue:
+		return "catching up"
 	}
 	return "running"
 }
 
-// Notice says why the rows must not be taken for the current totals. It returns "" if they may. A running aggregate that has
-// been built is current despite a lag, and so is one that nobody runs if its source has no new records.
+// Notice says why the rows must not be taken for the current totals. It returns "" if they may. A running aggregate that keeps
+// up is current despite a lag, and so is one that nobody runs if its source has no new records.
 func (s Status) Notice() string {
 	aggregate := "aggregate " + s.Table()
 	switch {
@@ -80,6 +91,8 @@ func (s Status) Notice() string {
 		return fmt.Sprintf("%s has a lag of %d, and no process has it open", aggregate, s.Lag)
 	case s.Progress < 1:
 		return fmt.Sprintf("%s is being built, and has read %d %% of its source", aggregate, int(100*s.Progress))
+	case s.Overdue:
+		return fmt.Sprintf("%s is catching up, and has a lag of %d", aggregate, s.Lag)
 	}
 	return ""
 }

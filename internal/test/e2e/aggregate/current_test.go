@@ -5,11 +5,13 @@ import (
 	"errors"
 	"iter"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
 )
@@ -157,5 +159,68 @@ func TestStoppedAggregateCausesNoDeadLetter(t *testing.T) {
 		s.open(config{})
 		require.NoError(s, s.log.WaitProcessed(s.ctx, "reader", "events"))
 		require.False(s, s.exists("dlq.reader"))
+	})
+}
+
+func TestAggregateThatCatchesUpIsNotRead(t *testing.T) {
+	everywhere(t, func(s *site) {
+		var isSlow atomic.Bool
+		fold := func(k key, t *total, r record) error {
+			if isSlow.Load() && k == all {
+				time.Sleep(10 * time.Millisecond)
+			}
+			return foldOf(1)(k, t, r)
+		}
+		s.add(5)
+		a := s.openWith(fold, config{})
+		table := s.sync(a)
+		time.Sleep(time.Minute)
+		s.add(5)
+		require.NoError(s, s.getError(table), "the first record after a pause")
+
+		s.sync(a)
+		require.NoError(s, a.Close())
+		s.add(1000)
+		time.Sleep(time.Minute)
+		isSlow.Store(true)
+		a = s.openWith(fold, config{})
+		for range 2 { // before and after its first commit
+			require.ErrorContains(s, s.getError(table), "is catching up")
+			time.Sleep(2 * time.Second)
+		}
+		isSlow.Store(false)
+		s.exact(a, 1)
+	})
+}
+
+func TestHungFoldIsNotRead(t *testing.T) {
+	standalone(t, func(s *site) {
+		release := make(chan struct{})
+		defer close(release)
+		table := s.sync(s.openWith(func(key, *total, record) error {
+			<-release
+			return nil
+		}, config{}))
+		s.add(1)
+		time.Sleep(time.Minute)
+		require.ErrorIs(s, s.getError(table), leat.ErrAggregateBehind)
+	})
+}
+
+func TestOpenTransactionLeavesTheTotalsCurrent(t *testing.T) {
+	standalone(t, func(s *site) {
+		table := s.sync(s.open(config{}))
+		end := s.beginTransaction(10)
+		time.Sleep(30 * time.Second)
+		require.NoError(s, s.getError(table))
+		end(kgo.TryCommit)
+	})
+}
+
+func TestDeletedVersionIsNotReadAsEmpty(t *testing.T) {
+	everywhere(t, func(s *site) {
+		s.add(5)
+		s.sync(s.open(config{Version: 2}))
+		require.ErrorContains(s, s.getError(s.openByName()), "has been deleted, or no process has opened it")
 	})
 }

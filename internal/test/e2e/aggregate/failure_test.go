@@ -2,6 +2,7 @@ package aggregate
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"runtime"
 	"strings"
@@ -37,7 +38,7 @@ func TestFailedFoldStopsBeforeItsRecord(t *testing.T) {
 				var failed *leat.ProcessError
 				require.ErrorAs(s, s.syncError(second), &failed)
 				require.ErrorAs(s, s.syncError(first), &failed)
-				require.ErrorContains(s, failed, `row "{order `)
+				require.ErrorContains(s, failed, fmt.Sprintf(`row "order,%d,0001-01-01T00:00:00Z"`, failed.Partition))
 				require.Equal(s, total{7, 21}, s.storedRows()[all])
 
 				time.Sleep(35 * time.Second) // both try again

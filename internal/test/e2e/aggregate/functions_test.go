@@ -2,6 +2,7 @@ package aggregate
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
 // runOnce opens the aggregate "once" with JSON rows by customer, waits for it, and closes it.
@@ -94,10 +96,17 @@ func TestSampleFollowsTheRetention(t *testing.T) {
 		s.add(20_000)
 		count := func(n *int, _ record) { *n++ }
 		require.NoError(s, runOnce(s, count))
-		s.trim()
-		s.produce(eventOf("new", event{}))
+		infos, err := s.events.Untyped().PartitionInfos(s.ctx)
+		require.NoError(s, err)
+		for _, info := range infos {
+			require.NoError(s, fixture.Partition(s, s.log, "events", info.Partition).DeleteRecords(s.ctx, info.HighWatermark-40))
+		}
 		require.NoError(s, runOnce(s, count))
-		require.ErrorContains(s, runOnce(s, func(n *int, _ record) { *n += 2 }), "the functions have changed")
+		require.ErrorContains(s, runOnce(s, func(n *int, r record) {
+			if r.Offset%20 != 0 {
+				*n++
+			}
+		}), "the functions have changed")
 	})
 }
 
@@ -127,6 +136,9 @@ func TestEveryChangeOfTheRowTypeIsRefused(t *testing.T) {
 		} {
 			require.ErrorContains(s, err, "the row type has changed", name)
 		}
+		_, err := leat.OpenAggregate(s.ctx, s.events, "once", leat.StringCodec(), leat.NewCodec(leat.JSONCodec[row]().Encode, leat.JSONCodec[row]().Decode),
+			byCustomer, func(string, *row, record) error { return nil }, leat.AggregateConfig[string]{})
+		require.ErrorContains(s, err, "the row type has changed", "another codec")
 		type renamed row
 		require.NoError(s, runOnce(s, ignore[renamed]))
 	})
@@ -170,5 +182,34 @@ func TestRowsShareNothing(t *testing.T) {
 			require.Equal(s, []row{want, want, want}, rows)
 			require.NoError(s, a.Close())
 		}
+	})
+}
+
+func TestKeysMayBeASliceThatARowKeeps(t *testing.T) {
+	standalone(t, func(s *site) {
+		tags, err := leat.OpenTopic(s.ctx, s.log, "tags", leat.StringCodec(), leat.JSONCodec[[]string](), leat.TopicConfig{})
+		require.NoError(s, err)
+		type tagged = leat.TypedRecord[string, []string]
+		type row struct {
+			Count int
+			Tags  []string
+		}
+		const records = 20_000 // enough for folds into rows that have been read
+		require.NoError(s, tags.ProduceAll(s.ctx, func(yield func(string, []string) bool) {
+			for i := 0; i < records && yield("", []string{"b", "a"}); i++ {
+			}
+		}))
+		a, err := leat.OpenAggregate(s.ctx, tags, "by-tag", leat.StringCodec(), leat.JSONCodec[row](), func(r tagged) []string { return r.Value },
+			func(_ string, r *row, t tagged) error {
+				*r = row{r.Count + 1, t.Value}
+				slices.Sort(r.Tags)
+				return nil
+			}, leat.AggregateConfig[string]{})
+		require.NoError(s, err)
+		table, err := a.Sync(s.ctx)
+		require.NoError(s, err)
+		got, _, err := table.Get(s.ctx, "a")
+		require.NoError(s, err)
+		require.Equal(s, records, got.Count)
 	})
 }

@@ -38,18 +38,24 @@ func TestDeletedTableIsRebuilt(t *testing.T) {
 
 // Release 0.7.0 allowed the deletion.
 func TestRowsWithoutPositionAreRefused(t *testing.T) {
+	var below engine.Engine
 	standalone(t, func(s *site) {
 		s.add(50)
 		a := s.open(config{})
 		table := s.sync(a)
-		s.deleteUnprotected("totals.positions")
+		require.NoError(s, below.DeleteTopic(s.ctx, engine.TopicID(fixture.Topic(s, s.log, "totals.positions").ID())))
 		s.add(1)
 		require.ErrorContains(s, s.syncError(a), "has rows but no position")
 		require.ErrorIs(s, s.getError(table), leat.ErrAggregateBehind)
 		require.NoError(s, s.log.DeleteAggregate(s.ctx, "totals"))
 		time.Sleep(time.Minute)
 		s.exact(a, 1)
-	})
+	}, leattest.WithConfig(func(c *leat.Config) {
+		c.Machine.WrapEngine = func(e engine.Engine) engine.Engine {
+			below = e
+			return e
+		}
+	}))
 }
 
 func TestTablesOfTheProgramAreLeftAlone(t *testing.T) {

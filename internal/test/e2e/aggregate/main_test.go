@@ -12,11 +12,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -259,25 +257,5 @@ func (s *site) openByName() *leat.TypedTable[key, total] {
 	return table
 }
 
-// storedRows returns the rows of version 1 from the table's log, so also if they are not current.
-func (s *site) storedRows() map[key]total {
-	c, err := s.log.NewConsumer(leat.Assign("totals.v1"))
-	require.NoError(s, err)
-	defer c.Close()
-	rows := map[key]total{}
-	for r, err := range s.openByName().Topic().DecodeAll(c.RecordsToEnd(s.ctx)) {
-		require.NoError(s, err)
-		rows[r.Key] = r.Value
-	}
-	return rows
-}
-
-// deleteUnprotected deletes one table of an aggregate, as "leat aggregate delete" does.
-func (s *site) deleteUnprotected(topic string) {
-	req := kmsg.NewPtrDeleteTopicsRequest()
-	req.Topics, req.TimeoutMillis = []kmsg.DeleteTopicsRequestTopic{{Topic: &topic}}, 10_000
-	wire.SetAggregateDeletion(req)
-	resp, err := req.RequestWith(s.ctx, s.kafkaClient())
-	require.NoError(s, err)
-	require.Zero(s, resp.Topics[0].ErrorCode)
-}
+// storedRows returns the rows of version 1, also if they are not current.
+func (s *site) storedRows() map[key]total { return s.contents(s.openByName().AllowBehind()) }

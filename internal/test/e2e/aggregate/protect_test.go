@@ -6,8 +6,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -83,4 +85,24 @@ func TestSourceDoesNotInheritCompaction(t *testing.T) {
 			s.exact(s.open(config{}), 1)
 		}, leattest.WithDir(dir), leattest.WithConfig(func(c *leat.Config) { c.TopicDefaults.CleanupPolicy = policy }))
 	}
+}
+
+// A client from which ACLs hide version 2 takes version 1 for the whole aggregate.
+func TestPositionsStayWhileAVersionNeedsThem(t *testing.T) {
+	standalone(t, func(s *site) {
+		s.add(50)
+		require.NoError(s, s.exact(s.open(config{}), 1).Close())
+		two := s.exact(s.open(config{Version: 2}), 2)
+		req := kmsg.NewPtrDeleteTopicsRequest()
+		req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: new("totals.v1")}, {Topic: new("totals.positions")}}
+		wire.SetAggregateDeletion(req)
+		_, err := req.RequestWith(s.ctx, s.kafkaClient())
+		require.NoError(s, err)
+		require.False(s, s.exists("totals.v1"))
+		require.True(s, s.exists("totals.positions"))
+
+		require.NoError(s, s.exact(two, 2).Close())
+		require.NoError(s, s.log.DeleteAggregate(s.ctx, "totals", 2))
+		require.False(s, s.exists("totals.positions"))
+	})
 }

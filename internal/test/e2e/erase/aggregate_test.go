@@ -51,7 +51,7 @@ func openProfiles(t *testing.T, d deployment, profile string) (*leat.TypedTopic[
 			}
 			*row = profile
 			return nil
-		}, leat.AggregateConfig[string]{Interval: 20 * time.Second})
+		}, leat.AggregateConfig[string]{Interval: 3 * time.Minute})
 	require.NoError(t, err)
 	require.NoError(t, fixture.OnlyError(profiles.Sync(ctx)))
 	return notes, profiles
