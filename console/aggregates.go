@@ -53,22 +53,47 @@ func (c *Console) aggregate(w http.ResponseWriter, r *http.Request) error {
 		table = r.PostForm.Get("name")
 	}
 	a := s.aggregate(table)
-	if a == nil && s.AggregatesErr != nil {
-		return unavailable(s.AggregatesErr, "The state of aggregate %q is unknown.", table)
-	}
 	if a == nil {
-		return c.missingTopic(ctx, s, aggregatestate.Owner(table)+aggregatestate.PositionsSuffix, &pageError{status: http.StatusNotFound,
-			text: fmt.Sprintf("Aggregate %q does not exist.", table), todo: "It may have been deleted. See the Topics page."})
+		return c.missingAggregate(ctx, s, table)
 	}
 	if r.Method == http.MethodPost {
 		return c.deleteAggregate(ctx, w, r, s, a)
 	}
 	gaps := s.Gaps
 	if a.State() == "unknown" && s.AggregatesErr != nil {
-		gaps = append(slices.Clip(gaps), "The state is unknown: "+s.AggregatesErr.Error())
+		reason := s.AggregatesErr.Error()
+		if isDenied(s.AggregatesErr) {
+			needed := access.OnGroup(kmsg.ACLOperationDescribe, table)
+			if s.topics[a.Source] == nil {
+				needed = access.OnTopic(kmsg.ACLOperationDescribe, a.Source)
+			}
+			reason = errorSentence(c.explainDenied(s.AggregatesErr, needed))
+		}
+		gaps = append(slices.Clip(gaps), "The state is unknown: "+reason)
 	}
 	return c.render(w, r, "aggregate", http.StatusOK, page{Title: table, Section: "topics", Live: s.refreshSeconds(), Gaps: gaps,
 		Data: &aggregateData{*a, aggregateAdvice(a)}})
+}
+
+// missingAggregate returns the error for a version that the snapshot lacks. Listing it takes its table and its positions.
+func (c *Console) missingAggregate(ctx context.Context, s *snapshot, table string) error {
+	client, err := c.connect()
+	if err != nil {
+		return err
+	}
+	absent := error(&pageError{status: http.StatusNotFound, text: fmt.Sprintf("Aggregate %q does not exist.", table), todo: "It may have been deleted. See the Topics page."})
+	if s.AggregatesErr != nil {
+		absent = unavailable(s.AggregatesErr, "The state of aggregate %q is unknown.", table)
+	}
+	if s.topics[table] == nil {
+		return c.missingTopic(ctx, s, table, absent)
+	}
+	positions := aggregatestate.Owner(table) + aggregatestate.PositionsSuffix
+	_, err = adminclient.NewTable(client, positions, probeTimeout).Get(ctx, nil)
+	if isDenied(err) {
+		return c.explainDenied(err, access.OnTopic(kmsg.ACLOperationRead, positions))
+	}
+	return absent
 }
 
 // aggregateAdvice returns what an operator can do for an aggregate that has stopped, or "".
@@ -84,18 +109,42 @@ func aggregateAdvice(a *aggregatestate.Status) string {
 	return ""
 }
 
+// canRebuild reports whether the source of a version is known to have all its records.
+func (s *snapshot) canRebuild(a *aggregatestate.Status) bool {
+	source := s.topics[a.Source]
+	return source != nil && a.Lag >= 0 && !slices.ContainsFunc(source.Partitions, func(p *partition) bool { return p.Start != 0 })
+}
+
+// tableDeletion returns what deleting a topic does to the aggregate that owns it, if any, or why the brokers would reject that.
+func (s *snapshot) tableDeletion(topic string) (effects []string, rejected error) {
+	for _, a := range s.Aggregates {
+		switch {
+		case topic == a.Name+aggregatestate.PositionsSuffix:
+			return nil, badRequest("Nothing was deleted: the topic has the positions of aggregate %s. It is deleted with the aggregate's last version.", a.Name)
+		case topic != a.Table():
+		case s.canRebuild(&a):
+			return []string{fmt.Sprintf("This is a table of aggregate %s, which builds it again from %s. Until then, its totals are incomplete.", a.Name, a.Source)}, nil
+		default:
+			return nil, badRequest("Nothing was deleted: the topic has totals of aggregate %s that %s may be unable to rebuild. To delete them, stop its program first.", a.Name, a.Source)
+		}
+	}
+	return nil, nil
+}
+
 func (c *Console) deleteAggregate(ctx context.Context, w http.ResponseWriter, r *http.Request, s *snapshot, a *aggregatestate.Status) error {
 	table := a.Table()
 	if a.Processes > 0 {
 		return badRequest("Nothing was deleted: %v.", adminclient.ErrAggregateOpen)
 	}
 	loss := "Its source may no longer have all the records that it has counted, so the totals cannot be built again."
-	isTrimmed := func(p *partition) bool { return p.Start != 0 }
-	if source := s.topics[a.Source]; source != nil && a.Lag >= 0 && !slices.ContainsFunc(source.Partitions, isTrimmed) {
+	if s.canRebuild(a) {
 		loss = "Its source still has all records, so a program that opens this version builds it again."
 	}
 	q := question{Title: "Delete aggregate " + table + "?", Button: "Delete the totals", Back: link("aggregate", "name", table),
 		Object: []any{s.topicID(table), loss}, Effects: []string{"This deletes all its rows. " + loss, "The source and the other versions stay."}}
+	if a.Failure != "" {
+		q.Effects = append(q.Effects, "A program in which it has failed does not count as a process. Unless you stop that program first, it builds this version again.")
+	}
 	if !q.isAgreed(r) {
 		return c.ask(w, r, "topics", q)
 	}

@@ -142,6 +142,25 @@ func drainStates(ctx context.Context, client *kgo.Client, nodes []*node) error {
 	return err
 }
 
+// drainObstacles returns a sentence if some replicas of a node have nowhere to go.
+func (s *snapshot) drainObstacles(drained *node) []string {
+	var topics []string
+	for _, t := range s.Topics {
+		isStuck := func(p *partition) bool {
+			isTarget := func(n *node) bool { return !n.Down && !n.Draining && !slices.Contains(p.Replicas(), n.ID) }
+			return slices.Contains(p.Replicas(), drained.ID) && !slices.ContainsFunc(s.Nodes, isTarget)
+		}
+		if slices.ContainsFunc(t.Partitions, isStuck) {
+			topics = append(topics, t.Name)
+		}
+	}
+	if len(topics) == 0 {
+		return nil
+	}
+	slices.SortFunc(topics, adminclient.CompareTopics)
+	return []string{"No other node can take its replicas of " + abbreviateList(topics) + ". The drain cannot finish until you add a node, or one that is down or draining returns."}
+}
+
 // drain starts or cancels the drain of a node.
 func (c *Console) drain(ctx context.Context, w http.ResponseWriter, r *http.Request, client *kgo.Client, s *snapshot) error {
 	id, err := strconv.ParseInt(r.PostForm.Get("node"), 10, 32)
@@ -159,7 +178,7 @@ func (c *Console) drain(ctx context.Context, w http.ResponseWriter, r *http.Requ
 	draining := r.PostForm.Get("action") == "drain"
 	if draining && !isConfirmed(r) {
 		return c.ask(w, r, "cluster", question{Title: fmt.Sprintf("Drain node %d?", n.ID), Button: "Drain the node", Back: "cluster",
-			Effects: []string{"Its replicas will be copied to the other nodes, and then deleted from this node. Canceling the drain does not move them back."}})
+			Effects: append(s.drainObstacles(n), "Its replicas will be copied to the other nodes, and then deleted from this node. Canceling the drain does not move them back.")})
 	}
 	req := adminclient.SetNodeRequest(n.ID, properties.Draining, draining)
 	result, err := askNodes(ctx, client, s.Nodes, req)

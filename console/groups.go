@@ -88,6 +88,9 @@ func (c *Console) describe(ctx context.Context, g *group) (adminclient.Group, er
 	if err != nil && (!strings.EqualFold(g.Type, "consumer") || errors.Is(err, kerr.GroupIDNotFound)) {
 		d, _, err = adminclient.DescribeClassicGroup(ctx, adm, g.Name)
 	}
+	if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok && len(shards.Errs) > 0 { // a group has one shard
+		err = shards.Errs[0].Err
+	}
 	if err != nil {
 		return d, c.explainDenied(fmt.Errorf("describing group %q: %w", g.Name, err), access.OnGroup(kmsg.ACLOperationDescribe, g.Name))
 	}
@@ -126,7 +129,8 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 	if isDenied(err) {
 		return err
 	} else if err != nil {
-		gaps, described.State = append(slices.Clip(gaps), "The members are unknown: "+err.Error()), g.State
+		gaps = append(slices.Clip(gaps), "The members are unknown: "+err.Error())
+		g = &group{Name: name, Topics: g.Topics, Lag: unknown, Err: err} // the snapshot may be older than the fault
 	}
 	d := groupData{Group: g, State: described.State, Members: described.Members, Topics: g.Topics, Chart: lagChart(c.samples(), name, s.At)}
 	if topic := properties.DeadLetterPrefix + name; s.topics[topic] != nil {

@@ -55,5 +55,5 @@ func (c *Console) overview(w http.ResponseWriter, r *http.Request) error {
 	})
 	d.Queues = d.Queues[:min(len(d.Queues), listedMax)]
 	d.Nodes = s.Nodes[:min(len(s.Nodes), listedMax)]
-	return c.render(w, r, "overview", http.StatusOK, page{Title: "Overview", Section: "overview", Live: s.refreshSeconds(), Data: &d, Gaps: s.Limits})
+	return c.render(w, r, "overview", http.StatusOK, page{Title: "Overview", Section: "overview", Live: s.refreshSeconds(), Data: &d, Gaps: slices.Concat(s.Limits, s.QueueLimits)})
 }

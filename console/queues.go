@@ -29,7 +29,7 @@ func (c *Console) queues(w http.ResponseWriter, r *http.Request) error {
 	}
 	d := queuesData{Err: cmp.Or(s.GroupsErr, s.visibility.Groups)}
 	d.Queues, d.Paging = paginate(r, s.Queues)
-	return c.render(w, r, "queues", http.StatusOK, page{Title: "Queues", Section: "queues", Live: max(s.refreshSeconds(), 5), Data: &d, Gaps: s.Gaps})
+	return c.render(w, r, "queues", http.StatusOK, page{Title: "Queues", Section: "queues", Live: max(s.refreshSeconds(), 5), Data: &d, Gaps: slices.Concat(s.Gaps, s.QueueLimits)})
 }
 
 // queueData is the data of the queue page.

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
@@ -512,6 +513,9 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 	_, t, err := c.topicOf(ctx, f.Get("topic"))
 	if err != nil {
 		return err
+	}
+	if s, err := c.shapes(ctx, t.Name); err == nil && s.Aggregate { // otherwise, the brokers decide
+		return badRequest("Nothing was produced: %s.", aggregatestate.RuleReadOnly)
 	}
 	// Browsers submit line endings as CRLF.
 	text := func(name string) string { return strings.ReplaceAll(f.Get(name), "\r\n", "\n") }

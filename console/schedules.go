@@ -141,7 +141,7 @@ func (c *Console) scheduleQuestion(r *http.Request, req *queueapi.Request, old s
 	switch {
 	case req.Op == queueapi.DeleteSchedule:
 		q.Title, q.Button = "Delete schedule "+name+"?", "Delete the schedule"
-		q.Effects = []string{"It will produce no more records, and its timing, key and value are lost. A program that declares the schedule sets it again when it starts."}
+		q.Effects = []string{"It will produce no more records, and its timing, key, value and headers are lost. A program that declares the schedule sets it again when it starts."}
 	case isTaken && name != old:
 		q.Effects = []string{adminclient.ScheduleReplaced(taken)}
 	}

@@ -51,7 +51,8 @@ type state struct {
 
 	mu      base.WaitMutex // held during a refresh, so that concurrent requests share it
 	now     *snapshot
-	commits int64 // Console.commits before now was fetched; -1 if unknown
+	commits int64     // Console.commits before now was fetched; -1 if unknown
+	fetched time.Time // when fetching now ended
 	history history
 }
 
@@ -68,8 +69,9 @@ type snapshot struct {
 	AggregatesErr error                   // why Aggregates may be incomplete
 	GroupsErr     error                   // why Groups and Queues may be incomplete
 	NodesErr      error                   // why Nodes may lack fenced nodes or drain states
-	Gaps          []string                // see gaps
+	Gaps          []string                // see explainGaps
 	Limits        []string                // the last of Gaps, which the user's ACLs cause
+	QueueLimits   []string                // like Limits, but only for the pages that list queues
 	Outage        adminclient.Outage
 
 	hidden     *wire.HiddenPartitions // nil if the brokers do not report it
@@ -211,10 +213,11 @@ func (c *Console) loadSnapshot(ctx context.Context) (*snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &c.state
+	s, arrived := &c.state, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.now != nil && time.Since(s.now.At) < freshness {
+	// A slow refresh is stale when it ends. If those who waited for it fetched one each, most would run out of time.
+	if s.now != nil && (time.Since(s.now.At) < freshness || s.fetched.After(arrived)) {
 		return s.now, nil
 	}
 	commits := c.commits()
@@ -230,7 +233,7 @@ func (c *Console) loadSnapshot(ctx context.Context) (*snapshot, error) {
 		}
 	}
 	if err := ctx.Err(); err != nil {
-		return nil, context.Cause(ctx)
+		return nil, unreachable(ctx, err)
 	}
 	now, err := fetchSnapshot(ctx, client, s.now)
 	if err != nil {
@@ -247,7 +250,7 @@ func (c *Console) loadSnapshot(ctx context.Context) (*snapshot, error) {
 		s.history.addPast(ctx, client, now, counted)
 	}
 	s.history.add(now, counted)
-	s.now, s.commits = now, commits
+	s.now, s.commits, s.fetched = now, commits, time.Now()
 	return now, nil
 }
 
@@ -287,9 +290,10 @@ func (c *Console) await(ctx context.Context, applied func(s *snapshot) bool) {
 	}
 }
 
+// unreachable returns the error of a page for which no broker has responded. If the page has run out of time, the cause is unknown.
 func unreachable(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
-		err = cause
+		return &pageError{status: 504, text: "The brokers did not respond in time.", todo: "Reload this page.", err: cause}
 	}
 	return &pageError{status: 502, text: "The brokers are unreachable.", todo: "Check that they have finished starting, that the address is that of a Kafka listener, and whether it needs TLS. Then reload this page.", err: err}
 }

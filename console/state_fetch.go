@@ -96,8 +96,7 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 	}
 	s.removeElections()
 	s.countLag(whole, client)
-	faults, limits := s.gaps()
-	s.Gaps, s.Limits = slices.Concat(faults, limits), limits
+	s.explainGaps()
 	s.Outage = m.Outage(s.visibility)
 	s.took = time.Since(s.At)
 	return s, nil

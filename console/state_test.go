@@ -54,3 +54,10 @@ func TestAutoRefreshQueriesOnlyAfterWrites(t *testing.T) {
 	require.EqualValues(t, 2, look(again, time.Hour).topics["t"].Records)
 	require.EqualValues(t, 3, look(t.Context(), time.Hour).topics["t"].Records, "a page load shows the current state")
 }
+
+func TestPageWithoutTimeNamesNoCause(t *testing.T) {
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	p := asPageError(unreachable(expired, expired.Err()))
+	require.Equal(t, "The brokers did not respond in time. Reload this page.", p.text+" "+p.todo)
+}

@@ -303,9 +303,13 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 		if a := s.aggregate(t.Name); a != nil && a.Processes == 0 { // its question says whether the totals can be rebuilt
 			return c.deleteAggregate(ctx, w, r, s, a)
 		}
+		effects, err := s.tableDeletion(t.Name)
+		if err != nil {
+			return err
+		}
 		_, records := c.countRecords(ctx, t, func(*partition) (from, to int64) { return 0, forever })
 		q := question{Title: "Delete topic " + t.Name + "?", Button: "Delete the topic and " + records.String(), Back: back, Object: []any{t.ID}, Amount: records.N,
-			Effects: []string{"This deletes its configs and all its records. It cannot be undone."}}
+			Effects: append(effects, "This deletes its configs and all its records. It cannot be undone.")}
 		q.addSourceLoss(adminclient.SourceDeleted, s, t)
 		if !q.isAgreed(r) {
 			return c.ask(w, r, "topics", q)

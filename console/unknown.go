@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 
@@ -29,6 +30,9 @@ func sum[T int64 | float64](a, b T) T {
 
 // unavailable is the error of a page that cannot be shown without something that is unknown.
 func unavailable(err error, format string, args ...any) error {
+	if isDenied(err) {
+		return &pageError{status: http.StatusForbidden, text: fmt.Sprintf(format, args...), todo: "An administrator can add the missing ACL.", err: err}
+	}
 	return &pageError{status: http.StatusServiceUnavailable, text: fmt.Sprintf(format, args...),
 		todo: "Check the overview for nodes that are down, and try again.", err: err}
 }
@@ -57,66 +61,79 @@ func isRejection(err error) bool {
 	return errors.As(err, &code) && code != kerr.UnknownServerError && code != kerr.RequestTimedOut && code != kerr.NotEnoughReplicasAfterAppend
 }
 
-// gaps explains the unknown values of a snapshot, one sentence each. limits are those that the user's ACLs cause.
-func (s *snapshot) gaps() (out, limits []string) {
-	note := func(err error, format string, args ...any) {
-		if isDenied(err) {
-			limits = append(limits, fmt.Sprintf(format, args...)+": "+err.Error())
-		} else if err != nil {
-			out = append(out, fmt.Sprintf(format, args...)+": "+err.Error())
+// gapList explains unknown values, one sentence each. A gap whose cause is a denial is a limit of the user, never a fault.
+type gapList struct{ faults, limits []string }
+
+// note adds a gap, unless err is nil.
+func (l *gapList) note(err error, format string, args ...any) {
+	if isDenied(err) {
+		l.limits = append(l.limits, fmt.Sprintf(format, args...)+": "+err.Error())
+	} else if err != nil {
+		l.faults = append(l.faults, fmt.Sprintf(format, args...)+": "+err.Error())
+	}
+}
+
+// noteEach adds a gap that lists the names with a fault, and one that lists those with a denial.
+func (l *gapList) noteEach(errs map[string]error, what string) {
+	maps.DeleteFunc(errs, func(_ string, err error) bool { return err == nil })
+	for _, denied := range []bool{false, true} {
+		names := slices.SortedFunc(maps.Keys(errs), adminclient.CompareTopics)
+		names = slices.DeleteFunc(names, func(name string) bool { return isDenied(errs[name]) != denied })
+		if len(names) > 0 {
+			l.note(errs[names[0]], "%s: %s", what, abbreviateList(names))
 		}
 	}
+}
+
+// explainGaps sets the sentences that explain the unknown values of a snapshot.
+func (s *snapshot) explainGaps() {
+	var all, ofQueues gapList
 	if s.HidesTopics() || s.HidesGroups() {
-		limits = append(limits, "Your ACLs may hide topics, groups or queues. Lists and totals cover only what you may describe; the rest is unknown.")
+		all.limits = append(all.limits, "Your ACLs may hide topics, groups or queues. Lists and totals cover only what you may describe; the rest is unknown.")
 	} else {
-		note(s.visibility.Groups, "Whether the lists are complete is unknown")
+		all.note(s.visibility.Groups, "Whether the lists are complete is unknown")
 	}
 	if s.NoQuorum() {
-		out = append(out, noQuorum)
+		all.faults = append(all.faults, noQuorum)
 	}
 	if h := s.hidden; h != nil && h.UnderReplicated+h.WithoutLeader > 0 {
-		out = append(out, fmt.Sprintf("In topics that you may not describe, %d partitions are under-replicated and %d have no leader. Their names are unknown.",
+		all.faults = append(all.faults, fmt.Sprintf("In topics that you may not describe, %d partitions are under-replicated and %d have no leader. Their names are unknown.",
 			h.UnderReplicated, h.WithoutLeader))
 	}
-	var topics, groups, members []string
-	var topicErr, groupErr, membersErr error
+	topics, groups, members := make(map[string]error), make(map[string]error), make(map[string]error)
 	for _, t := range s.Topics {
-		if err := t.gap(); err != nil {
-			topics, topicErr = append(topics, t.Name), err
-		}
+		topics[t.Name] = t.gap()
 	}
 	for _, g := range s.Groups {
-		if g.Err != nil {
-			groups, groupErr = append(groups, g.Name), g.Err
-		} else if g.membersErr != nil {
-			members, membersErr = append(members, g.Name), g.membersErr
+		groups[g.Name] = g.Err
+		if g.Err == nil {
+			members[g.Name] = g.membersErr
 		}
 	}
-	slices.SortFunc(topics, adminclient.CompareTopics)
-	note(topicErr, "Partitions or offsets of these topics are unknown: %s", abbreviateList(topics))
-	note(s.GroupsErr, "Some groups may be unknown")
-	note(groupErr, "The committed offsets of these groups are unknown: %s", abbreviateList(groups))
-	note(membersErr, "The assignments of these groups are unknown: %s", abbreviateList(members))
-	var queues, letters []string
-	var queueErr, lettersErr error
+	all.noteEach(topics, "Partitions or offsets of these topics are unknown")
+	all.note(s.GroupsErr, "Some groups may be unknown")
+	all.noteEach(groups, "The committed offsets of these groups are unknown")
+	all.noteEach(members, "The assignments of these groups are unknown")
+	depths, letters := make(map[string]error), make(map[string]error)
 	for _, q := range s.Queues {
 		if q.Depth < 0 {
-			queues, queueErr = append(queues, q.Name), cmp.Or(q.Err, errors.New(q.Unknown[0]))
+			depths[q.Name] = cmp.Or(q.Err, errors.New(q.Unknown[0]))
 		}
 		if q.DeadLetters < 0 {
-			letters, lettersErr = append(letters, q.Name), cmp.Or(q.Err, errors.New(q.Unknown[len(q.Unknown)-1]))
+			letters[q.Name] = cmp.Or(q.Err, q.DeadLettersErr, errors.New(q.Unknown[len(q.Unknown)-1]))
 		}
 	}
-	note(queueErr, "The depth of these queues is unknown: %s", abbreviateList(queues))
-	note(lettersErr, "It is unknown whether these queues have dead letters: %s", abbreviateList(letters))
-	note(s.NodesErr, "It is unknown whether nodes are down or draining")
+	ofQueues.noteEach(depths, "The depth of these queues is unknown")
+	ofQueues.noteEach(letters, "It is unknown whether these queues have dead letters")
+	all.faults = append(all.faults, ofQueues.faults...)
+	all.note(s.NodesErr, "It is unknown whether nodes are down or draining")
 	for _, n := range s.Nodes {
 		if !isDenied(n.DirsErr) { // a denied request is not a fault
-			note(n.DirsErr, "The disk usage of node %d is unknown", n.ID)
+			all.note(n.DirsErr, "The disk usage of node %d is unknown", n.ID)
 		}
 		if !isDenied(n.HealthErr) && n.unreachable == nil { // an unreachable node has an alert of its own
-			note(n.HealthErr, "The alerts and backups of node %d are unknown", n.ID)
+			all.note(n.HealthErr, "The alerts and backups of node %d are unknown", n.ID)
 		}
 	}
-	return out, limits
+	s.Gaps, s.Limits, s.QueueLimits = slices.Concat(all.faults, all.limits), all.limits, ofQueues.limits
 }

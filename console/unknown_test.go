@@ -10,6 +10,7 @@ import (
 
 func TestGapsIncludeUnknownDeadLetters(t *testing.T) {
 	s := &snapshot{Queues: []*adminclient.Queue{{Name: "known"}, {Name: "mailer", DeadLetters: unknown, Unknown: []string{"no leader"}}}}
-	faults, _ := s.gaps()
-	require.Contains(t, faults, "It is unknown whether these queues have dead letters: mailer: no leader")
+	s.explainGaps()
+	require.Empty(t, s.Limits)
+	require.Contains(t, s.Gaps, "It is unknown whether these queues have dead letters: mailer: no leader")
 }

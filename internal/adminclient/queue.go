@@ -34,8 +34,10 @@ type Queue struct {
 
 	Err error `json:"-"` // why everything is unknown
 	// Failed is the first fault that left a value unknown. It is nil if the brokers do not have the value.
-	Failed    error `json:"-"`
-	redriveAt int32 // a broker that supports Redrive, or -1
+	Failed error `json:"-"`
+	// DeadLettersErr is why the brokers have not counted DeadLetters, if they have described the queue.
+	DeadLettersErr error `json:"-"`
+	redriveAt      int32 // a broker that supports Redrive, or -1
 }
 
 // QueuePartition describes a queue in one partition.
@@ -149,7 +151,11 @@ func (q *Queue) read(g *kmsg.DescribeShareGroupOffsetsResponseGroup, broker int3
 		return
 	case dead.Error != "":
 		q.Unknown = append(q.Unknown, "dead letters: "+dead.Error)
-		q.Failed = cmp.Or(q.Failed, errors.New("dead letters: "+dead.Error))
+		q.DeadLettersErr = errors.New(dead.Error)
+		if dead.Topic == "" && dead.Workers != nil { // the coordinator has responded, so the broker withholds the topic
+			q.DeadLettersErr = errortext.Wrap(kerr.TopicAuthorizationFailed, dead.Error)
+		}
+		q.Failed = cmp.Or(q.Failed, fmt.Errorf("dead letters: %w", q.DeadLettersErr))
 	default:
 		q.DeadLetters = dead.Count
 	}

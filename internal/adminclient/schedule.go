@@ -29,5 +29,5 @@ func FindSchedules(ctx context.Context, client *kgo.Client, names ...string) (ma
 
 // ScheduleReplaced returns the consequence of setting a schedule with the name of s.
 func ScheduleReplaced(s queueapi.Schedule) string {
-	return fmt.Sprintf("This replaces the existing schedule %s (%s, to topic %s). Its timing, key and value are lost.", s.Name, FormatTiming(s), s.Topic)
+	return fmt.Sprintf("This replaces the existing schedule %s (%s, to topic %s). Its timing, key, value and headers are lost.", s.Name, FormatTiming(s), s.Topic)
 }

@@ -26,13 +26,14 @@ const ShapesMax = 100
 type Shapes struct {
 	Key, Value keyshape.Shape
 	Notice     string // see tableapi.Layout
+	Aggregate  bool   // see tableapi.Layout
 	placed     bool   // see tableapi.Layout
 }
 
 func shapesOf(l tableapi.Layout) Shapes {
 	key, _ := keyshape.Parse(l.KeyShape)
 	value, _ := keyshape.Parse(l.ValueShape)
-	return Shapes{key, value, l.Notice, l.Placed}
+	return Shapes{key, value, l.Notice, l.Aggregate, l.Placed}
 }
 
 // TopicShapes returns the shapes of any topic. They are zero if the brokers have no tables, or if the client may
