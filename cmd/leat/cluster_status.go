@@ -97,6 +97,7 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 		s.addOutage(ctx, v, step)
 		s.addVersions()
 		s.addDrains(ctx, v, step)
+		s.addAggregates(ctx, client, v, step)
 		return cmp.Or(a.Print(s, s.write), s.err())
 	})
 	return cmd
@@ -248,6 +249,21 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 	})
 	slices.Sort(s.Alerts)
 	s.Alerts = slices.Compact(s.Alerts)
+}
+
+// addAggregates adds the failed aggregates. A node reports only those of its own process.
+func (s *clusterStatus) addAggregates(ctx context.Context, client *kgo.Client, v *adminclient.Cluster, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	all, err := adminclient.Aggregates(ctx, client, v.Topics, timeout)
+	if err != nil { // the exit status is about partitions
+		s.Unknown = append(s.Unknown, "whether aggregates have failed: "+err.Error())
+	}
+	for _, a := range all {
+		if a.Failure != "" && !slices.Contains(s.Alerts, a.Notice()) {
+			s.Alerts = append(s.Alerts, a.Notice())
+		}
+	}
 }
 
 func (s *clusterStatus) addVersions() {

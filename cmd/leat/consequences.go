@@ -14,7 +14,6 @@ import (
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/adminclient"
-	"github.com/leatlog/leat/internal/base"
 )
 
 // previewTime is the part of --timeout in which a command finds out the consequences of its change.
@@ -63,16 +62,25 @@ func (a *app) announceConfigs(ctx context.Context, client *kgo.Client, changes [
 	}
 }
 
-// countBefore describes the number of records before an offset in each partition. It counts offsets, and so also markers.
+// countBefore describes the number of records before an offset in each partition. Only leat's brokers leave out markers.
 func countBefore(ctx context.Context, client *kgo.Client, topic string, ends map[int32]int64) string {
-	bounds := adminclient.ListBounds(ctx, client, adminclient.AtAnyLeader(map[string][]int32{topic: slices.Collect(maps.Keys(ends))}))
-	var offsets int64
-	for partition, before := range ends {
-		start, end, err := bounds.Of(base.TopicPartition{Topic: topic, Partition: partition})
+	partitions := adminclient.AtAnyLeader(map[string][]int32{topic: slices.Collect(maps.Keys(ends))})
+	bounds := adminclient.ListBounds(ctx, client, partitions)
+	var ranges []adminclient.Unread
+	for tp, leader := range partitions {
+		start, end, err := bounds.Of(tp)
 		if err != nil {
 			return "an unknown number of records"
 		}
-		offsets += max(min(before, end)-start, 0)
+		ranges = append(ranges, adminclient.Unread{TopicPartition: tp, Leader: leader, Committed: -1, Start: start, End: min(ends[tp.Partition], end)})
 	}
-	return fmt.Sprintf("up to %d records", offsets)
+	counts := adminclient.CountLags(ctx, client, ranges)
+	var records int64
+	for _, r := range ranges {
+		records += counts.Of(r)
+	}
+	if records == 0 {
+		return "no records"
+	}
+	return fmt.Sprintf("up to %d records", records)
 }

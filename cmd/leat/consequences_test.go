@@ -4,7 +4,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
@@ -47,7 +49,7 @@ func TestQueueCommandsNameTheirConsequences(t *testing.T) {
 	warnings := warningsOn(t, leattest.ServeKafka(t, log))
 	warnings("", "topic create t --partitions 1")
 	require.Empty(t, warnings("", "queue schedule set s --topic t --every 10000h"))
-	require.Contains(t, warnings("", "queue schedule set s --topic t --every 20000h"), "replaces the existing schedule s (every 10000h0m0s, to topic t)")
+	require.Contains(t, warnings("", "queue schedule set s --topic t --every 20000h"), "replaces the existing schedule s (every 10000h0m0s, to topic t). Its timing, key, value and headers are lost.")
 
 	w, err := log.NewWorker(t.Context(), "q", []string{"t"})
 	require.NoError(t, err)
@@ -58,4 +60,33 @@ func TestQueueCommandsNameTheirConsequences(t *testing.T) {
 	require.Empty(t, warnings("", "queue jobs q"))
 	warnings("", "queue pause q")
 	require.Contains(t, warnings("", "queue jobs q"), "paused")
+}
+
+func TestTopicAlterCountsNoMarkers(t *testing.T) {
+	t.Parallel()
+	log := newLog(t)
+	warnings := warningsOn(t, leattest.ServeKafka(t, log))
+	warnings("", "topic create t --partitions 1")
+	require.Contains(t, warnings("", "topic alter t --config retention.ms=3600000"), "affects no records.")
+	client, err := kgo.NewClient(kgo.SeedBrokers(leattest.ServeKafka(t, log)), kgo.TransactionalID("tx"))
+	require.NoError(t, err)
+	defer client.Close()
+	for range 2 {
+		require.NoError(t, client.BeginTransaction())
+		require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
+		require.NoError(t, client.EndTransaction(t.Context(), kgo.TryCommit))
+	}
+	require.Contains(t, warnings("", "topic alter t --config cleanup.policy=compact --dry-run"), "up to 2 records.")
+}
+
+func TestCommandsKnowTheAggregateOfADialedProgram(t *testing.T) {
+	t.Parallel()
+	log := newLog(t)
+	in, fail := leatOn(t, leattest.ServeKafka(t, log))
+	fixture.OpenAggregates(t, leattest.Dial(t, log))
+	assert.Equal(t, 1, strings.Count(in("", "cluster", "status"), "aggregate usage.v2 has stopped"))
+	for _, group := range []string{"usage.v2", "usage.v1"} {
+		require.Contains(t, fail(exitFailed, "group", "reset", group, "--topic", "calls", "--to-latest", "--execute"), "AggregateConfig.Skip")
+	}
+	in("", "group", "reset", "calls.v1", "--topic", "calls", "--to-latest", "--execute")
 }

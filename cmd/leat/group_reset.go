@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
 
 // resetGroup is the JSON output of group reset.
@@ -126,6 +127,9 @@ func (c *resetConfig) chosen() (map[string][]int32, error) {
 }
 
 func (a *app) groupReset(ctx context.Context, client *kgo.Client, group string, c *resetConfig) error {
+	if err := a.refuseAggregate(ctx, client, group); err != nil {
+		return err
+	}
 	adm := kadm.NewClient(client)
 	g, err := describeMembers(ctx, adm, group)
 	switch {
@@ -172,6 +176,20 @@ func (a *app) groupReset(ctx context.Context, client *kgo.Client, group string, 
 			fmt.Fprintln(w, "\nnothing was committed; use --execute to commit these offsets")
 		}
 	})
+}
+
+// refuseAggregate returns an error if a group elects the writer of an aggregate, whose table has the same name.
+func (a *app) refuseAggregate(ctx context.Context, client *kgo.Client, group string) error {
+	name, _ := aggregatestate.ParseTable(group)
+	if name == "" {
+		return nil
+	}
+	shapes, err := adminclient.TopicShapes(ctx, client, group, a.previewTime())
+	if !shapes.Aggregate {
+		return err
+	}
+	return cli.Hintf(fmt.Errorf("group %q runs the aggregate %q, which ignores the group's offsets", group, name),
+		"to get past a record, deploy a corrected fold, or set AggregateConfig.Skip if the record cannot be decoded")
 }
 
 // partitions returns the partitions to reset, by topic.
