@@ -172,7 +172,7 @@ type AggregateInfo struct {
 	Name    string
 	Version int
 	Source  string
-	// Processes is the number of processes that have the version open, without those that have just failed.
+	// Processes is the number of processes that have the version open.
 	Processes int
 	// Lag is the number of records in the source that the table does not include yet, and of offsets that were deleted unread.
 	Lag int64
@@ -207,8 +207,8 @@ func (l *Log) Aggregates(ctx context.Context) ([]AggregateInfo, error) {
 // DeleteAggregate deletes the given versions of an aggregate, or without any the whole aggregate. Unlike [Log.DeleteTopic], it
 // also deletes totals that the source cannot rebuild. It does not change the source.
 //
-// It returns [ErrGroupNotEmpty] and deletes nothing if a process runs one of the versions, and [ErrUnknownTopic] if none of them
-// exists. After another error, call it again to delete the rest. A process in which the aggregate has stopped builds it again.
+// It returns [ErrGroupNotEmpty] and deletes nothing if a process has one of the versions open, and [ErrUnknownTopic] if none of
+// them exists. After another error, call it again to delete the rest.
 func (l *Log) DeleteAggregate(ctx context.Context, name string, versions ...int) error {
 	if err := l.begin(ctx); err != nil {
 		return err

@@ -66,7 +66,7 @@ func (a *app) aggregateDeleteCommand() *cobra.Command {
 		Aliases: []string{"rm"},
 		Short:   "Delete an aggregate, or some of its versions",
 		Long: "Delete also deletes totals that the source cannot rebuild. It does not change the source, and fails while a process\n" +
-			"runs one of the versions. A program in which the aggregate has failed does not count, and builds it again.",
+			"has one of the versions open.",
 		Example: "  leat aggregate delete usage --version 1\n  leat aggregate delete usage.v1",
 		Args:    cobra.ExactArgs(1),
 	}

@@ -23,9 +23,9 @@ func TestAggregateList(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(in("", "aggregate", "list", "--json")), &all))
 	require.Equal(t, []aggregatestate.Status{
 		{Name: "usage", Version: 1, Source: "calls", Processes: 1, Progress: 1, FailedPartition: -1, FailedOffset: -1},
-		{Name: "usage", Version: 2, Source: "calls", Lag: 3, Progress: 0.25, Failure: fixture.AggregateFailure, FailedOffset: 1},
+		{Name: "usage", Version: 2, Source: "calls", Processes: 1, Lag: 3, Progress: 0.25, Failure: fixture.AggregateFailure, FailedOffset: 1},
 	}, all)
-	require.Contains(t, strings.Join(strings.Fields(in("", "aggregate", "list")), " "), "usage 1 calls running 1 0 0 0 - usage 2 calls failed 0 3 0 0 leat: processing")
+	require.Contains(t, strings.Join(strings.Fields(in("", "aggregate", "list")), " "), "usage 1 calls running 1 0 0 0 - usage 2 calls failed 1 3 0 0 leat: processing")
 	require.Contains(t, fail(1, "table", "put", "usage.v1", "all", "5"), "belongs to an aggregate")
 	require.Contains(t, fail(1, "table", "delete", "usage.v1", "all"), "belongs to an aggregate")
 }

@@ -249,8 +249,11 @@ func (a *Aggregate) run(s *session) {
 		if at <= 0 { // no writer has stored the failure, and the session's own commits must not count as getting past it
 			at = a.current(a.open).latest.At
 		}
+		leave := a.standBy()
 		a.change(func(s *state) { s.failure, s.failedAt = err, at })
-		if base.Sleep(a.open, base.SystemClock{}, retryDelay) != nil {
+		closed := base.Sleep(a.open, base.SystemClock{}, retryDelay)
+		leave()
+		if closed != nil {
 			return
 		}
 	}

@@ -11,7 +11,7 @@
 // A position describes the last records that were read and written, and has a sample of the functions' results (sample.go,
 // checksum.go). Before a process trusts it, it compares them with the topics and with its own functions (verify.go).
 //
-// A writer that fails stores the failure for operators and readers, leaves the group, and tries again after retryDelay. Each
+// A writer that fails stores the failure for operators and readers, gives up its role, and tries again after retryDelay. Each
 // process thus meets the failure itself, and a corrected program takes over. Sync returns only a failure of its own process.
 // A full disk is the exception: the writer stays, and Sync reports it in every process. Such a disk still accepts positions.
 //

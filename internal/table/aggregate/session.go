@@ -211,6 +211,32 @@ func processes(ctx context.Context, env Env, group string) (int, error) {
 	return len(g.Members), nil
 }
 
+func memberOptions() member.Options {
+	o := member.DefaultOptions()
+	o.AutoCommit, o.SessionTimeout, o.ToleratedTimeouts = 0, sessionTimeout, 5
+	o.OnlyElects, o.ClientID = true, clientID
+	return o
+}
+
+// standBy keeps a process that has failed in the group, so that the version counts as open. It subscribes to the rows instead of
+// the positions, and so cannot be elected.
+func (a *Aggregate) standBy() (leave func()) {
+	ctx, cancel := context.WithTimeout(a.open, time.Second) // Sync reports the failure only afterwards
+	defer cancel()
+	m, err := member.Join(ctx, a.env.Env, a.name, []string{a.name}, memberOptions())
+	if err != nil {
+		a.env.Logger.Debug("joining the group after a failure failed", "err", err)
+		return func() {}
+	}
+	return func() { a.leave(m) }
+}
+
+func (a *Aggregate) leave(m *member.Member) {
+	if err := m.Close(); err != nil {
+		a.env.Logger.Debug("leaving the group failed; the member expires", "err", err)
+	}
+}
+
 // join joins the group. The member that owns the only partition of the positions is the writer, and never reads it.
 func (s *session) join(ctx context.Context) (err error) {
 	become := func(writer bool) member.Callback {
@@ -228,9 +254,7 @@ func (s *session) join(ctx context.Context) (err error) {
 			s.elected <- writer
 		}
 	}
-	o := member.DefaultOptions()
-	o.AutoCommit, o.SessionTimeout, o.ToleratedTimeouts = 0, sessionTimeout, 5
-	o.OnlyElects, o.ClientID = true, clientID
+	o := memberOptions()
 	o.OnAssigned, o.OnRevoked, o.OnLost = become(true), become(false), become(false)
 	s.member, err = member.Join(ctx, s.env.Env, s.name, []string{s.positions.Topic.Name}, o)
 	if s.env.NoElection {
@@ -283,9 +307,7 @@ func (s *session) serve(ctx context.Context) error {
 	resign()
 	writing.Wait()
 	polling.Wait()
-	if err := s.member.Close(); err != nil {
-		s.env.Logger.Debug("leaving the group failed; the member expires", "err", err)
-	}
+	s.leave(s.member)
 	fail(nil)
 	return context.Cause(ctx)
 }

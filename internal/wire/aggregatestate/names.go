@@ -73,8 +73,9 @@ func TablesToDelete(topics []string, name string, versions []int) (tables []stri
 	return tables
 }
 
-// IsElection reports whether a subscription to topics only elects the writer of an aggregate. Such a member reads nothing,
-// and so has no lag.
+// IsElection reports whether a subscription to topics only elects the writer of an aggregate, or stands by after a
+// failure. Such a member reads nothing, and so has no lag.
 func IsElection(group string, topics ...string) bool {
-	return len(topics) == 1 && topics[0] == nameOf(group)+PositionsSuffix
+	name := nameOf(group)
+	return name != "" && len(topics) == 1 && (topics[0] == name+PositionsSuffix || topics[0] == group)
 }

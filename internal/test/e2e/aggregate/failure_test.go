@@ -46,6 +46,8 @@ func TestFailedFoldStopsBeforeItsRecord(t *testing.T) {
 				require.NoError(s, err)
 				text, _, _ := strings.Cut(failed.Error(), "\n")
 				require.Equal(s, text, infos[0].Failure)
+				require.Equal(s, 2, infos[0].Processes)
+				require.ErrorIs(s, s.log.DeleteAggregate(s.ctx, "totals"), leat.ErrGroupNotEmpty)
 				require.Equal(s, []int64{int64(failed.Partition), int64(failed.Offset)}, []int64{int64(infos[0].FailedPartition), int64(infos[0].FailedOffset)})
 				require.GreaterOrEqual(s, infos[0].Lag, int64(13))
 				require.Less(s, infos[0].Progress, 0.5)
@@ -100,7 +102,7 @@ func TestUndecodableRecordStopsUnlessSkipped(t *testing.T) {
 			require.Equal(s, int64(4000), s.count(s.open(config{Skip: func(*leat.DecodeError) bool { return true }})))
 			infos, err := s.log.Aggregates(s.ctx)
 			require.NoError(s, err)
-			require.Equal(s, []leat.AggregateInfo{{Name: "totals", Version: 1, Source: "events", Processes: 1, Progress: 1, Skipped: 1,
+			require.Equal(s, []leat.AggregateInfo{{Name: "totals", Version: 1, Source: "events", Processes: 2, Progress: 1, Skipped: 1,
 				FailedPartition: -1, FailedOffset: -1}}, infos)
 		})
 	}

@@ -47,9 +47,9 @@ func TestRowsWithoutPositionAreRefused(t *testing.T) {
 		s.add(1)
 		require.ErrorContains(s, s.syncError(a), "has rows but no position")
 		require.ErrorIs(s, s.getError(table), leat.ErrAggregateBehind)
+		require.NoError(s, a.Close())
 		require.NoError(s, s.log.DeleteAggregate(s.ctx, "totals"))
-		time.Sleep(time.Minute)
-		s.exact(a, 1)
+		s.exact(s.open(config{}), 1)
 	}, leattest.WithConfig(func(c *leat.Config) {
 		c.Machine.WrapEngine = func(e engine.Engine) engine.Engine {
 			below = e

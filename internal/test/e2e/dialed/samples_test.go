@@ -162,6 +162,8 @@ func samples(t testing.TB) []sample {
 		sampleOf(protocol.Retain, in, "alter topic in"),
 		sampleOf(protocol.Compact, at("rows", none{}), "alter topic rows"),
 		sampleOf(protocol.DeleteTopic, at("out", none{}), "delete topic out"),
+		sampleOf(protocol.AggregateNotice, at("rows", none{}), "read topic rows"),
+		sampleOf(protocol.DeleteAggregateTable, at("rows", none{}), "delete topic rows"),
 		sampleOf(protocol.PollErasure, "id", "alter cluster kafka-cluster"),
 	}
 }
