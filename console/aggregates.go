@@ -142,9 +142,6 @@ func (c *Console) deleteAggregate(ctx context.Context, w http.ResponseWriter, r 
 	}
 	q := question{Title: "Delete aggregate " + table + "?", Button: "Delete the totals", Back: link("aggregate", "name", table),
 		Object: []any{s.topicID(table), loss}, Effects: []string{"This deletes all its rows. " + loss, "The source and the other versions stay."}}
-	if a.Failure != "" {
-		q.Effects = append(q.Effects, "A program in which it has failed does not count as a process. Unless you stop that program first, it builds this version again.")
-	}
 	if !q.isAgreed(r) {
 		return c.ask(w, r, "topics", q)
 	}

@@ -120,8 +120,6 @@ func TestQuestionsAboutTheTablesOfAnAggregate(t *testing.T) {
 		refused("positions of aggregate usage", status, body)
 		_, body = remove("usage.v1")
 		assert.Contains(t, words(body), "table of aggregate usage, which builds it again from calls")
-		_, body = remove("usage.v2")
-		assert.Contains(t, words(body), "does not count as a process")
 
 		assert.NotContains(t, v.see("records?topic=usage.v1"), `id="produce"`)
 		status, body = v.post("records", v.fill("topics", "topic", "usage.v1", "key", "all", "tombstone", "1"))
