@@ -99,7 +99,8 @@ type waitingFold[E, K, V any] struct {
 }
 
 func (f *Functions[E, K, V]) newBatch(x *expiry) batch {
-	return &typedBatch[E, K, V]{Functions: f, isolate: canShare(reflect.TypeFor[V]()), expiry: x, rows: make(map[string]*row[K, V])}
+	isolate := canKeep(reflect.TypeFor[V](), reflect.TypeFor[E]())
+	return &typedBatch[E, K, V]{Functions: f, isolate: isolate, expiry: x, rows: make(map[string]*row[K, V])}
 }
 
 func originOf(r *engine.Record) origin { return origin{r.Topic, r.Partition, r.Offset} }

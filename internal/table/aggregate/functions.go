@@ -52,22 +52,46 @@ func clone(r *engine.Record) *engine.Record {
 	return &c
 }
 
-// canShare reports whether a value of type t can refer to memory that another value changes.
-func canShare(t reflect.Type) bool {
-	switch t.Kind() {
-	case reflect.Pointer, reflect.Map, reflect.Slice, reflect.Interface:
-		return true
-	case reflect.Array:
-		return canShare(t.Elem())
-	case reflect.Struct:
-		if t == reflect.TypeFor[time.Time]() { // its location never changes
-			return false
-		}
-		for f := range t.Fields() {
-			if canShare(f.Type) {
-				return true
+// canKeep reports whether a row could refer to the memory of a record, given their types. A map or a slice can only refer to
+// elements of its own type.
+func canKeep(row, record reflect.Type) bool {
+	inRow, inRecord := make(map[reflect.Type]bool), make(map[reflect.Type]bool)
+	addParts(inRow, row)
+	addParts(inRecord, record)
+	for kept := range inRow {
+		switch kept.Kind() {
+		case reflect.Pointer, reflect.Interface:
+			return true
+		case reflect.Map, reflect.Slice:
+			for source := range inRecord {
+				if source.Kind() == reflect.Interface || (hasElements(source) && source.Elem() == kept.Elem()) {
+					return true
+				}
 			}
 		}
 	}
 	return false
+}
+
+// addParts adds t and all the types within it.
+func addParts(parts map[reflect.Type]bool, t reflect.Type) {
+	if parts[t] || t == reflect.TypeFor[time.Time]() { // its location never changes
+		return
+	}
+	parts[t] = true
+	if hasElements(t) {
+		addParts(parts, t.Elem())
+	}
+	switch t.Kind() {
+	case reflect.Map:
+		addParts(parts, t.Key())
+	case reflect.Struct:
+		for f := range t.Fields() {
+			addParts(parts, f.Type)
+		}
+	}
+}
+
+func hasElements(t reflect.Type) bool {
+	return slices.Contains([]reflect.Kind{reflect.Pointer, reflect.Map, reflect.Slice, reflect.Array}, t.Kind())
 }

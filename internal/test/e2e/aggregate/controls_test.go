@@ -27,7 +27,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"no revival", "TestClockThatGoesBackRevivesNoRow", "expiry.go", "stored || deadline > x.horizon", "true"},
 		{"short use", "TestUnusedVersionIsDeletedIfItCanBeRebuilt", "session.go", "err != nil || n > 0", "err != nil || n >= 0"},
 		{"rebuildable", "TestUnusedVersionIsDeletedIfItCanBeRebuilt", "protect.go", "info.LogStart != 0", "info.LogStart < 0"},
-		{"own copy of a record", "TestRowsShareNothing", "batch.go", "isolate: canShare(", "isolate: false && canShare("},
+		{"own copy of a record", "TestRowsShareNothing", "batch.go", "isolate := canKeep(", "isolate := false && canKeep("},
 		{"own keys", "TestKeysMayBeASliceThatARowKeeps", "batch.go", "keys = slices.Clone(keys)", "_ = keys"},
 		{"overdue", "TestAggregateThatCatchesUpIsNotRead", "step.go", "next.CurrentUntil = s.currentUntil", "next.CurrentUntil = 0"},
 		{"first record after a pause", "TestAggregateThatCatchesUpIsNotRead", "describe.go", "err != nil || !mayJustHaveWoken", "true || mayJustHaveWoken"},
