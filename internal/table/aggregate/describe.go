@@ -194,6 +194,9 @@ func source(env Env, p *aggregatestate.Position) (*catalog.Topic, error) {
 }
 
 func sourceEnds(ctx context.Context, env Env, p *aggregatestate.Position) ([]base.Offset, error) {
+	if err := env.Topics.Expect(ctx, p.Source); err != nil { // the ACLs may hide it from a dialed Log
+		return nil, err
+	}
 	t, err := source(env, p)
 	if err != nil {
 		return nil, err

@@ -102,3 +102,31 @@ func TestDialedAggregateNeedsItsPermissions(t *testing.T) {
 		})
 	}
 }
+
+func TestReaderNeedsNoACLForTheSource(t *testing.T) {
+	standalone(t, func(s *site) {
+		s.add(5)
+		s.sync(s.open(config{}))
+		allow := func(_ context.Context, _ leat.KafkaIdentity, actions []leat.KafkaAction) (results []bool) {
+			for _, a := range actions {
+				results = append(results, strings.HasPrefix(a.Name, "totals."))
+			}
+			return results
+		}
+		addr, dialer := leattest.ServeKafkaInMemory(s, s.log, leat.WithKafkaDial(), leat.WithKafkaAccess(leat.KafkaAccess{Anonymous: true, Allow: allow, Mechanisms: []string{"PLAIN"},
+			Login: func(context.Context, leat.KafkaLogin) (nobody leat.KafkaIdentity, _ error) {
+				return nobody, leat.ErrDenied
+			}}))
+		l, err := leat.Dial(s.ctx, leat.DialConfig{Addrs: []string{addr}, Dialer: dialer})
+		require.NoError(s, err)
+		defer l.Close()
+		time.Sleep(time.Minute)
+		reader := site{T: s.T, ctx: s.ctx, log: l}
+		require.Equal(s, int64(5), s.contents(reader.openByName())[all].Count)
+
+		infos, err := l.Aggregates(s.ctx)
+		require.ErrorIs(s, err, leat.ErrDenied)
+		require.Empty(s, infos[0].Failure, "the source is hidden, not deleted")
+		require.EqualValues(s, -1, infos[0].Lag)
+	})
+}
