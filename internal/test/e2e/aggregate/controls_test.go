@@ -18,7 +18,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"table id", "TestDeletedTableIsRebuilt", "session.go", "p.TableID == id {", "p.TableID != \"\" {"},
 		{"source id", "TestRecreatedSourceIsRefused", "verify.go", "case v.SourceID != aggregatestate.ID(s.opts.Source.ID):", "case false:"},
 		{"last rows", "TestPartialRestoreIsRefused", "verify.go", "if rows > p.Wrote.Rows {", "if false {"},
-		{"last record", "TestPartialRestoreIsRefused", "verify.go", "case checksum(r) == at.Sum:", "default:"},
+		{"last record", "TestPartialRestoreIsRefused", "verify.go", "case checksum(r) == at.Sum:", "case r != nil:"},
 		{"gaps", "TestCompactedSourceIsRefused", "writer.go", "!w.opts.AllowMissingHistory\n", "false\n"},
 		{"changed functions", "TestChangedFunctionsNeedANewVersion", "verify.go", "case contradicts(", "case false && contradicts("},
 		{"stops before the record", "TestFailedFoldStopsBeforeItsRecord", "writer.go", "&& s.count > 1:", "&& s.count < 0:"},
