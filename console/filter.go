@@ -83,7 +83,10 @@ func (f *filter) undecoded(r *readable) error {
 
 // containsText reports whether b contains text, as it is or with the escapes of JSON, such as AT\u0026T for AT&T.
 func containsText(b, text []byte) bool {
-	return bytes.Contains(b, text) || bytes.IndexByte(b, '\\') >= 0 && containsUnescaped(b, text)
+	if bytes.Contains(b, text) {
+		return true
+	}
+	return bytes.IndexByte(b, '\\') >= 0 && containsUnescaped(b, text)
 }
 
 func (f *filter) matchHeader(r *recordbatch.Record) bool {

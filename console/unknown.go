@@ -135,5 +135,6 @@ func (s *snapshot) explainGaps() {
 			all.note(n.HealthErr, "The alerts and backups of node %d are unknown", n.ID)
 		}
 	}
-	s.Gaps, s.Limits, s.QueueLimits = slices.Concat(all.faults, all.limits), all.limits, ofQueues.limits
+	s.Gaps = slices.Concat(all.faults, all.limits)
+	s.Limits, s.QueueLimits = all.limits, ofQueues.limits
 }
