@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -10,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/plaintext"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -20,7 +20,7 @@ func requireNoPlaintext(t *testing.T, root, text string) {
 			return err
 		}
 		data, err := os.ReadFile(path)
-		require.False(t, bytes.Contains(data, []byte(text)), path)
+		require.False(t, plaintext.Contains(data, []byte(text)), path)
 		return err
 	}))
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -13,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/plaintext"
 )
 
 // damagedDir returns a closed Log whose topic "orders" has three batches. The files that match a pattern have a flipped
@@ -34,7 +34,7 @@ func damagedDir(t *testing.T, apartBytes int, pattern string) (dir string) {
 	for _, file := range files {
 		data, err := os.ReadFile(file)
 		require.NoError(t, err)
-		if at := bytes.Index(data, []byte("the needle")); at >= 0 {
+		if at := plaintext.Locate(data, []byte("the needle")); at >= 0 {
 			data[at] ^= 1
 			require.NoError(t, os.WriteFile(file, data, 0o600))
 			return cfg.Dir

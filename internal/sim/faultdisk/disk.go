@@ -1,7 +1,6 @@
 package faultdisk
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +16,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/leatlog/leat/internal/sim/plaintext"
 )
 
 // Disk is the disk of one machine. All methods may be called concurrently.
@@ -278,8 +279,8 @@ func (d *Disk) Flip(path string) (offset int64, err error) {
 	return int64(i), writeFile(d.current.mem.MemFS, path, data)
 }
 
-// Rot flips one bit of held in each file below dir that contains it, and returns the paths of those
-// files. Programs that have them open see the change immediately. Files with an extension in spared
+// Rot flips one bit of held in each file below dir that contains it, or of its compressed block. It returns the
+// paths of those files. Programs that have them open see the change immediately. Files with an extension in spared
 // are skipped.
 func (d *Disk) Rot(dir string, held []byte, spared ...string) (rotten []string, err error) {
 	files, err := d.Files(dir, "")
@@ -299,11 +300,10 @@ func (d *Disk) Rot(dir string, held []byte, spared ...string) (rotten []string, 
 		if err != nil {
 			return rotten, err
 		}
-		at := bytes.Index(data, held)
+		at := plaintext.Locate(data, held)
 		if at < 0 || len(held) == 0 {
 			continue
 		}
-		at += len(held) / 2
 		if err := overwrite(d.current.mem.MemFS, path, int64(at), data[at]^1); err != nil {
 			return rotten, err
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/sim/plaintext"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/tuning"
 )
@@ -74,7 +75,7 @@ func filesWith(t *testing.T, d *DB, text string) (found []string) {
 		require.NoError(t, err)
 		b, err := io.ReadAll(f)
 		require.NoError(t, errors.Join(err, f.Close()))
-		if bytes.Contains(b, []byte(text)) {
+		if plaintext.Contains(b, []byte(text)) {
 			found = append(found, name)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/plaintext"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
@@ -269,6 +270,7 @@ func (a *app) deletedValuesOnDisks() (found []string) {
 			require.NoError(a.t, err)
 			content, err := io.ReadAll(file)
 			require.NoError(a.t, errors.Join(err, file.Close()))
+			content = plaintext.Of(content)
 			for _, value := range deleted {
 				if bytes.Contains(content, []byte(value)) {
 					found = append(found, fmt.Sprintf("%s in %s of machine %d", value, path, i+1))

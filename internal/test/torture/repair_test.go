@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/sim/plaintext"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/db"
@@ -84,7 +85,7 @@ func (r *torture) rotValue(id int, value []byte) (rotten []string, inPebble bool
 			case !strings.HasSuffix(name, vlog.Suffix):
 				inPebble = true
 			default:
-				err = disk.FlipAt(name, cryptfs.StoredSize(view, int64(at+len(value)/2)))
+				err = disk.FlipAt(name, cryptfs.StoredSize(view, int64(at)))
 				rotten = append(rotten, name)
 			}
 			if err != nil && !errors.Is(err, fs.ErrNotExist) { // the node removes files concurrently
@@ -101,7 +102,7 @@ func indexInFile(fsys db.FS, name string, value []byte) (int, error) {
 		return -1, err
 	}
 	data, err := io.ReadAll(f)
-	return bytes.Index(data, value), errors.Join(err, f.Close())
+	return plaintext.Locate(data, value), errors.Join(err, f.Close())
 }
 
 // awaitRepaired reads a partition through the given nodes until all their data matches its

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/plaintext"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -121,7 +122,7 @@ func hashes(t *testing.T, root string) map[string][sha256.Size]byte {
 // readable returns the files below root that show the secret.
 func readable(t *testing.T, root string) (paths []string) {
 	eachFile(t, root, func(path string, data []byte) {
-		if bytes.Contains(append(data, path...), []byte(secret)) {
+		if plaintext.Contains(append(data, path...), []byte(secret)) {
 			paths = append(paths, path)
 		}
 	})

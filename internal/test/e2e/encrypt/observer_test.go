@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/plaintext"
 )
 
 const (
@@ -71,7 +72,7 @@ func (o *observer) saw(name string, header, p []byte, at int64) {
 	defer o.mu.Unlock()
 	kind := digits.ReplaceAllString(name, "N")
 	o.kinds[kind] = true
-	if bytes.Contains(p, []byte(secret)) || bytes.Contains([]byte(name), []byte(secret)) {
+	if plaintext.Contains(p, []byte(secret)) || bytes.Contains([]byte(name), []byte(secret)) {
 		o.leaks[kind] = true
 	}
 	if !bytes.HasPrefix(header, []byte(fileMagic)) {

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/plaintext"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -75,9 +76,9 @@ func (m markers) requireAll(t *testing.T, fsys vfs.FS, dir string) {
 	require.ElementsMatch(t, slices.Compact(slices.Sorted(maps.Values(m))), slices.Collect(maps.Keys(m.in(t, fsys, dir))))
 }
 
-// decompressed returns a file, the entries that it has as an sstable, and the records of any batches in either.
+// decompressed returns a file with its blocks, the entries that it has as an sstable, and the records of any batches in either.
 func decompressed(name string, data []byte) [][]byte {
-	all := [][]byte{data}
+	all := [][]byte{plaintext.Of(data)}
 	if strings.HasSuffix(name, ".sst") {
 		all = append(all, entries(data))
 	}
