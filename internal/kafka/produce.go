@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"runtime"
 	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -109,7 +109,7 @@ func (c *conn) produce(r *request, req *kmsg.ProduceRequest, f frame) error {
 	handed = true
 	c.pipeline.appendBegins(f.held)
 	c.wg.Go(func() {
-		growStack()
+		goroutine.GrowStack()
 		failed = c.server.backend.Append(c.ctx, appends, timeout, hooks)
 		memory.Release()
 		end()
@@ -140,15 +140,6 @@ func (c *conn) appendsOf(req *kmsg.ProduceRequest, all []produced, f frame) ([]*
 		}
 	}
 	return appends, memory
-}
-
-// growStack grows a new goroutine's stack to the size it will need in one step. Incremental growth
-// copies a deeper stack each time, which costs a tenth of the CPU time of small appends.
-//
-//go:noinline
-func growStack() {
-	var room [12 << 10]byte
-	runtime.KeepAlive(&room)
 }
 
 // memory returns a reference-counted handle that returns the frame's buffer to the pool, or

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
 )
@@ -49,7 +50,10 @@ func NewRows(v engine.Rows, parts []engine.Partition, keys storetype.KeyRange) *
 // add adds the rows of a partition, which come from a key range of the view.
 func (s *Rows) add(number int32, in engine.Partition, keys storetype.KeyRange, rows iter.Seq2[storetype.Row, error]) {
 	p := &rowCursor{number: number, first: engine.Read{Kind: engine.ReadRows, In: in, Keys: keys}}
-	p.pull, p.stop = iter.Pull2(rows)
+	p.pull, p.stop = iter.Pull2(func(yield func(storetype.Row, error) bool) {
+		goroutine.GrowStack() // Pull2 has started a goroutine
+		rows(yield)
+	})
 	s.moved = append(s.moved, p)
 }
 
