@@ -13,8 +13,9 @@ import (
 	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
-// recordsAhead is how many records Records decodes at a time.
-const recordsAhead = 256
+// recordsAhead is how many records Records decodes at a time. With Options.BeforeRun, each run can cost a round trip, so it
+// has up to recordsPerRoundTrip.
+const recordsAhead, recordsPerRoundTrip = 256, 2048
 
 // Records returns an iterator that blocks until the next record is available, and advances the position with each
 // record. It yields either a record, which is valid until the loop continues, or an error. engine.ErrClosed,
@@ -212,13 +213,16 @@ func (c *Consumer) yieldRun(ctx context.Context, rest *run, changes uint64, yiel
 	return true
 }
 
-// takeSpare returns a buffer for recordsAhead records.
+// takeSpare returns a buffer for a run of records.
 func (c *Consumer) takeSpare() []engine.Record {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if b := c.spare; b != nil {
 		c.spare = nil
 		return b
+	}
+	if c.opts.BeforeRun != nil {
+		return make([]engine.Record, 0, recordsPerRoundTrip)
 	}
 	return make([]engine.Record, 0, recordsAhead)
 }
