@@ -114,8 +114,8 @@ type Config struct {
 	//
 	// [capacity planning]: https://github.com/leatlog/leat/blob/main/docs/reference/capacity.md
 	MemoryBudget int64
-	// CacheBytes is the size of the block cache. Table row lookups use up to half of it. Default 32
-	// MiB. If it is set, the cache keeps its contents while the Log is idle.
+	// CacheBytes is the size of the block cache. Table row lookups use up to three quarters of it.
+	// Default 32 MiB. If it is set, the cache keeps its contents while the Log is idle.
 	CacheBytes int64
 	// TailCacheBytes is the size of the cache of recent batches, which serves consumers that are
 	// caught up. Default 32 MiB.

@@ -49,8 +49,8 @@ type TopicConfig struct {
 	Retention time.Duration `json:"retention_ns,omitempty"`
 
 	// RetentionBytes is the size above which a partition's oldest records are deleted, under
-	// CleanupPolicy Delete or CompactDelete: at least 1, or Unlimited, the default. Kafka's
-	// retention.bytes.
+	// CleanupPolicy Delete or CompactDelete: at least 1, or Unlimited, the default. It counts
+	// [PartitionInfo.Bytes], which can be several times the disk space. Kafka's retention.bytes.
 	RetentionBytes int64 `json:"retention_bytes,omitempty"`
 
 	// MaxMessageBytes is the maximum size of a stored record batch, after compression and including
@@ -165,7 +165,7 @@ type TopicConfig struct {
 	// Kafka's local.retention.ms.
 	LocalRetention time.Duration `json:"local_retention_ns,omitempty"`
 
-	// LocalRetentionBytes is the size on disk above which a partition's oldest records move, with RemoteStorage: at
+	// LocalRetentionBytes is the size of a partition's local records above which the oldest move, with RemoteStorage: at
 	// least 1 and at most RetentionBytes, or Unlimited, the default. Kafka's local.retention.bytes.
 	LocalRetentionBytes int64 `json:"local_retention_bytes,omitempty"`
 

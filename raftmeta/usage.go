@@ -23,6 +23,8 @@ type UsageReport struct {
 	Free int64 `json:"free"`
 	// Bytes holds the size of each replica that the node has measured.
 	Bytes map[ShardID]int64 `json:"bytes"`
+	// Compression is how many bytes of replicas the node stores in one byte of its disk. Below 1, it counts as 1.
+	Compression float64 `json:"compression,omitempty"`
 }
 
 // Usage holds the measured sizes of shards and capacities of nodes, and their recent history. It
@@ -47,7 +49,8 @@ type shardUsage struct {
 
 type nodeUsage struct {
 	Free int64 `json:"free"` // -1 if unknown, and then Capacity is unknown too
-	// Capacity is the size of the node's replicas plus its free space.
+	// Capacity is the size of the node's replicas plus what its free space holds at their compression. Free has no
+	// such factor, because a replica may arrive uncompressed.
 	Capacity peak `json:"capacity"`
 	hung     bool
 }
@@ -134,7 +137,7 @@ func (u nodeUsage) next(report UsageReport, unmeasured int64, elapsed time.Durat
 	if report.Free < 0 {
 		return nodeUsage{Free: -1, hung: report.Free == placement.HungDisk}
 	}
-	capacity := report.Free + unmeasured
+	capacity := int64(float64(report.Free)*max(1, report.Compression)) + unmeasured
 	for _, bytes := range report.Bytes {
 		capacity += bytes
 	}

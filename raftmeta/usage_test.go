@@ -74,6 +74,18 @@ func TestUsageKeepsCapacityDuringMoves(t *testing.T) {
 	}
 }
 
+// A node stores 8 GiB of batches in 2 GiB, and has as much free. It is half full, but has no space for 3 GiB that arrive uncompressed.
+func TestFillCountsDiskSpace(t *testing.T) {
+	t.Parallel()
+	s := newSimulation(t, 1)
+	id := s.shardOn(0, 1)
+	u := new(Usage).Next(s.img(), map[NodeID]UsageReport{1: {Free: 2 * gib, Compression: 4, Bytes: map[ShardID]int64{id: 8 * gib}}}, time.Second)
+	l := newLoad(s.img().WithUsage(u))
+	if fill, with := l.filled(1), l.fillWith(1, size{weight: 3 * gib}); fill != 0.5 || with < 1 {
+		t.Errorf("the node is filled to %v, and with another replica to %v", fill, with)
+	}
+}
+
 func TestCapacityIncludesUnmeasuredReplica(t *testing.T) {
 	t.Parallel()
 	s := newSimulation(t, 2)

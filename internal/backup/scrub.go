@@ -36,7 +36,7 @@ func (r *run) load(ctx context.Context, s *store.Store) (err error) {
 	if r.record.Cluster != r.contents.Cluster {
 		return nil // it must be rejected, even if it is corrupt
 	}
-	at, left, size := &r.record.Scrubbed, r.ScrubBytes, int64(s.Metrics().DiskBytes)
+	at, left, size := &r.record.Scrubbed, r.ScrubBytes, int64(s.Metrics().UncompressedBytes)
 	if !at.Time.IsZero() {
 		share := min(r.listedAt.Sub(at.Time), scrubPeriod).Seconds() / scrubPeriod.Seconds()
 		left += int64(max(share, 0) * float64(size))

@@ -3,7 +3,6 @@ package store
 import (
 	"fmt"
 	"math"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -125,28 +124,6 @@ func TestBlobReferencesStayBounded(t *testing.T) {
 				require.Equal(t, spreadValue(i, offset), v)
 			}
 		}
-	})
-}
-
-func TestOnlyIndexOfFragmentedStoreIsCompressed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		fs, s := db.NewMemFS(), &spread{t: t}
-		compressedKinds := func() map[byte]bool {
-			s.grow(s.batches + 4)
-			levels, err := s.KV().SSTables(pebble.WithProperties())
-			require.NoError(t, err)
-			kinds := make(map[byte]bool)
-			for _, table := range slices.Concat(levels...) {
-				if table.Properties.CompressionName != "NoCompression" {
-					kinds[table.Smallest.UserKey[0]] = true
-				}
-			}
-			return kinds
-		}
-		s.open(fs, math.MaxInt64)
-		require.Empty(t, compressedKinds())
-		s.open(fs, 1)
-		require.Equal(t, map[byte]bool{keys.KindIndex: true}, compressedKinds(), "Pebble must honor PreferFastCompression for the profile of tuning.Configure")
 	})
 }
 

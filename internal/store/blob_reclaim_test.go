@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -23,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/purge"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // sharedBlobs is a store whose blob files each hold batches of all partitions. It must be used in a synctest bubble.
@@ -50,7 +50,7 @@ func openSharedBlobs(t *testing.T, o db.Options, partitions int) *sharedBlobs {
 }
 
 func sharedValue(id base.PartitionID, offset int) string {
-	return fmt.Sprintf("%d %d ", id, offset) + strings.Repeat("v", sharedValueBytes)
+	return fmt.Sprintf("%d %d ", id, offset) + string(testenv.Noise(sharedValueBytes, id, offset))
 }
 
 // grow appends n batches to each partition.
@@ -234,8 +234,8 @@ func mergeUnreadableBlobFile(t *testing.T, fault, place string, cached bool) {
 	require.NoError(t, s.Flush())
 	if cached {
 		s.requireIntact()
-		s.ReleaseIdleBlocks()
-		require.Positive(t, s.ReleaseIdleBlocks()) // the file stays open, but the merge must read it
+		// The file stays open, but the merge must read it. The first call may find the cache in use.
+		require.Positive(t, s.ReleaseIdleBlocks()+s.ReleaseIdleBlocks())
 	}
 	var hits atomic.Int64
 	hook := func(size, at int64, p []byte) (int, error) {

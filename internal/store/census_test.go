@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // writeKeys sets n keys of a kind to values of the given size, or deletes them if it is negative.
@@ -20,7 +21,7 @@ func writeKeys(t *testing.T, s *Store, kind byte, n, size int) {
 			if key := append(keys.Partition(kind, 1), 1, byte(i)); size < 0 {
 				require.NoError(t, b.Delete(key))
 			} else {
-				require.NoError(t, b.Set(key, make([]byte, size)))
+				require.NoError(t, b.Set(key, testenv.Noise(size, i)))
 			}
 		}
 		return nil

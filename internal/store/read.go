@@ -75,6 +75,7 @@ func (p *Partition) read(f *storetype.Fetch, from base.Offset, maxBytes int) (er
 	}
 	if found {
 		p.store.counters.tailHits.Add(1)
+		p.store.Values().Following()
 	}
 	if err != nil || found {
 		return err
@@ -161,6 +162,9 @@ func (p *Partition) readDisk(f *storetype.Fetch, from base.Offset, maxBytes int)
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	err = p.endRemoteRead(f, it, p.readBatches(f, it, from, maxBytes))
+	if err == nil {
+		it.EndFetch(maxBytes)
+	}
 	return errors.Join(err, p.diskAborted(f, it.Iterator, from))
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/store/db"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // fillStore writes about 16 MiB, spread evenly over four partitions, so that each file holds data
@@ -108,7 +109,7 @@ func TestReclaimRewritesKeysOnlyForEnoughGarbage(t *testing.T) {
 	for range 20 {
 		all := make([]*storetype.Append, 100)
 		for i := range all {
-			all[i] = sealed(t, -1, -1, -1, 1, string(make([]byte, 150))) // small enough to stay in the sstables
+			all[i] = sealed(t, -1, -1, -1, 1, string(testenv.Noise(150, i))) // small enough to stay in the sstables
 			all[i].Partition = p
 		}
 		require.NoError(t, s.Append(all, storetype.AppendHooks{}))

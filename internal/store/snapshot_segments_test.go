@@ -105,7 +105,7 @@ func TestUnwantedSegmentsAreDeleted(t *testing.T) {
 // Pebble cannot ingest a corrupt sstable, so it must not get into a snapshot that Raft accepts.
 func TestCorruptSegmentIsReceivedAgain(t *testing.T) {
 	t.Parallel()
-	for name, at := range map[string]int{"first block": 10, "last block": -1500, "footer": -1} {
+	for name, at := range map[string]int{"first block": 10, "last block": -1000, "footer": -1} {
 		t.Run(name, func(t *testing.T) {
 			r := newReplica(t, openMem(t, db.NewMemFS()), 16)
 			r.create(7, 8)

@@ -150,6 +150,10 @@ func (x *ShardSender) plan(v *View) (out sendPlan, err error) {
 		if err != nil {
 			return err
 		}
+		compression, err := v.s.SSTableCompression(keys.KindRows)
+		if err != nil {
+			return err
+		}
 		for _, id := range members {
 			p, err := v.partition(id)
 			if err != nil {
@@ -167,7 +171,7 @@ func (x *ShardSender) plan(v *View) (out sendPlan, err error) {
 			if err != nil {
 				return err
 			}
-			rows, err := v.rowBytes(p, &h.rows)
+			rows, err := v.rowBytes(p, &h.rows, compression)
 			if err != nil {
 				return err
 			}
@@ -214,17 +218,18 @@ func (v *View) bytesFrom(p *Partition, from base.Offset) (sum int64, err error) 
 	return sum, nil
 }
 
-// rowBytes estimates the size of the rows that the current or next pass sends.
-func (v *View) rowBytes(p *Partition, r *rowProgress) (int64, error) {
+// rowBytes estimates the size of the rows that the current or next pass sends, from their disk space and its compression.
+func (v *View) rowBytes(p *Partition, r *rowProgress, compression float64) (int64, error) {
 	if p.rowsUnchangedSince(r.to) || p.SizeBytes() == 0 {
 		return 0, nil
 	}
 	stored, err := v.s.KV().EstimateDiskUsage(rowSpan{from: r.cursor}.keys(p.id))
+	size := int64(float64(stored) * compression)
 	if err != nil || r.to == 0 {
-		return int64(stored), v.s.ReadError("the size of rows", err)
+		return size, v.s.ReadError("the size of rows", err)
 	}
 	changed, err := v.bytesFrom(p, r.to)
-	return min(int64(stored), changed), err
+	return min(size, changed), err
 }
 
 // segmentWriter writes the segments of one sendPlan.

@@ -185,6 +185,9 @@ func (sv *Surveyor) Measure(shards []base.ShardID) raftmeta.UsageReport {
 	if full, _ := sv.core.Store.DiskFull(); full != nil {
 		report.Free = 0 // with large memtables, the store's headroom exceeds the reserve of Room
 	}
+	if m := sv.core.Store.Metrics(); m.DiskBytes > 0 {
+		report.Compression = float64(m.UncompressedBytes) / float64(m.DiskBytes)
+	}
 	for _, id := range shards {
 		if sv.core.Shards.Get(id) == nil {
 			sv.core.Faults.End(unmeasured(id))

@@ -21,9 +21,6 @@ import (
 const (
 	// censusIntervalMin is the shortest time between two measurements of a key kind.
 	censusIntervalMin = time.Minute
-	// censusKeys is the number of keys after which a measurement takes a new iterator, so that it does not
-	// keep obsolete files on disk.
-	censusKeys = 1 << 16
 	// staleShare is the share of a key range, as a divisor, that must be garbage before it is rewritten.
 	staleShare = 16
 	// Urgency divides the intervals of maintenance while the disk is full, and for UrgencyPeriod afterwards.
@@ -51,7 +48,8 @@ type census struct {
 	// unchanged has a bit for each key kind that was not written or compacted since it was measured.
 	unchanged atomic.Uint64
 	// batchBytes is the measured garbage of the batches and their index, and otherBytes that of the rest.
-	batchBytes, otherBytes atomic.Int64
+	// Both count bytes before compression, which never delays a compaction. otherDiskBytes is the disk space of otherBytes.
+	batchBytes, otherBytes, otherDiskBytes atomic.Int64
 	// wroteWAL records a write for the sake of a compaction since the write-ahead log was emptied. Each such write is
 	// flushed, and so takes a whole file.
 	wroteWAL atomic.Bool
@@ -104,18 +102,20 @@ func isBatchKind(kind byte) bool { return kind == keys.KindData || kind == keys.
 
 // publish updates the totals.
 func (c *census) publish() {
-	var batches, others int64
+	var batches, others, othersOnDisk int64
 	for kind := range c.kinds {
 		for _, r := range c.kinds[kind].stale {
 			if isBatchKind(byte(kind)) {
 				batches += r.garbage
 			} else {
 				others += r.garbage
+				othersOnDisk += afterCompression(r.garbage, r.stored, r.fileBytes)
 			}
 		}
 	}
 	c.batchBytes.Store(batches)
 	c.otherBytes.Store(others)
+	c.otherDiskBytes.Store(othersOnDisk)
 }
 
 // Sweep measures the garbage of the key kinds that have changed, as often as Pace allows, and frees it once
@@ -270,29 +270,15 @@ func (db *DB) tableRuns() (all [keys.Kinds][]tableRun, err error) {
 // no blob file.
 func (db *DB) liveBytes(ctx context.Context, from, to []byte) (live int64, err error) {
 	const trailerBytes = 8 // Pebble counts it as part of a key
-	for end := append(slices.Clip(to), 0); from != nil; {
-		if err := errors.Join(ctx.Err(), db.Usable()); err != nil {
-			return 0, err
-		}
-		it, err := db.kv.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: end})
-		if err != nil {
-			return 0, db.ReadError("keys", err)
-		}
-		n, ok := 0, it.First()
-		for ; ok && n < censusKeys; n, ok = n+1, it.Next() {
-			v := it.LazyValue()
-			live += int64(len(it.Key()) + trailerBytes + v.Len())
-		}
-		db.work.CensusKeys.Add(int64(n))
-		from = nil
-		if ok {
-			from = bytes.Clone(it.Key())
-		}
-		if err := db.ReadError("keys", it.Close()); err != nil {
-			return 0, err
-		}
-	}
-	return live, nil
+	var n int64
+	err = db.VisitKeys(from, append(slices.Clip(to), 0), func(it *kv.Iterator) bool {
+		v := it.LazyValue()
+		live += int64(len(it.Key()) + trailerBytes + v.Len())
+		n++
+		return ctx.Err() == nil
+	})
+	db.work.CensusKeys.Add(n)
+	return live, errors.Join(err, ctx.Err())
 }
 
 // compactStale compacts the runs that hold garbage. A run that fails, as for lack of space, does not keep

@@ -1,6 +1,7 @@
 package db
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -169,16 +170,49 @@ func (db *DB) GetKey(key []byte) (value []byte, ok bool, err error) { return db.
 
 // GetKeyFrom is get from the database or a Pebble snapshot of it.
 func (db *DB) GetKeyFrom(r kv.Reader, key []byte) (value []byte, ok bool, err error) {
+	return db.AppendValue(nil, r, key)
+}
+
+// AppendValue is GetKeyFrom, and appends the value to into.
+func (db *DB) AppendValue(into []byte, r kv.Reader, key []byte) (value []byte, ok bool, err error) {
 	defer db.RecoverPanic("reading a key", &err)
 	v, closer, err := r.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, false, nil
+		return into, false, nil
 	}
 	if err != nil {
-		return nil, false, db.ReadError(fmt.Sprintf("key %x", key), err)
+		return into, false, db.ReadError(fmt.Sprintf("key %x", key), err)
 	}
-	value = append([]byte(nil), v...)
+	value = append(into, v...)
 	return value, true, closer.Close()
+}
+
+// iteratorKeys is the number of keys after which VisitKeys takes a new iterator, so that it does not keep obsolete files on disk.
+const iteratorKeys = 1 << 16
+
+// VisitKeys calls visit at each key in [from, to), until it returns false or the DB is closed. It sees all writes that were
+// applied before the call, and some later ones.
+func (db *DB) VisitKeys(from, to []byte, visit func(*kv.Iterator) bool) error {
+	for from != nil {
+		it, err := db.kv.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
+		if err != nil {
+			return db.ReadError("keys", err)
+		}
+		from = nil
+		for n, ok := 1, it.First(); ok && db.Usable() == nil; n, ok = n+1, it.Next() {
+			if n > iteratorKeys {
+				from = bytes.Clone(it.Key())
+				break
+			}
+			if !visit(it) {
+				break
+			}
+		}
+		if err := errors.Join(db.ReadError("keys", it.Close()), db.Usable()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // gate keeps the database open while operations are in progress, and admits no new ones once shut.

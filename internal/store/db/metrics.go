@@ -1,6 +1,7 @@
 package db
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -28,6 +29,9 @@ type Metrics struct {
 	CompactedBytes uint64
 	// DiskBytes is the size of the directory's files.
 	DiskBytes uint64
+	// UncompressedBytes is DiskBytes with the blob files at their size before compression. Compare the sizes of batches
+	// with this figure.
+	UncompressedBytes uint64
 	// BlobReferences is the number of references from sstables to blob files.
 	BlobReferences int64
 	// MemTableBytes and CacheBytes are the memory used by memtables and the block cache.
@@ -36,7 +40,7 @@ type Metrics struct {
 	// CacheHits and CacheMisses count block cache lookups.
 	CacheHits   int64
 	CacheMisses int64
-	// GarbageBytes is the size of removed data that awaits Reclaim or Sweep.
+	// GarbageBytes estimates the disk space of removed data that awaits Reclaim or Sweep.
 	GarbageBytes int64
 	// Damages is the number of corruptions found by any means.
 	Damages int
@@ -46,7 +50,6 @@ type Metrics struct {
 func (db *DB) Metrics() (m Metrics) {
 	m.CommitLatency, m.CommitLatencySum = db.commits.Read()
 	m.BlobReferences = db.blobs.References()
-	m.GarbageBytes = db.GarbageBytes()
 	db.damages.mu.Lock()
 	m.Damages = len(db.damages.known)
 	db.damages.mu.Unlock()
@@ -67,12 +70,44 @@ func (db *DB) Metrics() (m Metrics) {
 	m.CompactedBytes -= min(blobsFlushed, m.CompactedBytes)
 	m.FlushedBytes += db.values.WrittenBytes()
 	m.DiskBytes = db.wal.DatabaseBytes(pm) + uint64(db.values.Files.Total())
-	m.GarbageBytes += purge.UnusedBlobBytes(pm)
+	m.UncompressedBytes = m.DiskBytes + max(pm.BlobFiles.ValueSize, pm.BlobFiles.LiveSize) - pm.BlobFiles.LiveSize
+	m.GarbageBytes = db.garbageOnDisk(pm)
 	m.MemTableBytes = pm.MemTable.Size
 	m.CacheBytes = pm.BlockCache.Size
 	m.CacheHits = pm.BlockCache.Hits
 	m.CacheMisses = pm.BlockCache.Misses
 	return m
+}
+
+// garbageOnDisk converts the garbage, which is counted before compression, to disk space. It assumes that removed batches
+// compress like all batches.
+func (db *DB) garbageOnDisk(pm *pebble.Metrics) int64 {
+	batches := db.batchGarbageBytes() + purge.UnusedBlobBytes(pm)
+	values := db.values.Files.Total()
+	return afterCompression(batches, values+int64(pm.BlobFiles.ValueSize), values+int64(pm.BlobFiles.LiveSize)) +
+		db.census.otherDiskBytes.Load()
+}
+
+// SSTableCompression returns how many bytes of keys and values the sstables of a key kind hold in one byte, and at least 1.
+// The kind must have no blob files. The caller must have called BeginRead.
+func (db *DB) SSTableCompression(kind byte) (float64, error) {
+	levels, err := db.kv.SSTables(pebble.WithKeyRangeFilter([]byte{kind}, []byte{kind + 1}))
+	var before, after uint64
+	for _, t := range slices.Concat(levels...) {
+		if t.TableStats.NumEntries > 0 { // Pebble has loaded its statistics
+			before += t.TableStats.RawKeySize + t.TableStats.RawValueSize
+			after += t.Size
+		}
+	}
+	return max(1, float64(before)/float64(max(1, after))), db.ReadError("the list of sstables", err)
+}
+
+// afterCompression returns the disk space of some bytes of data that takes after bytes instead of before.
+func afterCompression(bytes, before, after int64) int64 {
+	if after >= before {
+		return bytes
+	}
+	return int64(float64(bytes) * float64(after) / float64(before))
 }
 
 // dbMetrics shares the calls of Pebble's Metrics, which waits while the manifest is being written.

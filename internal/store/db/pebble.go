@@ -145,7 +145,7 @@ func (db *DB) compactionsHeld() bool {
 const (
 	// tableGroups is the approximate number of groups into which partitions are divided.
 	tableGroups = 8
-	// groupedBytes is the database size up to which partitions are grouped. Each flush writes
+	// groupedBytes is the database size, with its batches uncompressed, up to which partitions are grouped. Each flush writes
 	// separate files per group, which would be too many in a large database.
 	groupedBytes = 1 << 30
 )
@@ -192,7 +192,7 @@ func (db *DB) groupTables() error {
 func (db *DB) measureTables() {
 	m, k := db.kv.Metrics(), db.opts.Shrink
 	db.volume.SetTableBytes(m.Total().TablesSize)
-	db.group.large.Store(m.Total().TablesSize+int64(m.BlobFiles.LiveSize) > k.StoreLimit(k.TableSize(groupedBytes)))
+	db.group.large.Store(m.Total().TablesSize+int64(m.BlobFiles.ValueSize) > k.StoreLimit(k.TableSize(groupedBytes)))
 }
 
 // tableSpan tells Pebble where an sstable must end. Each sstable holds one key kind and, in a small
@@ -203,15 +203,9 @@ func (db *DB) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err e
 	if db.opened.Load() && db.group.stale.Swap(false) {
 		db.measureTables()
 	}
-	// The index is most of the keys that the compactions of a large store rewrite.
-	policy.PreferFastCompression = from[0] == keys.KindIndex && db.blobs.Fragmented()
-	// A queue copies records out of batches that may be compressed. Only sstables can be compressed by key
-	// range, so the copies stay out of blob files.
-	if from[0] == keys.KindShare {
-		policy.PreferFastCompression, policy.ValueStoragePolicy = true, pebble.ValueStorageLowReadLatency
-	}
-	// Rows are overwritten in no order, so freeing a blob file of theirs would need space for a copy of the whole table.
-	if from[0] == keys.KindRows {
+	// Rows and a queue's copies of records are deleted in no order, so freeing a blob file of theirs would need space for a
+	// copy of all the others.
+	if from[0] == keys.KindRows || from[0] == keys.KindShare {
 		policy.ValueStoragePolicy = pebble.ValueStorageLowReadLatency
 	}
 	to = []byte{from[0] + 1}

@@ -158,10 +158,10 @@ func (g *garbage) take(bytesMin int64) (spans map[base.PartitionID]garbageSpan) 
 }
 
 // GarbageBytes returns the approximate bytes of deleted and overwritten data that Reclaim and Sweep have
-// yet to free. Batches count as soon as they are removed, and other keys once Sweep has measured them.
-func (db *DB) GarbageBytes() int64 {
-	return max(db.garbage.total(), db.census.batchBytes.Load()) + db.census.otherBytes.Load()
-}
+// yet to free, before compression. Batches count as soon as they are removed, and other keys once Sweep has measured them.
+func (db *DB) GarbageBytes() int64 { return db.batchGarbageBytes() + db.census.otherBytes.Load() }
+
+func (db *DB) batchGarbageBytes() int64 { return max(db.garbage.total(), db.census.batchBytes.Load()) }
 
 // total returns the bytes of removed batches that Reclaim has yet to free.
 func (g *garbage) total() int64 {

@@ -221,6 +221,9 @@ func (db *DB) SetData(b *kv.Batch, p base.PartitionID, at base.Offset, batch []b
 	if err != nil {
 		return db.Fail(err)
 	}
+	if ref.Offset == 0 {
+		db.evictValuesBefore(ref.File)
+	}
 	op := b.SetDeferred(keys.EntryLen, vlog.RefLen)
 	keys.PutEntry(op.Key, keys.KindData, p, at)
 	ref.Put(op.Value)

@@ -36,3 +36,6 @@ func (f *BulkFile) Write(p []byte) (written int, err error) {
 	}
 	return written, nil
 }
+
+// Extent is the bytes [From, To) of a file.
+type Extent struct{ From, To int64 }

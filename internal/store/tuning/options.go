@@ -22,7 +22,7 @@ const (
 	manifestBytes = 64 << 10
 )
 
-// Configure sets the format, the sizes of files and levels, and the thresholds of compactions, for the
+// Configure sets the format, the compression, the sizes of files and levels, and the thresholds of compactions, for the
 // database of a BlobMerger. It fills in Pebble's defaults, so the file system and logger must be set.
 func Configure(o *pebble.Options, blobs *BlobMerger) {
 	k := blobs.shrink
@@ -45,10 +45,8 @@ func Configure(o *pebble.Options, blobs *BlobMerger) {
 	}
 	// The sstables of L0 overlap, so a lookup of a missing key would read each of them. The other levels have no filter: a
 	// lookup needs the whole filter of an sstable, and those of a large store would not stay in the cache.
+	// Tables have their own filters instead; see package rowfilter.
 	o.Levels[0].FilterPolicy, o.Levels[1].FilterPolicy = bloom.FilterPolicy(10), pebble.NoFilterPolicy
+	o.ApplyCompressionSettings(compression)
 	o.EnsureDefaults()
-	// Batches are either already compressed or intentionally uncompressed. The profile is a copy, because
-	// Pebble ignores a span policy's request to compress the index if it finds the address of its own.
-	uncompressed := *pebble.DBCompressionNone.Levels[0]
-	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.UniformDBCompressionSettings(&uncompressed) })
 }

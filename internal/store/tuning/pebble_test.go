@@ -18,6 +18,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/store/kv"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // The tests in this file check the assumptions in docs/internals/dependencies.md.
@@ -177,7 +178,7 @@ func TestPebbleReturnsErrorOfManualCompaction(t *testing.T) {
 			require.NoError(t, err)
 			w := sstable.NewWriter(objstorageprovider.NewFileWritable(f), o.MakeWriterOptions(0, db.TableFormat()))
 			for i := range kib {
-				require.NoError(t, w.Set([]byte{prefix, byte(i >> 8), byte(i)}, make([]byte, 1<<10)))
+				require.NoError(t, w.Set([]byte{prefix, byte(i >> 8), byte(i)}, testenv.Noise(1<<10, i)))
 			}
 			require.NoError(t, w.Close())
 			if corrupt {

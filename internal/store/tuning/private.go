@@ -30,6 +30,14 @@ func privateField[T any](db *pebble.DB, path ...string) (field *T) {
 	return field
 }
 
+// liveOptions returns the options that a database uses, or nil if it does not find them. pebble.Open copies its argument.
+func liveOptions(db *pebble.DB) *pebble.Options {
+	if o := privateField[*pebble.Options](db, "opts"); o != nil {
+		return *o
+	}
+	return nil
+}
+
 // PinVersion returns the list of files, which stays valid until pin is closed. Its type is private, so the caller
 // passes db.DebugCurrentVersion.
 func PinVersion[V comparable](db *pebble.DB, current func() V) (version V, pin io.Closer, err error) {

@@ -3,11 +3,11 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -75,15 +75,16 @@ type runner struct {
 	*workload
 	dir      string
 	meter    *meter
-	value    []byte // of the only record in each batch
-	appended int64  // batches
+	value    []byte        // of the only record in each batch
+	random   *rand.ChaCha8 // fills each value, because data that does not compress needs the most files
+	appended int64         // batches
 
 	store  *store.Store // nil while closed
 	loaded []*store.Partition
 }
 
 func (w *workload) run(parent string) (results [2]result, err error) {
-	r := &runner{workload: w, meter: &meter{FS: db.Disk(), durable: w.real()}}
+	r := &runner{workload: w, random: rand.NewChaCha8([32]byte{}), meter: &meter{FS: db.Disk(), durable: w.real()}}
 	r.value, err = valueFor(w.batchBytes / int(w.values()))
 	if err != nil {
 		return results, err
@@ -167,20 +168,22 @@ func (r *runner) produce(total int64) error {
 	}
 	for commits := 1; r.appended < total; commits++ {
 		// Timestamps advance as at 2,000 batches/s. Equal ones would make the index compress too well.
-		batch, err := batchOf(r.value, firstTimestamp+r.appended*r.share()/2)
-		if err != nil {
-			return err
-		}
-		header, err := recordbatch.ParseHeader(batch)
-		if err != nil {
-			return err
-		}
+		timestamp := firstTimestamp + r.appended*r.share()/2
 		var commit []*storetype.Append
 		for ; len(commit) < r.commitBatches && r.appended < total; r.appended++ {
+			_, _ = r.random.Read(r.value) // never fails
+			batch, err := batchOf(r.value, timestamp)
+			if err != nil {
+				return err
+			}
+			header, err := recordbatch.ParseHeader(batch)
+			if err != nil {
+				return err
+			}
 			p := r.loaded[r.appended%int64(len(r.loaded))]
-			commit = append(commit, &storetype.Append{Partition: p, Batch: bytes.Clone(batch), Header: header})
+			commit = append(commit, &storetype.Append{Partition: p, Batch: batch, Header: header})
 		}
-		err = r.store.Append(commit, storetype.AppendHooks{})
+		err := r.store.Append(commit, storetype.AppendHooks{})
 		for _, a := range commit {
 			err = errors.Join(err, a.Err)
 		}
