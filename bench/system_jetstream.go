@@ -40,6 +40,8 @@ const (
 	// jetStreamTuned has the options for throughput: fast batch publishing and, on one server, acknowledgements
 	// that do not wait for the write to the page cache.
 	jetStreamTuned jetStreamMode = "jetstream-tuned"
+	// jetStreamCompressed compresses each full block of a stream's files.
+	jetStreamCompressed jetStreamMode = "jetstream-s2"
 )
 
 // stream returns the configuration of a partition's stream.
@@ -48,6 +50,9 @@ func (m jetStreamMode) stream(partition, replicas int) jetstream.StreamConfig {
 		Storage: jetstream.FileStorage, Replicas: replicas, AllowBatchPublish: m == jetStreamTuned}
 	if m == jetStreamTuned && replicas == 1 {
 		c.PersistMode = jetstream.AsyncPersistMode
+	}
+	if m == jetStreamCompressed {
+		c.Compression = jetstream.S2Compression
 	}
 	return c
 }

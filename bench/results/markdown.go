@@ -93,20 +93,24 @@ func ratioCell(s *samples, ours, theirs series) string {
 	return figure(ratio)
 }
 
-// verdict returns the advantage of ours in words. The series must be rates or times.
+// verdict returns the advantage of ours in words. The series must be rates, times or disk space.
 func verdict(s *samples, ours, theirs series) string {
 	ratio := advantage(s, ours, theirs)
 	if ratio == 0 {
 		return ""
 	}
 	factor := figure(max(ratio, 1/ratio))
+	same, better, worse := "about as fast", "faster", "slower"
+	if ours.unit == diskSpace {
+		same, better, worse = "about as large", "smaller", "larger"
+	}
 	switch {
 	case factor == figure(1) || overlap(s.values[ours], s.values[theirs]):
-		return "about as fast"
+		return same
 	case ratio > 1:
-		return factor + " times faster"
+		return factor + " times " + better
 	}
-	return factor + " times **slower**"
+	return factor + " times **" + worse + "**"
 }
 
 // overlap reports whether the ranges of two series, which must not be empty, have a value in common.

@@ -78,7 +78,7 @@ BenchmarkA/system=jetstream 1 392000 records/s 800 p50-us
 	}
 }
 
-// TestTablesComparable checks that no ratio divides a rate by a time, and that each headline says whether its one peer fsyncs.
+// TestTablesComparable checks that no ratio divides a rate by a time, and that each headline of speed says whether its one peer fsyncs.
 func TestTablesComparable(t *testing.T) {
 	for _, table := range tables() {
 		for _, r := range table.rows {
@@ -87,7 +87,7 @@ func TestTablesComparable(t *testing.T) {
 					t.Errorf("%s compares %s with %s", r.label, r.leat.unit, p.unit)
 				}
 			}
-			if table.headline && (len(r.peers) != 1 || !strings.Contains(r.peers[0].label, "fsync")) {
+			if table.headline && r.leat.unit != diskSpace && (len(r.peers) != 1 || !strings.Contains(r.peers[0].label, "fsync")) {
 				t.Errorf("the headline %s has the peers %v", r.label, r.peers)
 			}
 		}

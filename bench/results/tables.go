@@ -34,6 +34,7 @@ var systemLabels = map[string]string{
 	"disk": "raw disk", "file": "plain file", "goqite": "goqite with fsync",
 	"bbolt": "bbolt", "bbolt-batch": "bbolt with `Batch`",
 	"franz-go": "plain producer", "mirrormaker": "MirrorMaker 2",
+	"sqlite": "SQLite", "jetstream-s2": "JetStream with S2", "kafka-zstd": "Kafka, if the producer uses zstd",
 }
 
 // newRow returns a row that compares leat with other systems in the same benchmark.
@@ -85,6 +86,13 @@ func throughputHeadline(label, benchmark, system string) row {
 func latencyHeadline(label, benchmark, system string) row {
 	r := newRow(label, benchmark, "p50-us", system).dividedBy(1e3)
 	r.peers[0].label, r.suffix = headlineLabels[system], " ms"
+	return r
+}
+
+// spaceHeadline returns a row of the README that compares the disk space of an event with one system's.
+func spaceHeadline(system string) row {
+	r := newRow("Embedded: disk space", eventsSingly, diskSpace, system)
+	r.suffix = " B"
 	return r
 }
 
@@ -167,6 +175,9 @@ const (
 // Units that many rows use.
 const rate, operations, serverCPU = "records/s", "ops/s", "server-ns/record"
 
+// diskSpace is the unit of the only sizes in the README.
+const diskSpace = "disk-B/record"
+
 func tables() []table {
 	plainJobs := newRow("", queuePlain, rate, "jetstream-tuned", "goqite")
 	return []table{
@@ -176,6 +187,8 @@ func tables() []table {
 			latencyHeadline("Embedded: latency", sync1, "jetstream-tuned"),
 			latencyHeadline("Embedded: latency with `AcksLeader`", sync1, "jetstream-tuned").on("leat-acks1"),
 			aggregateRow("Embedded: aggregates", "Kafka Streams, exactly once, no fsync", "/s"),
+			spaceHeadline("sqlite"),
+			spaceHeadline("jetstream-s2"),
 			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "disk"),
 			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "kafka-flush"),
 			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "kafka"),
@@ -203,12 +216,23 @@ func tables() []table {
 			newRow("open 1 GiB, ms", open1GiB, "ns/op", "jetstream").dividedBy(1e6),
 			newRow("resident memory added by an idle, empty Log, MiB", openEmpty, "added-RSS-MiB"),
 		}},
+		{name: "events", rows: []row{
+			newRow("one record in each batch, B on disk", eventsSingly, diskSpace, "sqlite", "jetstream", "jetstream-s2", "kafka"),
+			newRow("64 sync producers, B on disk", eventsBatched, diskSpace, "kafka", "kafka-zstd"),
+			newRow("a table with its log, B on disk", eventsTable, diskSpace, "sqlite"),
+			newRow("64 sync producers: CPU, us", eventsBatched, "write-ns/record").dividedBy(1e3),
+			newRow("consuming those records from disk: CPU, us", eventsBatched, "consume-ns/record").dividedBy(1e3),
+			newRow("`Put`, 64 callers: CPU, us", eventsTable, "write-ns/record").dividedBy(1e3),
+			newRow("`Get` of a row that is not cached: CPU, us", eventsTable, "get-ns/record").dividedBy(1e3),
+			newRow("`Scan`: CPU, us", eventsTable, "scan-ns/record").dividedBy(1e3),
+		}},
 		{name: "latency", rows: latencyRows()},
 		{name: "beside-bulk", rows: slices.Concat(besideBulkRows("embedded", besideBulk), besideBulkRows("Kafka protocol", "Kafka"+besideBulk, "kafka-flush"),
 			[]row{newRow("Kafka protocol, both at the slower bulk rate: p99 of the sync producer, ms", "Kafka"+besideBulk+otherTopic+"/rate=equal", "p99-us", "kafka-flush").dividedBy(1e3)})},
 		{name: "tables", rows: []row{
 			newRow("`Update` of four batches and a row, one caller, p50, us", update1, "p50-us").against("`ProduceSync`", sync1, "p50-us"),
 			newRow("`Update`, 64 callers, updates/s", update64, "updates/s"),
+			newRow("`Update` that inserts a new key among 1.5 million: CPU, us", insertNew, "cpu-ns/op").dividedBy(1e3),
 			newRow("`Process`: read and write a row and produce a record, records/s", process, rate),
 			newRow("`Process`: CPU, us per record", process, "cpu-ns/op").dividedBy(1e3),
 			newRow("`Table.Get`, one million rows, in memory, rows/s", getWarm, "rows/s"),

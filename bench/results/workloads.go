@@ -70,6 +70,11 @@ const (
 	kvIncrement3  = "KeyValue/op=increment/callers=3"
 	kvIncrement64 = "KeyValue/op=increment/callers=64"
 
+	eventsSingly  = "Events/values=json/into=topic/callers=1"
+	eventsBatched = "Events/values=json/into=topic/callers=64"
+	eventsTable   = "Events/values=json/into=table/callers=64"
+	insertNew     = "InsertNew"
+
 	queuePlain   = "Queue/jobs=plain"
 	queueOrdered = "Queue/jobs=ordered"
 	queueInTx    = "Queue/jobs=transactional"
@@ -102,6 +107,8 @@ func workloads() []workload {
 		latency(latencyRates[3], onLeat(warmEndToEnd(latencyRates[3]), afterBurst)...),
 		{name: "embedded/partitions", rounds: 3, benchtime: "200000x", benchmarks: onLeat(fewUnkeyed, manyUnkeyed, fewKeyed, manyKeyed)},
 		{name: "embedded/open", rounds: 1, benchtime: "5x", benchmarks: append(on(openEmpty, "leat", "jetstream"), on(open1GiB, "leat", "jetstream")...)},
+		{name: "embedded/events", rounds: 1, benchtime: "1x", benchmarks: slices.Concat(
+			on(eventsSingly, "leat", "sqlite", "jetstream", "jetstream-s2"), onLeat(eventsBatched), on(eventsTable, "leat", "sqlite"))},
 		{name: "embedded/queue", rounds: 3, benchtime: "1s", benchmarks: append(on(queuePlain, "leat", "jetstream", "jetstream-tuned", "jetstream-fsync", "goqite"), onLeat(queueOrdered, queueInTx)...)},
 		{name: "embedded/queue-delayed", rounds: 1, benchtime: "3000000x", benchmarks: onLeat(noneDelayed, manyDelayed)},
 
@@ -111,6 +118,7 @@ func workloads() []workload {
 		{name: "tables/hot-row", rounds: 3, benchtime: "1s", benchmarks: append(
 			onLeat("Cluster"+kvIncrement1, "Cluster"+kvIncrement3), on("Cluster"+kvIncrement64, "leat", "jetstream")...)},
 		{name: "tables/get", rounds: 1, benchtime: "500000x", benchmarks: onLeat(getWarm, getCold)},
+		{name: "tables/insert-new", rounds: 1, benchtime: "1x", benchmarks: onLeat(insertNew)},
 		{name: "tables/key-value", rounds: 2, benchtime: "500ms", benchmarks: slices.Concat(
 			on(kvGet, "leat", "jetstream", "bbolt"),
 			on(kvPut1, "leat", "jetstream", "jetstream-fsync", "bbolt"),
@@ -124,6 +132,7 @@ func workloads() []workload {
 		{name: "kafka/aggregate", rounds: 2, wire: "-only aggregate -systems leat,kafka"},
 		{name: "kafka/share", rounds: 2, wire: "-only share -systems leat,leat-tuned,kafka-tuned"},
 		{name: "kafka/share-defaults", rounds: 1, wire: "-only share -systems kafka -scale 0.2"},
+		{name: "kafka/space", rounds: 1, wire: "-only space -systems kafka"},
 		{name: "kafka/start", rounds: 1, wire: "-only start -systems leat,kafka"},
 		{name: "kafka/idle", rounds: 1, wire: "-only idle -systems leat"},
 		{name: "kafka/three-nodes", rounds: 2, wire: "-only cluster,failover -systems leat,kafka"},

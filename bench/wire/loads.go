@@ -64,6 +64,8 @@ func (s *settings) singleLoads() (loads []load) {
 	loads = append(loads, load{part: "transactions", name: "transactions", nodes: 1, run: of.run})
 	share := shareLoad{records: s.scaled(500_000)}
 	loads = append(loads, load{part: "share", name: "share", nodes: 1, run: share.run, skip: []string{"kfake", "kfake-fsync", aclSystem}})
+	space := spaceLoad{records: s.scaled(20_000)}
+	loads = append(loads, load{part: "space", name: "space", nodes: 1, run: space.run, noWarmUp: true})
 	aggregate := aggregateLoad{records: s.scaled(2_000_000)}
 	loads = append(loads, load{part: "aggregate", name: "aggregate", nodes: 1, run: aggregate.run, noWarmUp: true, skip: []string{"kfake", "kfake-fsync", aclSystem}})
 	streams := kafkaStreamsLoad{records: s.scaled(100_000)}

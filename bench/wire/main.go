@@ -35,7 +35,7 @@ type settings struct {
 }
 
 // parts lists the values of -only.
-var parts = []string{"stream", "sync", "acks1", "beside-bulk", "transactions", "streams", "aggregate", "share", "start", "idle", "cluster", "failover", "mirror", "mirror-rtt", "mirror-heap"}
+var parts = []string{"stream", "sync", "acks1", "beside-bulk", "transactions", "streams", "aggregate", "share", "space", "start", "idle", "cluster", "failover", "mirror", "mirror-rtt", "mirror-heap"}
 
 func main() {
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
