@@ -129,11 +129,19 @@ func (d *DB) RewriteBlobs(ctx context.Context) error {
 func (d *DB) removeSome(ctx context.Context, blobs map[uint64]blob, ratio float64) (ids []uint64, err error) {
 	// Other writes continue, so half of the space is left to them if any file allows that.
 	spare := d.SpareBytes()
-	ids, err = d.removeWithin(ctx, blobs, ratio, spare/2)
-	if err != nil || len(ids) > 0 {
-		return ids, err
+	limits := []int64{spare / 2, spare}
+	// The sizes of values are those before compression, so these copies always fit. The last resort expects them to compress
+	// half as well as all values have. If they do not, the merge is abandoned.
+	if m := d.Pebble.Metrics().BlobFiles; m.ValueSize > 2*m.LiveSize {
+		limits = append(limits, int64(float64(spare/2)*float64(m.ValueSize)/float64(m.LiveSize)))
 	}
-	return d.removeWithin(ctx, blobs, ratio, spare)
+	for _, limit := range limits {
+		ids, err = d.removeWithin(ctx, blobs, ratio, limit)
+		if err != nil || len(ids) > 0 {
+			break
+		}
+	}
+	return ids, err
 }
 
 // removeWithin is removeSome for a given amount of space.

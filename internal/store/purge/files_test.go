@@ -22,7 +22,9 @@ import (
 )
 
 // openManual opens a database that runs only manual compactions.
-func openManual(t *testing.T) *DB {
+func openManual(t *testing.T) *DB { return openCompressing(t, pebble.DBCompressionNone) }
+
+func openCompressing(t *testing.T, compression pebble.DBCompressionSettings) *DB {
 	var merging atomic.Bool
 	o := &pebble.Options{FS: vfs.NewMem(), FormatMajorVersion: pebble.FormatValueSeparation, DisableAutomaticCompactions: true}
 	o.MaxManifestFileSize = 2 * paddingBytes
@@ -30,7 +32,7 @@ func openManual(t *testing.T) *DB {
 	for level := 1; level < len(o.TargetFileSizes); level++ {
 		o.TargetFileSizes[level] = 4 << 10 // so that several sstables share a blob file
 	}
-	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
+	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return compression })
 	o.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		p := pebble.ValueSeparationPolicy{Enabled: true, MinimumSize: 256, MaxBlobReferenceDepth: math.MaxInt32, TargetGarbageRatio: 1}
 		if merging.Load() {
@@ -80,6 +82,27 @@ func filesWith(t *testing.T, d *DB, text string) (found []string) {
 		}
 	}
 	return found
+}
+
+// The live values of a blob file are larger than the free space, but fit many times once they are compressed.
+func TestRewriteBlobsCountsOnCompressionAsLastResort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const values, valueBytes = 100, 4000
+		d := openCompressing(t, pebble.DBCompressionBalanced)
+		key := func(i int) []byte { return keys.Entry(keys.KindData, 1, base.Offset(i)) }
+		for i := range values {
+			require.NoError(t, d.Pebble.Set(key(i), fmt.Appendf(make([]byte, valueBytes), "value %d.", i), pebble.NoSync))
+		}
+		require.NoError(t, errors.Join(d.Pebble.Flush(), d.Pebble.Delete(key(7), pebble.NoSync), d.Pebble.Flush()))
+		require.NoError(t, d.Compact(t.Context(), key(0), key(values)))
+		require.NotEmpty(t, filesWith(t, d, "value 7."))
+
+		d.SpareBytes = func() int64 { return int64(d.Pebble.Metrics().BlobFiles.LiveSize) }
+		require.ErrorIs(t, d.RewriteBlobs(t.Context()), ErrNoSpace)
+		d.SpareBytes = func() int64 { return values * valueBytes / 4 }
+		require.NoError(t, d.RewriteBlobs(t.Context()))
+		require.Empty(t, filesWith(t, d, "value 7."))
+	})
 }
 
 func TestRewriteBlobsRemovesUnusedValues(t *testing.T) {
