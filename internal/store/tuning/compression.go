@@ -20,8 +20,9 @@ const (
 // Blob files are written once, and get zstd wherever it clearly beats the fastest codec. Sstables hold the rows and the
 // keys, which compactions write again and again, and always get the fastest codec.
 func compression() pebble.DBCompressionSettings {
+	// The copy keeps its name. The statistics of an sstable lack a profile that Pebble does not know, and the census
+	// of every release would take them for not loaded.
 	profile := *block.BalancedCompression
-	profile.Name = "leat"
 	profile.DataBlocks = block.FastestCompression.DataBlocks
 	profile.MinReductionPercent = minReductionPercent
 	return pebble.UniformDBCompressionSettings(&profile)
