@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/sim/plaintext"
@@ -69,6 +70,7 @@ func TestPebbleWritesLargeBlocksOnlyToBlobFiles(t *testing.T) {
 	levels, err := s.KV().SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter([]byte{keys.KindRows}, []byte{keys.KindRows + 1}))
 	require.NoError(t, err)
 	rows := slices.Concat(levels...)[0].Properties
+	require.NotNil(t, block.CompressionProfileByName(rows.CompressionName), "the census relies on a known name")
 	require.InEpsilon(t, 4<<10, (rows.RawKeySize+rows.RawValueSize)/rows.NumDataBlocks, 0.2)
 
 	it, err := s.KV().NewIter(p.bounds(keys.KindData, 0, tableEvents))
@@ -101,4 +103,45 @@ func TestGarbageIsReportedAfterCompression(t *testing.T) {
 		sweepAfter(t, s, time.Minute)
 		require.InEpsilon(t, rows/2, s.Metrics().GarbageBytes, 0.1)
 	})
+}
+
+func TestMetricsTellTheSpaceThatADeletionFrees(t *testing.T) {
+	for _, deleted := range []string{"small batches", "large batches"} {
+		synctest.Test(t, func(t *testing.T) {
+			fs := db.NewMemFS()
+			s, err := Open(db.Options{Dir: "log", FS: fs, MemTableBytes: 256 << 10, ApartBytes: 8 << 10})
+			require.NoError(t, err)
+			defer func() { require.NoError(t, s.Close()) }()
+			both := openPartitions(t, s, 2)
+			for i, perBatch := range []int{10, 100} {
+				for from := 0; from < 10*tableEvents; from += perBatch {
+					var values []string
+					for n := range perBatch {
+						values = append(values, jsonEvent(from+n))
+					}
+					appendTo(t, both[i], sealed(t, -1, -1, -1, 1, values...))
+				}
+			}
+			purge := func() (directory int64) {
+				require.NoError(t, s.Purge(t.Context(), db.PurgeOptions{Report: func(string, int, int) {}}))
+				synctest.Wait()
+				for _, file := range readFiles(t, fs, "log") {
+					directory += int64(len(file))
+				}
+				require.InDelta(t, directory, s.Metrics().DiskBytes, 150<<10, deleted)
+				require.Less(t, s.Metrics().GarbageBytes, int64(100), deleted)
+				return directory
+			}
+			before := purge()
+			p := both[0]
+			if deleted == "large batches" {
+				p = both[1]
+			}
+			require.NoError(t, p.TrimTo(p.HighWatermark()))
+			synctest.Wait()
+			garbage := s.Metrics().GarbageBytes
+			freed := before - purge()
+			require.InEpsilon(t, freed, garbage, 0.25, "%s: %d bytes were freed", deleted, freed)
+		})
+	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/inuse"
+	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/kv"
 	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/store/vlog"
@@ -181,10 +182,18 @@ func (db *DB) AppendValue(into []byte, r kv.Reader, key []byte) (value []byte, o
 		return into, false, nil
 	}
 	if err != nil {
-		return into, false, db.ReadError(fmt.Sprintf("key %x", key), err)
+		return into, false, db.ReadError(describeKey(key), err)
 	}
 	value = append(into, v...)
 	return value, true, closer.Close()
+}
+
+// describeKey names a key in an error. The key of a row is the user's data, which must not reach a log.
+func describeKey(key []byte) string {
+	if len(key) > keys.PartitionLen && key[0] == keys.KindRows {
+		return "a row"
+	}
+	return fmt.Sprintf("key %x", key)
 }
 
 // iteratorKeys is the number of keys after which VisitKeys takes a new iterator, so that it does not keep obsolete files on disk.

@@ -79,13 +79,16 @@ func (db *DB) Metrics() (m Metrics) {
 	return m
 }
 
-// garbageOnDisk converts the garbage, which is counted before compression, to disk space. It assumes that removed batches
-// compress like all batches.
+// garbageOnDisk converts the garbage, which is counted before compression, to disk space. It assumes that the removed
+// batches in Pebble compress like all blob files.
 func (db *DB) garbageOnDisk(pm *pebble.Metrics) int64 {
-	batches := db.batchGarbageBytes() + purge.UnusedBlobBytes(pm)
-	values := db.values.Files.Total()
-	return afterCompression(batches, values+int64(pm.BlobFiles.ValueSize), values+int64(pm.BlobFiles.LiveSize)) +
-		db.census.otherDiskBytes.Load()
+	inValueLog := db.valueGarbageBytes()
+	// The three measures overlap. A batch stays counted as removed after Pebble has compacted its key away.
+	inPebble := max(db.garbage.total()-inValueLog, db.census.batchBytes.Load(), purge.UnusedBlobBytes(pm))
+	inPebble = afterCompression(inPebble, int64(pm.BlobFiles.ValueSize), int64(pm.BlobFiles.LiveSize))
+	inPebble += db.census.otherDiskBytes.Load()
+	pebbleBytes := pm.Total().TablesSize + int64(pm.BlobFiles.LiveSize+pm.WAL.Size)
+	return inValueLog + min(inPebble, pebbleBytes)
 }
 
 // SSTableCompression returns how many bytes of keys and values the sstables of a key kind hold in one byte, and at least 1.

@@ -57,6 +57,7 @@ func (db *DB) Purge(ctx context.Context, o PurgeOptions) (err error) {
 		return ctx.Err()
 	}
 	d := purgeDB(db, o.Report)
+	removed := db.garbage.spansOf(o.Partitions)
 	var lastValues, manifest uint64
 	for _, do := range []func() error{
 		func() (err error) { lastValues, err = db.purgeValues(ctx, &o); return err },
@@ -71,6 +72,9 @@ func (db *DB) Purge(ctx context.Context, o PurgeOptions) (err error) {
 			return stop
 		}
 		err = errors.Join(err, do())
+	}
+	if err == nil {
+		db.garbage.purged(removed)
 	}
 	if integrity.IsCorruption(err) && !errors.Is(err, storetype.ErrCorrupt) {
 		err = fmt.Errorf("%w: %w", storetype.ErrCorrupt, err)

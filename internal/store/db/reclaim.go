@@ -159,9 +159,35 @@ func (g *garbage) take(bytesMin int64) (spans map[base.PartitionID]garbageSpan) 
 
 // GarbageBytes returns the approximate bytes of deleted and overwritten data that Reclaim and Sweep have
 // yet to free, before compression. Batches count as soon as they are removed, and other keys once Sweep has measured them.
-func (db *DB) GarbageBytes() int64 { return db.batchGarbageBytes() + db.census.otherBytes.Load() }
+func (db *DB) GarbageBytes() int64 {
+	return max(db.garbage.total(), db.census.batchBytes.Load()) + db.census.otherBytes.Load()
+}
 
-func (db *DB) batchGarbageBytes() int64 { return max(db.garbage.total(), db.census.batchBytes.Load()) }
+// spansOf returns a copy of the spans of some partitions, or of all if ids is empty. ids must be sorted.
+func (g *garbage) spansOf(ids []base.PartitionID) map[base.PartitionID]garbageSpan {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	spans := maps.Clone(g.spans)
+	maps.DeleteFunc(spans, func(id base.PartitionID, _ garbageSpan) bool {
+		_, found := slices.BinarySearch(ids, id)
+		return len(ids) > 0 && !found
+	})
+	return spans
+}
+
+// purged records that the batches of a result of spansOf have left the disk. The spans stay, for the other kinds of keys.
+func (g *garbage) purged(spans map[base.PartitionID]garbageSpan) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for id, then := range spans {
+		if now, ok := g.spans[id]; ok {
+			freed := min(then.bytes, now.bytes-1) // KeepGarbage ignores an empty span
+			now.bytes -= freed
+			g.spans[id] = now
+			g.bytes = max(0, g.bytes-freed)
+		}
+	}
+}
 
 // total returns the bytes of removed batches that Reclaim has yet to free.
 func (g *garbage) total() int64 {

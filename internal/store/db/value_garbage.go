@@ -55,6 +55,17 @@ func (g *garbage) ofFile(n uint64) fileGarbage {
 	return g.files[n]
 }
 
+// valueGarbageBytes returns the counted garbage of all files.
+func (db *DB) valueGarbageBytes() (bytes int64) {
+	g := &db.garbage
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for n, f := range g.files {
+		bytes += min(f.Bytes, db.values.Files.Size(n))
+	}
+	return bytes
+}
+
 // takeFile returns and clears a file's garbage.
 func (g *garbage) takeFile(n uint64) fileGarbage {
 	g.mu.Lock()

@@ -35,7 +35,7 @@ type WAL struct {
 	// rotated is Volume.logged when the newest file began, and flushing when the running flush's last
 	// memtable ended.
 	rotated, flushing atomic.Int64
-	shrunk            atomic.Int64  // Volume.logged at the last Shrink
+	shrunk            atomic.Int64  // Volume.logged at the last Shrink or Erase
 	newest            atomic.Uint64 // the number of the newest file
 }
 
@@ -85,9 +85,13 @@ func (w *WAL) Shrink(flush func() error) error {
 func (w *WAL) Erase(flush func() error) (inUse bool, err error) {
 	w.fs.erasing.Add(1)
 	defer w.fs.erasing.Add(-1)
+	written := w.Written()
 	inUse, err = w.emptyFiles(flush)
 	if err != nil {
 		return false, err
+	}
+	if !inUse {
+		w.shrunk.Store(written)
 	}
 	return inUse, diskfs.SyncDir(w.fs, w.v.dir)
 }

@@ -40,6 +40,11 @@ func TestConvert(t *testing.T) {
 	require.NoError(t, fixture.OnlyError(leat.Convert(t.Context(), leat.ConvertConfig{From: first, To: second, Encryption: keys(2, 1)})))
 	require.NoError(t, fixture.OnlyError(leat.Convert(t.Context(), leat.ConvertConfig{From: second, To: back, Encryption: keys(2), Decrypt: true})))
 	require.Empty(t, readable(t, root))
+	shown := make(map[string]bool)
+	for _, path := range readable(t, plain) {
+		shown[filepath.Ext(path)] = true
+	}
+	require.True(t, shown[".sst"] && shown[".blob"], "without encryption, the search finds the secret only in %v", shown)
 	require.Equal(t, n, countIn(t, leat.Config{Dir: first, Encryption: keys(1)}))
 	require.Equal(t, n, countIn(t, leat.Config{Dir: second, Encryption: keys(2)}))
 	require.Equal(t, n, countIn(t, leat.Config{Dir: back}))
