@@ -56,7 +56,8 @@ func (d *DataIter) nextRefs(bytes int) (refs []vlog.Ref) {
 
 // evictValuesBefore starts vlog.Log.EvictBefore, which would delay a commit. Close waits for it.
 func (db *DB) evictValuesBefore(file uint64) {
-	if db.BeginRead() != nil {
+	isModel := db.opts.Shrink.Values > 1 // its tiny files are not fsynced, so an eviction would write them to the disk
+	if isModel || db.BeginRead() != nil {
 		return
 	}
 	go func() {
