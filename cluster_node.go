@@ -28,10 +28,10 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/kafka"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/standalone"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/db"
-	"github.com/leatlog/leat/replication"
 )
 
 // The two limits must be equal, or this does not compile.
@@ -177,14 +177,14 @@ func (c *Config) clusterConfig() core.Config {
 }
 
 // raftFS returns the file system for dragonboat's files, given that of the store. nil is the operating system's.
-func (c *Config) raftFS(storeFS db.FS) *replication.FS {
-	switch fs, _ := c.Machine.RaftFS.(*replication.FS); {
+func (c *Config) raftFS(storeFS db.FS) *multiraft.FS {
+	switch fs, _ := c.Machine.RaftFS.(*multiraft.FS); {
 	case fs != nil:
 		return fs
 	case c.InMemory:
-		return replication.NewMemFS()
+		return multiraft.NewMemFS()
 	case storeFS != nil:
-		return replication.NewFS(storeFS)
+		return multiraft.NewFS(storeFS)
 	}
 	return nil
 }

@@ -23,13 +23,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	raft "github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
-	raft "github.com/leatlog/leat/replication"
 )
 
 // queueBackups backs up a Log in a bubble, by the command and by Checkpoint.

@@ -4,7 +4,7 @@ import "context"
 
 type withoutResendKey struct{}
 
-// WithoutResend returns a context with which replication.Transport.Ask reuses a connection, but sends its
+// WithoutResend returns a context with which multiraft.Transport.Ask reuses a connection, but sends its
 // request at most once, like Call.
 func WithoutResend(ctx context.Context) context.Context {
 	return context.WithValue(ctx, withoutResendKey{}, true)

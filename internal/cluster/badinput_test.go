@@ -15,11 +15,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/leattest"
-	"github.com/leatlog/leat/replication"
 )
 
 // usable opens and closes a directory as a standalone Log or a single-node cluster.
@@ -167,7 +167,7 @@ func founders(network *faultnet.Network, n, seeds int) []leat.Config {
 	for id := uint64(1); id <= uint64(n); id++ {
 		fs := faultdisk.New(id).FS()
 		cfgs = append(cfgs, leat.Config{Dir: "/leat",
-			Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: network.Node(fmt.Sprintf("node%d", id))},
+			Machine: seam.Machine{FS: fs, RaftFS: multiraft.NewFS(fs), Network: network.Node(fmt.Sprintf("node%d", id))},
 			Cluster: &leat.ClusterConfig{NodeID: id, RaftAddr: all[id], ClientAddr: fmt.Sprintf("node%d:9092", id), Seeds: all, Insecure: true}})
 	}
 	return cfgs

@@ -13,11 +13,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/leattest"
-	"github.com/leatlog/leat/replication"
 )
 
 // filesOf returns the sizes of the files that contain records, by name.
@@ -157,7 +157,7 @@ func TestCheckpointOfACluster(t *testing.T) {
 		require.ErrorContains(t, used, "opened as a Log")
 
 		const seed = "node7:7001"
-		l, err = leat.Open(ctx, leat.Config{Dir: "copies/one", Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: faultnet.New(1).Node("node7").Process()},
+		l, err = leat.Open(ctx, leat.Config{Dir: "copies/one", Machine: seam.Machine{FS: fs, RaftFS: multiraft.NewFS(fs), Network: faultnet.New(1).Node("node7").Process()},
 			Cluster: &leat.ClusterConfig{NodeID: 7, RaftAddr: seed, ClientAddr: "node7:9092", Insecure: true, Seeds: map[uint64]string{7: seed}}})
 		require.NoError(t, err)
 		require.Equal(t, before, contentsOf(ctx, t, l))

@@ -22,8 +22,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // A topic in an existing shard is ready as soon as its partition is created.
@@ -81,7 +81,7 @@ func TestRPCRejectedWhileNodeStarts(t *testing.T) {
 		call := func(kind uint8, req any) error {
 			body, err := json.Marshal(req)
 			require.NoError(t, err)
-			_, err = c.Core.ServeCall(t.Context(), replication.Peer{Node: 2, ClusterID: c.Parts.Joiner.ClusterID()}, kind, body)
+			_, err = c.Core.ServeCall(t.Context(), multiraft.Peer{Node: 2, ClusterID: c.Parts.Joiner.ClusterID()}, kind, body)
 			return err
 		}
 		for kind, req := range map[uint8]any{
@@ -90,7 +90,7 @@ func TestRPCRejectedWhileNodeStarts(t *testing.T) {
 			rpc.KindElect:   map[string]any{"shard": topic.Partition(0).Shard},
 		} {
 			c.Core.SetServing(false)
-			var rejected *replication.CallError
+			var rejected *multiraft.CallError
 			require.ErrorAs(t, call(kind, req), &rejected, "kind %d", kind)
 			require.Equal(t, rpc.CodeRetry, rejected.Code)
 			c.Core.SetServing(true)
@@ -106,7 +106,7 @@ func TestRPCAllowsNonMembersOnlyHelloAndJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.OpenNode(t)
 		call := func(clusterID string, kind uint8, body string) error {
-			_, err := c.Core.ServeCall(t.Context(), replication.Peer{Node: 2, ClusterID: clusterID}, kind, []byte(body))
+			_, err := c.Core.ServeCall(t.Context(), multiraft.Peer{Node: 2, ClusterID: clusterID}, kind, []byte(body))
 			return err
 		}
 		beat, err := json.Marshal(health.HeartbeatRequest{Node: c.Core.Self, Epoch: c.Core.BrokerEpoch().Epoch})

@@ -15,10 +15,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
-	"github.com/leatlog/leat/replication"
 )
 
 // logWatcher closes seen when a log line contains a text.
@@ -101,7 +101,7 @@ func TestUnregisteredFounderGetsNewReplica(t *testing.T) {
 }
 
 // listenOnly is a network in which every dial fails.
-type listenOnly struct{ replication.Network }
+type listenOnly struct{ multiraft.Network }
 
 func (listenOnly) Dial(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
 
@@ -114,7 +114,7 @@ func TestWrongSeedCannotClaimNodeID(t *testing.T) {
 		c.stop(1)
 		fs := faultdisk.New(9).FS()
 		err := openRefused(t, leat.Config{Dir: diskClusterDir,
-			Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: c.net.Node("other1")},
+			Machine: seam.Machine{FS: fs, RaftFS: multiraft.NewFS(fs), Network: c.net.Node("other1")},
 			Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: "other1:7001", ClientAddr: "other1:9092", Insecure: true,
 				Seeds: map[uint64]string{1: "other1:7001", 2: "other2:7001", 3: c.seeds[3]}}})
 		require.ErrorContains(t, err, "seeds belong to another cluster: in this cluster node 2 is at node2:7001, not other2:7001")

@@ -13,23 +13,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
-	"github.com/leatlog/leat/replication"
 )
 
 // The controller fails while it also leads partitions. With four nodes, each shard has a node
 // without a replica, whose next heartbeat is seconds away.
 func TestFailoverPause(t *testing.T) {
 	t.Parallel()
-	const tick = replication.DefaultTick
+	const tick = multiraft.DefaultTick
 	for _, tt := range []struct {
 		name            string
 		unsyncedPercent int
 		least, most     time.Duration
 	}{
 		{"killed process", 100, 0, 350 * time.Millisecond}, // less than any election timeout
-		{"power loss", 0, (replication.DefaultElectionTicks - 1) * tick, time.Minute},
+		{"power loss", 0, (multiraft.DefaultElectionTicks - 1) * tick, time.Minute},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()

@@ -18,8 +18,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // A starting node knows the leaders before it accepts requests, and is not made leader before it
@@ -207,7 +207,7 @@ func TestLeaderLookupIgnoresSuspectedOnlyReplica(t *testing.T) {
 		asked, began := c.Nodes[lead.Core.Self%2], time.Now()
 		asked.Parts.Health.Suspects.Add(lead.Core.Self, began.Add(time.Hour))
 		asked.SettleLeaders(t.Context())
-		require.Less(t, time.Since(began), replication.DefaultTick)
+		require.Less(t, time.Since(began), multiraft.DefaultTick)
 	})
 }
 

@@ -17,10 +17,10 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/replication"
 )
 
 // movingCluster is a diskCluster whose nodes can start on other hosts.
@@ -107,7 +107,7 @@ func (c *movingCluster) blocked(id int, host string, disk *faultdisk.Disk, chang
 
 func (c *movingCluster) openWithin(timeout time.Duration, id int, host string, disk *faultdisk.Disk, change func(*leat.Config)) (*leat.Log, error) {
 	cfg := c.config(id)
-	cfg.Machine = seam.Machine{FS: disk.FS(), RaftFS: replication.NewFS(disk.FS())}
+	cfg.Machine = seam.Machine{FS: disk.FS(), RaftFS: multiraft.NewFS(disk.FS())}
 	c.place(&cfg, host)
 	if change != nil {
 		change(&cfg)
@@ -281,7 +281,7 @@ func TestCopyInPartitionFormsNoQuorum(t *testing.T) {
 
 // withoutLocate is a network that drops the announcements of locations to one address.
 type withoutLocate struct {
-	replication.Network
+	multiraft.Network
 	addr string
 }
 
@@ -375,7 +375,7 @@ func TestClientAddressOfRunningNode(t *testing.T) {
 
 // resolving is a network on which a host name can stand for another host.
 type resolving struct {
-	replication.Network
+	multiraft.Network
 	names *sync.Map
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/recovery"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/store"
@@ -20,7 +21,6 @@ import (
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 func TestCorruptOnlyReplicaRaisesAnAlert(t *testing.T) {
@@ -186,7 +186,7 @@ func TestLostReplicaIsNoSurvivor(t *testing.T) {
 		c.Stop(1)
 		c.Stop(2)
 		m := c.PowerOn(2).Machine
-		report, err := recovery.Recover(c.ctx, recovery.Config{Dir: simcluster.Dir, Lost: []uint64{1, 3}, FS: m.FS, RaftFS: replication.NewFS(m.FS), Network: m.Network})
+		report, err := recovery.Recover(c.ctx, recovery.Config{Dir: simcluster.Dir, Lost: []uint64{1, 3}, FS: m.FS, RaftFS: multiraft.NewFS(m.FS), Network: m.Network})
 		require.NoError(t, err)
 		require.Equal(t, []base.ShardID{raftmeta.MetadataShard}, report.Goes)
 		require.Len(t, report.Gone, 1)

@@ -61,7 +61,7 @@ type View struct {
 }
 
 // Transfer is a current or recent transfer of a Raft snapshot. It has the fields of
-// replication.Transfer, which this package cannot import without depending on dragonboat.
+// multiraft.Transfer, which this package cannot import without depending on dragonboat.
 type Transfer struct {
 	Shard                 base.ShardID
 	Incoming              bool

@@ -17,8 +17,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/repair"
 	"github.com/leatlog/leat/internal/cluster/replicas"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Members administers the cluster's nodes and replication factors, and describes the cluster.
@@ -239,11 +239,11 @@ func (ma *Members) RolesChanged() <-chan struct{} { return ma.core.RolesChanged(
 // LeadersChanged implements engine.Members.
 func (ma *Members) LeadersChanged() <-chan struct{} { return ma.core.Leaders.Next() }
 
-func viewTransfers(all []replication.Transfer) (out []engine.Transfer) {
+func viewTransfers(all []multiraft.Transfer) (out []engine.Transfer) {
 	for _, t := range all {
 		out = append(out, engine.Transfer{Shard: t.Shard, Incoming: t.Incoming, Peer: t.Peer, Bytes: t.Bytes, Resumed: t.Resumed,
 			Total: t.Total, Remaining: t.Remaining, Started: t.Started, Updated: t.Updated, Refused: t.Refused,
-			Running: t.State == replication.TransferRunning, Done: t.State == replication.TransferDone})
+			Running: t.State == multiraft.TransferRunning, Done: t.State == multiraft.TransferDone})
 	}
 	return out
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/replication"
 )
 
 // Appender hands batches to their partition leaders, and proposes those of the partitions that this
@@ -64,7 +64,7 @@ type sentAppend struct {
 	a       *engine.Append
 	to      *core.Partition
 	at      routing.Leadership
-	pending *replication.PendingAppend
+	pending *multiraft.PendingAppend
 	remote  *peer.ProduceCall
 	// transaction is the transactional id of the batch's producer, or empty.
 	transaction string
@@ -134,20 +134,20 @@ func (ap *Appender) send(ctx context.Context, s *sentAppend) (err error) {
 }
 
 // ProposeBatch is ProposeAppend for a producer's batch. a.Partition is the local replica, if it exists.
-func (ap *Appender) ProposeBatch(ctx context.Context, shard base.ShardID, to base.PartitionID, epoch base.LeaderEpoch, a *storetype.Append) (*replication.PendingAppend, error) {
-	return ap.propose(ctx, shard, epoch, []*storetype.Append{a}, a.Update.KeyBytes(), func() (*replication.PendingAppend, error) {
-		return ap.core.ProposeAppend(shard, replication.AppendCommand{Partition: to, Epoch: epoch, Batch: a.Batch, Ended: a.Ended, NewEpoch: a.NewEpoch, Update: a.Update})
+func (ap *Appender) ProposeBatch(ctx context.Context, shard base.ShardID, to base.PartitionID, epoch base.LeaderEpoch, a *storetype.Append) (*multiraft.PendingAppend, error) {
+	return ap.propose(ctx, shard, epoch, []*storetype.Append{a}, a.Update.KeyBytes(), func() (*multiraft.PendingAppend, error) {
+		return ap.core.ProposeAppend(shard, multiraft.AppendCommand{Partition: to, Epoch: epoch, Batch: a.Batch, Ended: a.Ended, NewEpoch: a.NewEpoch, Update: a.Update})
 	})
 }
 
 // ProposeCommit is ProposeBatch for a one-phase commit. batches are those of its parts that have users' records.
 // Only an abort is proposed after ctx has ended.
-func (ap *Appender) ProposeCommit(ctx context.Context, at routing.Leadership, c *storetype.ShardCommit, batches []*storetype.Append) (*replication.PendingAppend, error) {
+func (ap *Appender) ProposeCommit(ctx context.Context, at routing.Leadership, c *storetype.ShardCommit, batches []*storetype.Append) (*multiraft.PendingAppend, error) {
 	keyBytes := 0
 	for _, part := range c.Parts {
 		keyBytes += part.Conditions.KeyBytes()
 	}
-	return ap.propose(ctx, at.Shard, at.Epoch(), batches, keyBytes, func() (*replication.PendingAppend, error) {
+	return ap.propose(ctx, at.Shard, at.Epoch(), batches, keyBytes, func() (*multiraft.PendingAppend, error) {
 		if err := ctx.Err(); err != nil && !c.Abort {
 			return nil, err
 		}
@@ -157,7 +157,7 @@ func (ap *Appender) ProposeCommit(ctx context.Context, at routing.Leadership, c 
 
 // propose checks that batches and the keys of their conditions fit on the disks, and calls send. With LogAppendTime, a
 // partition's timestamps never decrease. The timestamp is part of the command, so applying it reads no clock.
-func (ap *Appender) propose(ctx context.Context, shard base.ShardID, epoch base.LeaderEpoch, batches []*storetype.Append, keyBytes int, send func() (*replication.PendingAppend, error)) (*replication.PendingAppend, error) {
+func (ap *Appender) propose(ctx context.Context, shard base.ShardID, epoch base.LeaderEpoch, batches []*storetype.Append, keyBytes int, send func() (*multiraft.PendingAppend, error)) (*multiraft.PendingAppend, error) {
 	if err := ap.disks.AdmitRecords(shard, batches, keyBytes); err != nil {
 		return nil, err
 	}
@@ -196,7 +196,7 @@ func (ap *Appender) loadLastTime(ctx context.Context, shard base.ShardID, epoch 
 	// Another node may have led since: apply its writes first.
 	sh := ap.core.Shards.Get(shard)
 	if sh == nil {
-		return &replication.NotLeaderError{Shard: shard}
+		return &multiraft.NotLeaderError{Shard: shard}
 	}
 	if err := sh.Raft.ReadIndex(ctx); err != nil {
 		return err
@@ -213,7 +213,7 @@ func (ap *Appender) loadLastTime(ctx context.Context, shard base.ShardID, epoch 
 }
 
 // Await waits for a proposed batch and stores the result in a.
-func Await(ctx context.Context, p *replication.PendingAppend, a *storetype.Append) error {
+func Await(ctx context.Context, p *multiraft.PendingAppend, a *storetype.Append) error {
 	r, err := p.Wait(ctx)
 	a.BaseOffset, a.Duplicate = r.Offset, r.Duplicate
 	if err == nil && a.Duplicate && store.PartitionOf(a.Partition) != nil {
@@ -270,7 +270,7 @@ func (ap *Appender) appendError(s *sentAppend, err error) error {
 	case errors.Is(err, kerr.InvalidProducerEpoch):
 		return fmt.Errorf("%w: %w", storetype.ErrInvalidProducerEpoch, err)
 	}
-	if replication.Retriable(err) || engine.IsRetriable(err) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+	if multiraft.Retriable(err) || engine.IsRetriable(err) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return &engine.LeaderError{Topic: to.Topic.Name, Partition: to.Number, Rule: fmt.Sprintf("got no acknowledgement from node %d", s.at.Node), Err: err}
 	}
 	return err

@@ -25,9 +25,9 @@ import (
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Broker serves the parts of Kafka's protocol that the Log's API does not cover.
@@ -154,7 +154,7 @@ func (br *Broker) AppendHere(ctx context.Context, batches []*kafkatype.Append, t
 	defer cancel()
 	type sent struct {
 		a       *kafkatype.Append
-		pending *replication.PendingAppend
+		pending *multiraft.PendingAppend
 	}
 	all := make([]sent, 0, len(batches))
 	for _, a := range batches {

@@ -18,9 +18,9 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Checkpointer copies the cluster's data, and serves the copies that other nodes make.
@@ -308,7 +308,7 @@ func (s source) Hold(ctx context.Context, on bool) error {
 func (cp *Checkpointer) serveExport(ctx context.Context, req sharetype.ExportRequest) (sharetype.ExportResponse, error) {
 	resp, err := cp.queues.ExportShares(ctx, req)
 	if err != nil && !errors.Is(err, storetype.ErrCorrupt) {
-		err = &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
+		err = &multiraft.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return resp, err
 }
@@ -327,7 +327,7 @@ func (cp *Checkpointer) exportFrom(ctx context.Context, node int32, req sharetyp
 
 // isTransientExportError reports whether another attempt of exportFrom, or another leader, may succeed.
 func isTransientExportError(err error) bool {
-	if remote, ok := errors.AsType[*replication.RemoteError](err); ok {
+	if remote, ok := errors.AsType[*multiraft.RemoteError](err); ok {
 		return remote.Code == rpc.CodeRetry
 	}
 	return rpc.IsTransient(err) && !rpc.IsPermanentRejection(err) && !errors.Is(err, storetype.ErrCorrupt)

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/multiraft"
 )
 
 // compactRequest asks a node to compact its replicas of some partitions. Compaction may outlast one
@@ -116,7 +116,7 @@ func (cl *Cleaner) pollCompaction(ctx context.Context, node base.NodeID, t *core
 			return compactReply{}, fmt.Errorf("partitions %v: node is down; it will compact them automatically when it returns", req.Partitions)
 		}
 		reply, err = rpc.Call[compactReply](ctx, cl.core.Transport, cl.core.RaftAddr(node), rpc.KindCompact, req)
-		var remote *replication.RemoteError
+		var remote *multiraft.RemoteError
 		switch {
 		case err == nil:
 			return reply, nil
@@ -156,7 +156,7 @@ func (cl *Cleaner) serveCompact(ctx context.Context, req compactRequest) (compac
 	defer cancel()
 	job, err := cl.compactFor(ctx, req)
 	if err != nil {
-		return compactReply{}, &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
+		return compactReply{}, &multiraft.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	select {
 	case <-job.done:
@@ -165,7 +165,7 @@ func (cl *Cleaner) serveCompact(ctx context.Context, req compactRequest) (compac
 	}
 	cl.compactions.forget(req.ID, job)
 	if errors.Is(job.err, engine.ErrClosed) {
-		return compactReply{}, cl.core.ToCallError(replication.ErrClosed)
+		return compactReply{}, cl.core.ToCallError(multiraft.ErrClosed)
 	}
 	reply := compactReply{Result: job.res}
 	if job.err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/base/progress"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
-	"github.com/leatlog/leat/replication"
 )
 
 // CatchUp implements engine.Maintenance.
@@ -46,7 +46,7 @@ func (cl *Cleaner) pollNode(ctx context.Context, addr, id string) eraseapi.Statu
 	ctx, cancel := context.WithTimeout(ctx, eraseapi.PollWait+2*cl.core.Pace().RoundTrip)
 	defer cancel()
 	s, err := rpc.Ask[eraseapi.Status](ctx, cl.core.Transport, addr, rpc.KindErase, id)
-	if remote, ok := errors.AsType[*replication.RemoteError](err); ok && remote.Code != rpc.CodeRetry {
+	if remote, ok := errors.AsType[*multiraft.RemoteError](err); ok && remote.Code != rpc.CodeRetry {
 		return eraseapi.Status{State: eraseapi.Failed, Reason: fmt.Sprintf("node cannot erase; it may need an upgrade: %v", err)}
 	} else if err != nil {
 		return eraseapi.Status{State: eraseapi.Unreachable, Reason: err.Error()}
@@ -57,7 +57,7 @@ func (cl *Cleaner) pollNode(ctx context.Context, addr, id string) eraseapi.Statu
 func (cl *Cleaner) serveErase(ctx context.Context, id string) (eraseapi.Status, error) {
 	s, err := cl.core.Host.PollErasure(ctx, id)
 	if err != nil {
-		return s, &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
+		return s, &multiraft.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return s, nil
 }

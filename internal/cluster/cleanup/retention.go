@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/replicas"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/multiraft"
 )
 
 // Cleaner runs retention, compaction and trims on the nodes that lead or store a partition.
@@ -114,7 +114,7 @@ func (cl *Cleaner) retainAt(ctx context.Context, node base.NodeID, t *core.Topic
 		return reply, failure, nil
 	}
 	reply, err = rpc.Call[retainReply](ctx, cl.core.Transport, cl.core.RaftAddr(node), rpc.KindRetain, retainRequest{t.ID, partitions})
-	remote, responded := errors.AsType[*replication.RemoteError](err)
+	remote, responded := errors.AsType[*multiraft.RemoteError](err)
 	switch {
 	case responded && remote.Code != rpc.CodeRetry, rpc.IsPermanentRejection(err):
 		reply.Result.Failed = len(partitions)
@@ -150,7 +150,7 @@ func (cl *Cleaner) serveRetain(ctx context.Context, req retainRequest) (retainRe
 	}
 	reply, err := cl.retainHere(ctx, t, req.Partitions)
 	if errors.Is(err, engine.ErrClosed) { // the caller retries at this node's successor
-		return retainReply{}, cl.core.ToCallError(replication.ErrClosed)
+		return retainReply{}, cl.core.ToCallError(multiraft.ErrClosed)
 	}
 	if err != nil {
 		reply.Failure = err.Error()

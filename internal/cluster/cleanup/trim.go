@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/multiraft"
 )
 
 // Trim advances the log start offset through the leader. The removed data is counted on the local
@@ -73,7 +73,7 @@ const trimStepEntries = 1 << 16
 func (cl *Cleaner) trimHere(ctx context.Context, p *core.Partition, to base.Offset) (base.Offset, error) {
 	sh := cl.core.Shards.Get(p.Shard)
 	if sh == nil {
-		return 0, &replication.NotLeaderError{Shard: p.Shard}
+		return 0, &multiraft.NotLeaderError{Shard: p.Shard}
 	}
 	propose := func(to base.Offset) (base.Offset, error) { return sh.Raft.Trim(ctx, p.ID(), to) }
 	if local := p.Here(); local != nil {

@@ -21,13 +21,13 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/local"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Cluster is an in-process cluster with in-memory disks and network. Node i+1 is at index i.
@@ -115,7 +115,7 @@ func (c *Cluster) Start(i int) error {
 		return err
 	}
 	cfg := c.Configs[i]
-	cfg.Network, cfg.RaftFS = c.Net.Node(fmt.Sprintf("node%d", i+1)).Process(), replication.NewFS(c.Disks[i])
+	cfg.Network, cfg.RaftFS = c.Net.Node(fmt.Sprintf("node%d", i+1)).Process(), multiraft.NewFS(c.Disks[i])
 	h, shares := &Host{}, share.NewManager(share.Options{Clock: base.SystemClock{}}) // which loads no partition
 	c.t.Cleanup(shares.Close)
 	h.ctx, h.close = context.WithCancel(context.Background())

@@ -10,19 +10,19 @@ import (
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // ServeHeartbeat handles a heartbeat on the controller.
 func (ctl *Controller) ServeHeartbeat(ctx context.Context, req health.HeartbeatRequest) (health.HeartbeatReply, error) {
 	s := ctl.core.MetaShard()
 	if s == nil || !s.IsLeader() {
-		return health.HeartbeatReply{}, ctl.core.ToCallError(&replication.NotLeaderError{Shard: raftmeta.MetadataShard})
+		return health.HeartbeatReply{}, ctl.core.ToCallError(&multiraft.NotLeaderError{Shard: raftmeta.MetadataShard})
 	}
 	b := ctl.core.Machine.Image().Broker(req.Node)
 	if b != nil && b.Removed {
-		return health.HeartbeatReply{}, &replication.CallError{Code: rpc.CodeRemoved, Message: fmt.Sprintf("node %d was removed", req.Node)}
+		return health.HeartbeatReply{}, &multiraft.CallError{Code: rpc.CodeRemoved, Message: fmt.Sprintf("node %d was removed", req.Node)}
 	}
 	if b == nil || b.Epoch != req.Epoch {
 		return health.HeartbeatReply{}, fmt.Errorf("node %d is not registered with epoch %d", req.Node, req.Epoch)

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/multiraft"
 )
 
 // Committing returns the producer ids of the transactions that are committed, but may still lack markers. It asks all
@@ -58,7 +58,7 @@ func (tc *Transactions) serveCommitting(ctx context.Context, numbers []int32) ([
 	producers, errs := make([][]int64, len(numbers)), make([]error, len(numbers))
 	fanout.Each(len(numbers), func(i int) { producers[i], errs[i] = tc.committingIn(ctx, numbers[i]) })
 	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
-		return nil, &replication.CallError{Code: rpc.CodeRetry, Message: errs[i].Error()}
+		return nil, &multiraft.CallError{Code: rpc.CodeRetry, Message: errs[i].Error()}
 	}
 	return slices.Concat(producers...), nil
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/multiraft"
 )
 
 // loadedLogs records the leadership under which a local coordinator loaded each partition of
@@ -127,7 +127,7 @@ func (o *ledLog) append(ctx context.Context, records []eventloop.KV) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.core.AppendTimeout())
 	defer cancel()
-	p, err := o.core.ProposeAppend(o.at.Shard, replication.AppendCommand{Partition: o.part.ID(), Epoch: o.at.Epoch(), Batch: batch})
+	p, err := o.core.ProposeAppend(o.at.Shard, multiraft.AppendCommand{Partition: o.part.ID(), Epoch: o.at.Epoch(), Batch: batch})
 	if err == nil {
 		_, err = p.Wait(ctx)
 	}
@@ -136,7 +136,7 @@ func (o *ledLog) append(ctx context.Context, records []eventloop.KV) error {
 
 // markLeaderChange marks the errors of an append that are routine when leadership moves.
 func markLeaderChange(err error) error {
-	if errors.Is(err, replication.ErrNotLeader) || errors.Is(err, replication.ErrDropped) || errors.Is(err, replication.ErrShardStopped) {
+	if errors.Is(err, multiraft.ErrNotLeader) || errors.Is(err, multiraft.ErrDropped) || errors.Is(err, multiraft.ErrShardStopped) {
 		return fmt.Errorf("%w: %w", eventloop.ErrLeaderChange, err)
 	}
 	return err
@@ -194,7 +194,7 @@ type Payload interface {
 func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.PendingBatch) error {
 	ctx, cancel := context.WithTimeout(ctx, o.core.AppendTimeout())
 	defer cancel()
-	sent := make([]*replication.PendingAppend, len(batches))
+	sent := make([]*multiraft.PendingAppend, len(batches))
 	for i, b := range batches {
 		if with, ok := b.Payload.(Payload); ok {
 			b.Err = o.proposeWith(ctx, with, b.Records)
@@ -202,7 +202,7 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 		}
 		batch, _, err := o.Encode(ctx, &b.Producer, b.Records)
 		if err == nil {
-			sent[i], err = o.core.ProposeAppend(o.at.Shard, replication.AppendCommand{Partition: o.part.ID(), Epoch: o.at.Epoch(), Batch: batch, Ended: b.Producer.Ended})
+			sent[i], err = o.core.ProposeAppend(o.at.Shard, multiraft.AppendCommand{Partition: o.part.ID(), Epoch: o.at.Epoch(), Batch: batch, Ended: b.Producer.Ended})
 		}
 		if err != nil {
 			return markLeaderChange(err)
@@ -237,7 +237,7 @@ func (o *groupLog) proposeWith(ctx context.Context, with Payload, records []coor
 }
 
 // awaitOffsets is Payload.Wait for the offsets of a Kafka transaction.
-func awaitOffsets(ctx context.Context, sent *replication.PendingAppend) (first base.Offset, rejected, err error) {
+func awaitOffsets(ctx context.Context, sent *multiraft.PendingAppend) (first base.Offset, rejected, err error) {
 	r, err := sent.Wait(ctx)
 	switch {
 	case errors.Is(err, storetype.ErrInvalidProducerEpoch):

@@ -17,9 +17,9 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/replication"
 )
 
 // Markers end a transaction. The coordinator resends each marker to the partition leader until it
@@ -203,7 +203,7 @@ type marker struct {
 	part    *core.Partition
 	replica *store.Partition
 	ended   base.Offset // the producer's previous marker, as proposed; see storetype.Append.Ended
-	pending *replication.PendingAppend
+	pending *multiraft.PendingAppend
 }
 
 // WriteMarkers implements engine.TransactionBackend. Shards proceed independently. A marker that may have been
@@ -266,7 +266,7 @@ func (w *markerWriter) submitMarker(at routing.Leadership, m *marker) error {
 	batch := recordbatch.BuildMarker(recordbatch.Marker{Commit: m.of.Commit, CoordinatorEpoch: m.of.CoordinatorEpoch},
 		m.of.Producer.ID, m.of.Producer.Epoch, w.core.Clock.Now().UnixMilli())
 	var err error
-	m.pending, err = w.core.ProposeAppend(at.Shard, replication.AppendCommand{Partition: m.part.ID(), Epoch: at.Epoch(), Batch: batch, Ended: m.ended, NewEpoch: m.of.TV2})
+	m.pending, err = w.core.ProposeAppend(at.Shard, multiraft.AppendCommand{Partition: m.part.ID(), Epoch: at.Epoch(), Batch: batch, Ended: m.ended, NewEpoch: m.of.TV2})
 	return w.core.KafkaError(at.Shard, err)
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/wire/queueapi"
-	"github.com/leatlog/leat/replication"
 )
 
 // shareGroupOp is the operation of a shareGroupRequest.
@@ -152,7 +152,7 @@ func (g *Groups) serveShareGroup(ctx context.Context, req shareGroupRequest) (sh
 	reply, err := g.coordinateShareGroup(ctx, &req)
 	reply.Err = rpc.EncodeError(err)
 	if reply.Err != nil && reply.Err.Kind == "" { // not about the group: this node is closing, or no longer coordinates it
-		return reply, &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
+		return reply, &multiraft.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return reply, nil
 }

@@ -6,8 +6,8 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Config is a validated cluster configuration with defaults applied.
@@ -50,8 +50,8 @@ type Config struct {
 	Spread bool
 
 	// Network and RaftFS default to the operating system's if nil.
-	Network replication.Network
-	RaftFS  *replication.FS
+	Network multiraft.Network
+	RaftFS  *multiraft.FS
 
 	// RaftLogEntries, Numbers and LowestVersion are as in seam.Machine.
 	RaftLogEntries int

@@ -17,9 +17,9 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Core is what the components of a node share. Its exported fields are read-only.
@@ -45,8 +45,8 @@ type Core struct {
 
 	// These are nil until Listen, StartRaft and StartPeers.
 	Traffic   *Traffic
-	Transport *replication.Transport
-	Raft      *replication.Node
+	Transport *multiraft.Transport
+	Raft      *multiraft.Node
 	Peers     *peer.Pool
 
 	// Ctx is canceled when the node closes.
@@ -68,7 +68,7 @@ type Core struct {
 	// roles is the event of RolesChanged.
 	roles engine.Broadcast
 
-	meta  atomic.Pointer[replication.MetaShard]
+	meta  atomic.Pointer[multiraft.MetaShard]
 	epoch atomic.Uint64 // broker epoch; 0 before registration
 	// registered is closed by SetEpoch.
 	registered chan struct{}
@@ -142,7 +142,7 @@ func (c *Core) CollectMetrics(m *engine.ClusterMetrics) {
 	m.Proposals, m.ProposalsBusy, m.ProposalsDropped, m.ProposalsTimedOut = n.Proposals, n.Busy, n.Dropped, n.TimedOut
 	m.SnapshotBytesSent, m.SnapshotBytesReceived = c.Transport.TransferredBytes()
 	for _, t := range c.Transport.Transfers() {
-		if t.Incoming && t.State == replication.TransferRunning {
+		if t.Incoming && t.State == multiraft.TransferRunning {
 			m.SnapshotBytesRemaining += max(0, t.Total-t.Bytes)
 			m.SnapshotTimeRemaining = max(m.SnapshotTimeRemaining, t.Remaining)
 		}
@@ -150,7 +150,7 @@ func (c *Core) CollectMetrics(m *engine.ClusterMetrics) {
 }
 
 // MetaShard returns the metadata Raft group, or nil before it has started.
-func (c *Core) MetaShard() *replication.MetaShard { return c.meta.Load() }
+func (c *Core) MetaShard() *multiraft.MetaShard { return c.meta.Load() }
 
 // mapStoreError maps storetype.ErrClosed to engine.ErrClosed.
 func mapStoreError(err error) error {

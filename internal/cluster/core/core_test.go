@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // A blocked operation is logged once, and again only after it has succeeded in between.
@@ -45,11 +45,11 @@ func TestAskControllerRetriesAfterQuorumLoss(t *testing.T) {
 	c.hooks, other.hooks = hooks, hooks
 	c.Leaders.Learn(routing.Leadership{Shard: raftmeta.MetadataShard, Node: 2, Term: 7})
 	remote := func(err error) error { // as received from another node
-		var e *replication.CallError
+		var e *multiraft.CallError
 		require.ErrorAs(t, other.ToCallError(err), &e)
-		return &replication.RemoteError{Addr: "two", Code: e.Code, Message: e.Message}
+		return &multiraft.RemoteError{Addr: "two", Code: e.Code, Message: e.Message}
 	}
-	for _, cause := range []error{replication.ErrTimeout, replication.ErrDropped, replication.ErrBusy, replication.ErrClosed, storetype.ErrFailed, &replication.NotLeaderError{Shard: raftmeta.MetadataShard}} {
+	for _, cause := range []error{multiraft.ErrTimeout, multiraft.ErrDropped, multiraft.ErrBusy, multiraft.ErrClosed, storetype.ErrFailed, &multiraft.NotLeaderError{Shard: raftmeta.MetadataShard}} {
 		calls := 0
 		require.NoError(t, c.AskController(t.Context(), func(string) error {
 			if calls++; calls < 3 {
@@ -59,7 +59,7 @@ func TestAskControllerRetriesAfterQuorumLoss(t *testing.T) {
 		}))
 		require.Equal(t, 3, calls)
 	}
-	final := &replication.RemoteError{Addr: "two", Message: "no"}
+	final := &multiraft.RemoteError{Addr: "two", Message: "no"}
 	require.ErrorIs(t, c.AskController(t.Context(), func(string) error { return final }), final, "the controller's own error is final")
 	plain := errors.New("no")
 	require.Equal(t, plain, other.ToCallError(plain))

@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/multiraft"
 )
 
 // RemoteTimeout bounds a request to another node when the caller's context does not.
@@ -254,7 +254,7 @@ func (r Role) retries(err error) bool {
 	case TransactionCoordinator:
 		return errors.Is(err, txn.ErrNotCoordinator) || errors.Is(err, txn.ErrNotAvailable) || errors.Is(err, txn.ErrConcurrent)
 	}
-	return engine.IsRetriable(err) || replication.Retriable(err) || errors.Is(err, kafkatype.ErrNotLeader)
+	return engine.IsRetriable(err) || multiraft.Retriable(err) || errors.Is(err, kafkatype.ErrNotLeader)
 }
 
 // IsInterruption reports whether err is a context error, as when an attempt's leader was replaced.

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/replication"
 )
 
 // AskLeader is ReachLeader for a request that must see all earlier writes. It first waits for the shard's Abandoned
@@ -112,13 +112,13 @@ func (p *Partition) Ref() peer.PartitionRef {
 
 // CallError translates the error of an RPC to the partition leader.
 func (p *Partition) CallError(err error) error {
-	var remote *replication.RemoteError
+	var remote *multiraft.RemoteError
 	switch {
 	case err == nil:
 		return nil
 	case errors.As(err, &remote) && remote.Code == rpc.CodeChanged:
 		return fmt.Errorf("topic %q partition %d: %w", p.Topic.Name, p.Number, storetype.ErrRowChanged)
-	case remote != nil && remote.Code != rpc.CodeRetry, rpc.IsPermanentRejection(err), errors.Is(err, replication.ErrTooLarge):
+	case remote != nil && remote.Code != rpc.CodeRetry, rpc.IsPermanentRejection(err), errors.Is(err, multiraft.ErrTooLarge):
 		return err
 	}
 	return &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "has a leader that did not respond", Err: err}

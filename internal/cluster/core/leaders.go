@@ -12,9 +12,9 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // LeaderChanged is called by replication. It must not block.
@@ -55,7 +55,7 @@ func (c *Core) Hear(l routing.Leadership) {
 // ResolveLeaders records leaders that Raft reported before the local metadata could map their
 // replica ids to nodes, as happens on a joining or lagging node.
 func (c *Core) ResolveLeaders() {
-	name := func(raft *replication.Shard) {
+	name := func(raft *multiraft.Shard) {
 		if c.Leaders.Get(raft.ID()).Node != 0 {
 			return
 		}
@@ -152,11 +152,11 @@ func (c *Core) KafkaError(shard base.ShardID, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, replication.ErrNotLeader), errors.Is(err, replication.ErrDropped), errors.Is(err, replication.ErrShardStopped):
+	case errors.Is(err, multiraft.ErrNotLeader), errors.Is(err, multiraft.ErrDropped), errors.Is(err, multiraft.ErrShardStopped):
 		return c.NotLeader(shard)
 	case errors.Is(err, store.ErrUnknownPartition):
 		return c.NotLeader(shard) // not created yet, or just dropped
-	case errors.Is(err, replication.ErrBusy), errors.Is(err, replication.ErrTimeout):
+	case errors.Is(err, multiraft.ErrBusy), errors.Is(err, multiraft.ErrTimeout):
 		return context.DeadlineExceeded
 	case errors.Is(err, storetype.ErrRowChanged): // the node running the update recognizes this code
 		return &kafkatype.Error{Code: kafkatype.TransactionAbortable, Text: err.Error()}

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // MetadataTimeout bounds a metadata change, even if its context has no deadline.
@@ -231,8 +231,8 @@ func (c *Core) Propose(ctx context.Context, cmd raftmeta.Command) (res raftmeta.
 
 // mayBeDone reports whether a call may have taken effect despite err.
 func mayBeDone(err error) bool {
-	var remote *replication.RemoteError
-	return errors.Is(err, replication.ErrTimeout) || errors.As(err, &remote) && remote.Code == rpc.CodeRetry
+	var remote *multiraft.RemoteError
+	return errors.Is(err, multiraft.ErrTimeout) || errors.As(err, &remote) && remote.Code == rpc.CodeRetry
 }
 
 // proposeAt sends a command to the presumed controller at addr. As in ReachLeader, the attempt ends when another node
@@ -266,12 +266,12 @@ func (c *Core) proposeAt(ctx context.Context, addr string, body []byte) (raftmet
 
 // ToRemoteError is ToCallError for a call to the local node.
 func (c *Core) ToRemoteError(err error) error {
-	if errors.Is(err, replication.ErrClosed) || errors.Is(err, storetype.ErrFailed) {
+	if errors.Is(err, multiraft.ErrClosed) || errors.Is(err, storetype.ErrFailed) {
 		return err // not retriable
 	}
-	var e *replication.CallError
+	var e *multiraft.CallError
 	if errors.As(c.ToCallError(err), &e) {
-		return &replication.RemoteError{Addr: c.Config.RaftAddr, Code: e.Code, Message: e.Message}
+		return &multiraft.RemoteError{Addr: c.Config.RaftAddr, Code: e.Code, Message: e.Message}
 	}
 	return err
 }
@@ -279,7 +279,7 @@ func (c *Core) ToRemoteError(err error) error {
 // proposeHere proposes a command locally, on the controller.
 func (c *Core) proposeHere(ctx context.Context, body []byte) (raftmeta.Result, error) {
 	if c.MetaShard() == nil {
-		return raftmeta.Result{}, &replication.NotLeaderError{Shard: raftmeta.MetadataShard}
+		return raftmeta.Result{}, &multiraft.NotLeaderError{Shard: raftmeta.MetadataShard}
 	}
 	response, err := c.MetaShard().Propose(ctx, body)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 type registeredHandler struct {
@@ -24,7 +24,7 @@ func (c *Core) Handle(kind uint8, to rpc.Audience, h rpc.Handler) {
 }
 
 // ServeCall dispatches the calls of other nodes.
-func (c *Core) ServeCall(ctx context.Context, from replication.Peer, kind uint8, body []byte) ([]byte, error) {
+func (c *Core) ServeCall(ctx context.Context, from multiraft.Peer, kind uint8, body []byte) ([]byte, error) {
 	own := c.Transport.ClusterID()
 	if own != "" && own == from.ClusterID {
 		c.hooks.Contacted(from.Node, from.Addr)
@@ -61,11 +61,11 @@ func (c *Core) servePropose(ctx context.Context, _ base.NodeID, body []byte) ([]
 
 // starting returns the error for a call that the node cannot serve yet.
 func (c *Core) starting() error {
-	return &replication.CallError{Code: rpc.CodeRetry, Message: fmt.Sprintf("node %d is starting", c.Self)}
+	return &multiraft.CallError{Code: rpc.CodeRetry, Message: fmt.Sprintf("node %d is starting", c.Self)}
 }
 
 // heard resumes metadata replication to a learner, such as a joining node, that has missed entries.
-// See replication.Shard.Heard.
+// See multiraft.Shard.Heard.
 func (c *Core) heard(node base.NodeID) {
 	meta, s := c.MetaShard(), c.Machine.Image().Shard(raftmeta.MetadataShard)
 	if meta == nil || s == nil {
@@ -79,16 +79,16 @@ func (c *Core) heard(node base.NodeID) {
 // ToCallError converts a local error to a CallError that redirects the caller to the controller or
 // asks it to retry. Other errors are returned unchanged.
 func (c *Core) ToCallError(err error) error {
-	if errors.Is(err, replication.ErrNotLeader) {
+	if errors.Is(err, multiraft.ErrNotLeader) {
 		addr := ""
 		if node := c.Leaders.Get(raftmeta.MetadataShard).Node; node != c.Self {
 			addr = c.RaftAddr(node)
 		}
-		return &replication.CallError{Code: rpc.CodeNotLeader, Message: addr}
+		return &multiraft.CallError{Code: rpc.CodeNotLeader, Message: addr}
 	}
 	// A leader whose disk has failed will be replaced.
-	if replication.Retriable(err) || errors.Is(err, replication.ErrClosed) || errors.Is(err, storetype.ErrFailed) {
-		return &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
+	if multiraft.Retriable(err) || errors.Is(err, multiraft.ErrClosed) || errors.Is(err, storetype.ErrFailed) {
+		return &multiraft.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return err
 }
@@ -134,7 +134,7 @@ func (c *Core) AskController(ctx context.Context, ask func(addr string) error) e
 			return nil
 		}
 		hint, last = "", err
-		var remote *replication.RemoteError
+		var remote *multiraft.RemoteError
 		switch {
 		case errors.As(err, &remote) && remote.Code == rpc.CodeNotLeader:
 			if remote.Message != "" && remote.Message != addr && remote.Message != c.Name() {

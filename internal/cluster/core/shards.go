@@ -11,15 +11,15 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Shard is a running local replica of a data shard.
 type Shard struct {
 	ID      base.ShardID
 	Replica base.ReplicaID
-	Raft    *replication.DataShard
+	Raft    *multiraft.DataShard
 
 	wake chan struct{} // capacity 1; see Kick
 	// applied is the last term in which this node, as leader, had applied all earlier entries.
@@ -28,7 +28,7 @@ type Shard struct {
 }
 
 // NewShard returns the Shard of a replica that has started.
-func NewShard(id base.ShardID, replica base.ReplicaID, raft *replication.DataShard) *Shard {
+func NewShard(id base.ShardID, replica base.ReplicaID, raft *multiraft.DataShard) *Shard {
 	return &Shard{ID: id, Replica: replica, Raft: raft, wake: make(chan struct{}, 1)}
 }
 
@@ -81,7 +81,7 @@ func (t *ShardTable[S]) All() []S {
 func (c *Core) ApplyFormer(ctx context.Context, at routing.Leadership) error {
 	sh := c.Shards.Get(at.Shard)
 	if sh == nil {
-		return &replication.NotLeaderError{Shard: at.Shard}
+		return &multiraft.NotLeaderError{Shard: at.Shard}
 	}
 	if sh.applied.Load() >= at.Term {
 		return nil
@@ -99,18 +99,18 @@ func (c *Core) AppendTimeout() time.Duration { return c.Pace().Stretch(5 * time.
 
 // ProposeAppend timestamps cmd and proposes it to a shard that this node leads in the command's
 // epoch.
-func (c *Core) ProposeAppend(shard base.ShardID, cmd replication.AppendCommand) (*replication.PendingAppend, error) {
+func (c *Core) ProposeAppend(shard base.ShardID, cmd multiraft.AppendCommand) (*multiraft.PendingAppend, error) {
 	sh := c.Shards.Get(shard)
 	if sh == nil {
-		return nil, &replication.NotLeaderError{Shard: shard}
+		return nil, &multiraft.NotLeaderError{Shard: shard}
 	}
 	cmd.NowMillis = c.Guard.Unstepped(c.Clock.Now())
 	return sh.Raft.Append(cmd)
 }
 
 // ProposeCommit is ProposeAppend for a one-phase commit.
-func (c *Core) ProposeCommit(at routing.Leadership, commit *storetype.ShardCommit) (*replication.PendingAppend, error) {
-	return c.ProposeAppend(at.Shard, replication.AppendCommand{Epoch: at.Epoch(), Update: &storetype.UpdateConditions{Whole: commit}})
+func (c *Core) ProposeCommit(at routing.Leadership, commit *storetype.ShardCommit) (*multiraft.PendingAppend, error) {
+	return c.ProposeAppend(at.Shard, multiraft.AppendCommand{Epoch: at.Epoch(), Update: &storetype.UpdateConditions{Whole: commit}})
 }
 
 // CountShards counts the data shards with a replica on node, including replicas being added or

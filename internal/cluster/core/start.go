@@ -13,23 +13,23 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/peer"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Listen starts accepting connections from peers under a Raft name. t holds the transport's cluster id
 // and callbacks; Listen adds the configuration.
-func (c *Core) Listen(name string, t replication.TransportConfig) (err error) {
+func (c *Core) Listen(name string, t multiraft.TransportConfig) (err error) {
 	t.NodeID, t.Call, t.Logger = c.Self, c.ServeCall, c.Logger
-	c.Traffic = &Traffic{Network: replication.TCP{}, began: time.Now(), eligibility: &c.Eligibility}
+	c.Traffic = &Traffic{Network: multiraft.TCP{}, began: time.Now(), eligibility: &c.Eligibility}
 	if c.Config.Network != nil {
 		c.Traffic.Network = c.Config.Network
 	}
 	t.RaftAddr, t.ListenAddr, t.Network = c.Config.RaftAddr, c.Config.RaftListen, c.Traffic
-	t.TLS, t.Insecure = replication.TLSSource(c.Config.TLS), c.Config.Insecure
+	t.TLS, t.Insecure = multiraft.TLSSource(c.Config.TLS), c.Config.Insecure
 	t.AnyUser = c.Config.NoAuthentication
 	t.SnapshotBytesPerSecond = max(0, c.Config.SnapshotBytesPerSecond)
-	c.Transport, err = replication.NewTransport(t)
+	c.Transport, err = multiraft.NewTransport(t)
 	if err != nil {
 		return fmt.Errorf("leat: %w", err)
 	}
@@ -43,9 +43,9 @@ func (c *Core) Listen(name string, t replication.TransportConfig) (err error) {
 // Name returns this node's Raft name.
 func (c *Core) Name() string { return c.Transport.Addr() }
 
-// StartRaft starts replication, without any replica. The arguments are those of replication.Config.
+// StartRaft starts replication, without any replica. The arguments are those of multiraft.Config.
 func (c *Core) StartRaft(ctx context.Context, logReaders func(context.Context, base.ShardID, base.RaftIndex) []base.RaftIndex, onPartitions func(base.ShardID)) (err error) {
-	c.Raft, err = replication.Open(ctx, replication.Config{
+	c.Raft, err = multiraft.Open(ctx, multiraft.Config{
 		Transport:       c.Transport,
 		Store:           c.Store,
 		Dir:             filepath.Join(c.Dir, identity.RaftDirectory),
@@ -69,12 +69,12 @@ func (c *Core) StartRaft(ctx context.Context, logReaders func(context.Context, b
 }
 
 // StartMeta starts a metadata replica. founders is nil for a replica that joins the shard.
-func (c *Core) StartMeta(replica base.ReplicaID, founders []identity.Member, machine replication.MetaMachine) error {
+func (c *Core) StartMeta(replica base.ReplicaID, founders []identity.Member, machine multiraft.MetaMachine) error {
 	members := make(map[base.ReplicaID]string)
 	for i, m := range founders {
 		members[base.ReplicaID(i+1)] = m.RaftAddr
 	}
-	meta, err := c.Raft.StartMeta(replication.ShardConfig{
+	meta, err := c.Raft.StartMeta(multiraft.ShardConfig{
 		Shard:   raftmeta.MetadataShard,
 		Replica: replica,
 		Members: members,

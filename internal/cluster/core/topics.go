@@ -10,8 +10,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Topic is a topic in the metadata, with this node's state for its partitions.
@@ -345,7 +345,7 @@ func TopicOf(t *raftmeta.Topic) *engine.Topic {
 }
 
 // MaxBatchBytes is the largest max.message.bytes in a cluster.
-const MaxBatchBytes = replication.DefaultMaxFrameBytes - 4<<10
+const MaxBatchBytes = multiraft.DefaultMaxFrameBytes - 4<<10
 
 // StoredProperties returns properties as the metadata stores them, where "no dedicated shards" is an absent
 // key.

@@ -7,13 +7,13 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/eligibility"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/multiraft"
 )
 
 // Traffic is the transport's Network. It records the bytes that are exchanged with each node of the cluster, drops
 // the messages of shunned leaders, and tells Raft how slow the disks are. It is safe for concurrent use.
 type Traffic struct {
-	replication.Network
+	multiraft.Network
 	began       time.Time
 	peers       sync.Map // from base.NodeID to *peerTraffic
 	eligibility *eligibility.Current

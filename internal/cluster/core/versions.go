@@ -11,9 +11,9 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // AwaitFounders waits until every node with a metadata replica has registered its supported
@@ -56,7 +56,7 @@ func CheckRelease(node raftmeta.NodeID, highest raftmeta.MetadataVersion) error 
 // OldReleaseError returns the error for a node that runs a release before the previous one.
 func OldReleaseError(node raftmeta.NodeID) error {
 	return fmt.Errorf("leat: node %d runs a release before %[2]s, which cannot run beside this one; upgrade it to %[2]s first, "+
-		"or stop every such node before you upgrade it%.0[3]w", node, replication.PreviousRelease, errors.ErrUnsupported)
+		"or stop every such node before you upgrade it%.0[3]w", node, multiraft.PreviousRelease, errors.ErrUnsupported)
 }
 
 // HasVersion reports whether the cluster uses at least the metadata version v.

@@ -16,11 +16,11 @@ import (
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // A shard accepts records as long as a majority of its voters has space for them. A full leader transfers
@@ -270,7 +270,7 @@ func (d *Disks) AdmitRecords(shard base.ShardID, batches []*storetype.Append, ot
 	}
 	if d.quorumHasSpace(shard) {
 		// Only this leader is full. It is about to step aside, and its successor will accept the producer's retry.
-		return fmt.Errorf("%w: leadership transfer in progress: %v", replication.ErrDropped, full)
+		return fmt.Errorf("%w: leadership transfer in progress: %v", multiraft.ErrDropped, full)
 	}
 	return full
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/multiraft"
 )
 
 // Monitor sends this node's heartbeats, and derives from the responses which replicas are in sync and
@@ -124,7 +124,7 @@ func (mon *Monitor) heartbeats() {
 		mon.noQuorum.Store(err != nil && mon.core.Clock.Now().Sub(acknowledged) >= mon.core.Config.SessionTimeout)
 		if err != nil && mon.core.Ctx.Err() == nil {
 			mon.core.Logger.Debug("heartbeat failed", "err", err)
-			if remote, ok := errors.AsType[*replication.RemoteError](err); ok && remote.Code == rpc.CodeRemoved {
+			if remote, ok := errors.AsType[*multiraft.RemoteError](err); ok && remote.Code == rpc.CodeRemoved {
 				mon.joiner.MarkRemoved() // the removal may never reach this node's metadata
 			}
 		}

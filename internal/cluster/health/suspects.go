@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/leadership"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // WatchPeers starts probing the peers that are passed to ConnectionLost.
@@ -63,7 +63,7 @@ func (mon *Monitor) probePeers() {
 }
 
 // replaceLeader starts an early election if a suspected node leads the shard.
-func (mon *Monitor) replaceLeader(raft *replication.Shard, suspect base.NodeID) {
+func (mon *Monitor) replaceLeader(raft *multiraft.Shard, suspect base.NodeID) {
 	leader, _, _ := raft.Leader()
 	img := mon.core.Machine.Image()
 	if s := img.Shard(raft.ID()); s != nil && mon.core.NodeOf(s.ID, leader) == suspect {

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // This file has a member's side of a join: it decides whether to add the node, and adds it.
@@ -58,7 +58,7 @@ func (j *Joiner) serveStranger(ctx context.Context, req Request) (joinReply, err
 	}
 	switch err := clientauth.CheckCredential(req.Credential, j.core.Configs, j.core.Config.Access); {
 	case errors.Is(err, clientauth.ErrNoCredential):
-		return joinReply{}, &replication.CallError{Code: rpc.CodeRejected, Message: err.Error()}
+		return joinReply{}, &multiraft.CallError{Code: rpc.CodeRejected, Message: err.Error()}
 	case err != nil:
 		return joinReply{}, err
 	}
@@ -100,7 +100,7 @@ func (j *Joiner) ServeJoin(ctx context.Context, req Request) (joinReply, error) 
 				}
 			}
 			if refusal != nil {
-				return nil, &replication.CallError{Code: rpc.CodeRejected, Message: refusal.Error()}
+				return nil, &multiraft.CallError{Code: rpc.CodeRejected, Message: refusal.Error()}
 			}
 			if _, founder := img.Shard(raftmeta.MetadataShard).On(r.Node); founder && broker == nil {
 				// An earlier directory may have voted as the founder's replica before it could
@@ -116,9 +116,9 @@ func (j *Joiner) ServeJoin(ctx context.Context, req Request) (joinReply, error) 
 	switch {
 	case errors.Is(err, raftmeta.NodeIDInUse) && !j.runs(ctx, img.Broker(req.Broker.Node)):
 		// A node that has just died counts as live until its session expires.
-		return joinReply{}, &replication.CallError{Code: rpc.CodeNotFenced, Message: err.Error()}
+		return joinReply{}, &multiraft.CallError{Code: rpc.CodeNotFenced, Message: err.Error()}
 	case errors.As(err, new(*raftmeta.Error)):
-		return joinReply{}, &replication.CallError{Code: rpc.CodeRejected, Message: withRemedy(err).Error()}
+		return joinReply{}, &multiraft.CallError{Code: rpc.CodeRejected, Message: withRemedy(err).Error()}
 	case err != nil:
 		return joinReply{}, err
 	}

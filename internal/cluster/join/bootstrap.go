@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/multiraft"
 )
 
 // This file decides what a node does when its directory belongs to no cluster. It uses no clock,
@@ -141,8 +141,8 @@ func (b *bootstrapPlanner) decide(peers []helloResult) (bootstrapPlan, error) {
 
 // isRefusedUser reports whether a peer on loopback has refused this node because they run as different users.
 func isRefusedUser(err error) bool {
-	refused, ok := errors.AsType[*replication.RefusedError](err)
-	return ok && refused.Reason == replication.RefusedUser
+	refused, ok := errors.AsType[*multiraft.RefusedError](err)
+	return ok && refused.Reason == multiraft.RefusedUser
 }
 
 // formCluster handles the case that every other seed belongs to no cluster. All seeds see the same

@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // A node whose metadata replica is corrupt asks a peer for a new one before it starts Raft. It keeps its directory's
@@ -41,7 +41,7 @@ type replaceReply struct {
 func (j *Joiner) checkMetaFiles(id base.ReplicaID) error {
 	c := j.core
 	replica := storetype.LogReplica{Shard: raftmeta.MetadataShard, Replica: id}
-	err := replication.ReadMeta(c.Store, replica, c.Config.RaftFS, filepath.Join(c.Dir, identity.RaftDirectory), discardMachine{})
+	err := multiraft.ReadMeta(c.Store, replica, c.Config.RaftFS, filepath.Join(c.Dir, identity.RaftDirectory), discardMachine{})
 	if errors.Is(err, storetype.ErrCorrupt) {
 		return err
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/leatlog/leat/internal/cluster/placement"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // A standalone Log can become the first node of a cluster and keep its data: it bootstraps a
@@ -158,7 +158,7 @@ func (j *Joiner) foundWith(f *founding) error {
 	}, func(tx *store.Tx) error {
 		for i, ids := range f.shards {
 			partitions += len(ids)
-			if err := replication.AdoptShard(tx, f.command.FirstShard+base.ShardID(i), j.core.Config.RaftAddr, ids); err != nil {
+			if err := multiraft.AdoptShard(tx, f.command.FirstShard+base.ShardID(i), j.core.Config.RaftAddr, ids); err != nil {
 				return f.explain(err)
 			}
 		}

@@ -17,8 +17,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // helloRequest asks a node for its identity.
@@ -119,7 +119,7 @@ func isHandshakeMismatch(err error) bool {
 	var cert *tls.CertificateVerificationError
 	var record tls.RecordHeaderError
 	var op *net.OpError
-	return errors.As(err, &cert) || errors.As(err, &record) || errors.Is(err, replication.ErrBadFrame) ||
+	return errors.As(err, &cert) || errors.As(err, &record) || errors.Is(err, multiraft.ErrBadFrame) ||
 		errors.As(err, &op) && op.Op == "remote error" // a TLS alert
 }
 

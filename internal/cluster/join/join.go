@@ -18,9 +18,9 @@ import (
 	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // metadataVoters is the maximum number of seeds that bootstrap the metadata shard.
@@ -122,12 +122,12 @@ func (j *Joiner) Load() (err error) {
 // connection has ended.
 func (j *Joiner) Listen(onLost func(base.NodeID)) error {
 	j.listening.Store(j.identity.ClusterID == "" && len(j.OtherSeeds()) == 0)
-	return j.core.Listen(cmp.Or(j.identity.RaftAddr, j.core.Config.RaftAddr), replication.TransportConfig{
+	return j.core.Listen(cmp.Or(j.identity.RaftAddr, j.core.Config.RaftAddr), multiraft.TransportConfig{
 		ClusterID: j.identity.WireID(j.identity.ClusterID),
 		OnLost:    onLost,
 		OnOther:   j.onOtherCluster,
 		OnOld:     j.logOldNode,
-		OnEarly:   func(p replication.Peer) { j.NoteContact(p.Node, p.Addr) },
+		OnEarly:   func(p multiraft.Peer) { j.NoteContact(p.Node, p.Addr) },
 		OnMember:  j.noteCaller,
 		NodeAt:    j.nodeAt,
 		Resolve:   j.locations.resolve,
@@ -346,7 +346,7 @@ func (j *Joiner) tryToJoin(ctx context.Context, others []identity.Member, of ide
 	}
 	for _, m := range others {
 		r, err := rpc.Call[joinReply](ctx, j.core.Transport, m.RaftAddr, kind, req)
-		var remote *replication.RemoteError
+		var remote *multiraft.RemoteError
 		switch {
 		case errors.As(err, &remote) && remote.Code == rpc.CodeRejected:
 			return nil, &base.SettingError{Err: &joinRefusedError{j.core.Self, remote.Message, err}}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/multiraft"
 )
 
 // A cluster that began with one node may have grown while that node's seeds still name only itself. If the node loses its
@@ -33,7 +33,7 @@ type lateCall struct {
 }
 
 // noteCaller records a call from a member of a cluster to which this node does not belong.
-func (j *Joiner) noteCaller(p replication.Peer) {
+func (j *Joiner) noteCaller(p multiraft.Peer) {
 	if wanted := j.core.Config.ClusterID; wanted != "" && !belongsTo(p, wanted) {
 		return
 	}
@@ -52,7 +52,7 @@ func (j *Joiner) noteCaller(p replication.Peer) {
 }
 
 // belongsTo reports whether p is a member of any generation of a cluster. After a recovery, a generation follows the id.
-func belongsTo(p replication.Peer, clusterID string) bool {
+func belongsTo(p multiraft.Peer, clusterID string) bool {
 	return p.ClusterID == clusterID || strings.HasPrefix(p.ClusterID, clusterID+"+")
 }
 

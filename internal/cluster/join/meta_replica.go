@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Raft cannot demote a voter, so a dead node loses its metadata vote by getting a new, non-voting
@@ -115,7 +115,7 @@ type resumedMachine struct {
 	replay *raftmeta.Machine // nil once the replica has reached live
 }
 
-var _ replication.MetaMachine = (*resumedMachine)(nil)
+var _ multiraft.MetaMachine = (*resumedMachine)(nil)
 
 func (m *resumedMachine) current() *raftmeta.Machine {
 	if m.replay != nil {

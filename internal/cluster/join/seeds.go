@@ -10,8 +10,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // A member does not depend on its seeds, so nothing fails when they become outdated. The day its disk
@@ -73,8 +73,8 @@ func (j *Joiner) isMember(seed identity.Member, members map[base.NodeID]string) 
 // warnOfForeignSeeds logs, once for each start, that another cluster has responded at a seed's address.
 func (j *Joiner) warnOfForeignSeeds(responses []helloResult) {
 	for _, g := range responses {
-		refused, ok := errors.AsType[*replication.RefusedError](g.err)
-		if ok && refused.Reason == replication.RefusedCluster && refused.Addr == j.seeds[uint64(g.Node)] {
+		refused, ok := errors.AsType[*multiraft.RefusedError](g.err)
+		if ok && refused.Reason == multiraft.RefusedCluster && refused.Addr == j.seeds[uint64(g.Node)] {
 			err := fmt.Errorf("the seed at %s belongs to cluster %q, but the directory belongs to cluster %q", refused.Addr, refused.ClusterID, j.identity.ClusterID)
 			j.core.Faults.Begin(slog.LevelWarn, "foreign seed", "", err, misleadingSeeds)
 		}

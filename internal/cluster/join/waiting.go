@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // This file tells the operator what a starting node waits for, and what to do about it.
@@ -49,9 +49,9 @@ func (w *waitLog) due(reason string) bool {
 
 // causeOf describes the failure of a call to a peer.
 func causeOf(err error) string {
-	refused, ok := errors.AsType[*replication.RefusedError](err)
+	refused, ok := errors.AsType[*multiraft.RefusedError](err)
 	switch {
-	case ok && refused.Reason == replication.RefusedCluster:
+	case ok && refused.Reason == multiraft.RefusedCluster:
 		return fmt.Sprintf("another cluster, %q, has the address", refused.ClusterID)
 	case isHandshakeMismatch(err):
 		return fmt.Sprintf("%v; check that this is a Raft address, and that both nodes have the same TLS settings", err)
@@ -105,7 +105,7 @@ func (j *Joiner) failures(responses []helloResult) string {
 
 // isNotFenced reports whether a join has to wait until the previous process with the node's id is fenced.
 func isNotFenced(err error) bool {
-	remote, ok := errors.AsType[*replication.RemoteError](err)
+	remote, ok := errors.AsType[*multiraft.RemoteError](err)
 	return ok && remote.Code == rpc.CodeNotFenced
 }
 

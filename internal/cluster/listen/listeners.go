@@ -12,8 +12,8 @@ import (
 
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Listeners serves the node's client addresses.
@@ -52,7 +52,7 @@ type listener struct {
 func (ls *Listeners) Bind() error {
 	network := ls.core.Config.Network
 	if network == nil {
-		network = replication.TCP{}
+		network = multiraft.TCP{}
 	}
 	for _, l := range append([]core.Listener{{Listen: ls.core.Config.ClientListen}}, ls.core.Config.Listeners...) {
 		ln, err := network.Listen(l.Listen)

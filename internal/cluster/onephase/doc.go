@@ -13,7 +13,7 @@
 //
 // If the caller leaves first, the Sender sends an abort instead of further copies. Until that has a receipt, the
 // node's later commits and reads in the shard wait; see core.Abandoned. A copy that is delayed in the network
-// expires with its call; see replication.CallHandler.
+// expires with its call; see multiraft.CallHandler.
 //
 // # Goroutines
 //

@@ -14,9 +14,9 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/replication"
 )
 
 // Leader proposes the commits of the shards that this node leads.
@@ -94,7 +94,7 @@ func (p *proposal) run(ctx context.Context) reply {
 	default:
 		r = p.submit(ctx, p.commit, p.batches)
 	}
-	if errors.Is(r.err, replication.ErrTooLarge) {
+	if errors.Is(r.err, multiraft.ErrTooLarge) {
 		r.err = ErrDeclined
 	}
 	// A rejection alone is not enough in two cases. If the request was resent, an earlier copy may be in the log, or on
@@ -205,10 +205,10 @@ func (p *proposal) submit(ctx context.Context, c *storetype.ShardCommit, batches
 }
 
 // await waits for the receipt of a proposed commit. repeated reports that an earlier copy has decided it.
-func (p *proposal) await(ctx context.Context, pending *replication.PendingAppend, c *storetype.ShardCommit) (r reply, repeated bool) {
+func (p *proposal) await(ctx context.Context, pending *multiraft.PendingAppend, c *storetype.ShardCommit) (r reply, repeated bool) {
 	result, err := pending.Wait(ctx)
 	switch {
-	case errors.Is(err, replication.ErrNotLeader): // applied, but with a fenced epoch
+	case errors.Is(err, multiraft.ErrNotLeader): // applied, but with a fenced epoch
 		return reply{err: err}, false
 	case err == nil:
 		r.receipt, err = p.core.Store.Receipt(p.shard, c)

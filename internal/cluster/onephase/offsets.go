@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/replication"
 )
 
 // The leader of a group's offsets partition is its coordinator. The coordinator checks the member in its event
@@ -23,7 +23,7 @@ type offsetsPayload struct {
 
 	mu        sync.Mutex
 	abandoned bool // the commit must no longer be proposed
-	pending   *replication.PendingAppend
+	pending   *multiraft.PendingAppend
 	whole     storetype.ShardCommit // the commit with the offsets
 	result    reply
 }

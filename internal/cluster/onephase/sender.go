@@ -17,10 +17,10 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // ErrDeclined reports that nothing was stored, and that the update needs a Kafka transaction.
@@ -405,9 +405,9 @@ func (s *Sender) attempt(caller context.Context, at routing.Leadership, req *req
 	// The transport must not resend the request, because the copy would claim to be the first.
 	body, err = s.core.Transport.Ask(base.WithoutResend(ctx), s.core.RaftAddr(at.Node), rpc.KindCommit, body)
 	switch {
-	case errors.Is(err, replication.ErrTooLarge):
+	case errors.Is(err, multiraft.ErrTooLarge):
 		return reply{err: ErrDeclined}
-	case errors.Is(err, replication.ErrTimeout), errors.Is(err, replication.ErrBadFrame):
+	case errors.Is(err, multiraft.ErrTimeout), errors.Is(err, multiraft.ErrBadFrame):
 		return reply{progress: undecided, err: err}
 	case err != nil: // not sent, or not passed to the Leader
 		return reply{err: err}

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine/sharetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/replication"
 )
 
 // replyPartBytes is the most that a response carries in one frame.
@@ -128,7 +128,7 @@ func (f *shareForwarder) serve(ctx context.Context, from base.NodeID, body []byt
 	reply, err := f.serveRequest(ctx, &req)
 	reply.Err = rpc.EncodeError(err)
 	if reply.Err != nil && reply.Err.Kind == "" {
-		return nil, &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
+		return nil, &multiraft.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	id := binary.BigEndian.AppendUint64(nil, rand.Uint64())
 	body, err = reply.appendTo(slices.Clip(id))
@@ -139,7 +139,7 @@ func (f *shareForwarder) serve(ctx context.Context, from base.NodeID, body []byt
 	for body = body[len(id):]; len(body) > replyPartBytes; body = body[replyPartBytes:] {
 		// Call, unlike Ask, never sends a part twice.
 		if _, err := f.core.Transport.Call(ctx, f.core.RaftAddr(from), rpc.KindReplyPart, slices.Concat(head, body[:replyPartBytes])); err != nil {
-			return nil, &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
+			return nil, &multiraft.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 		}
 	}
 	return append(id, body...), nil

@@ -18,10 +18,10 @@ import (
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/replication"
 )
 
 // shareHost runs the share partitions that this node leads.
@@ -174,7 +174,7 @@ func (h *shareHost) translate(p *core.Partition, err error) error {
 			// The replica will be replaced. Wrapping err would stop the workers.
 			return &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "is corrupt on its leader: " + err.Error()}
 		}
-	case errors.Is(err, queue.ErrStale), errors.Is(err, store.ErrUnknownPartition), core.IsReplicaUnavailable(err), replication.Retriable(err):
+	case errors.Is(err, queue.ErrStale), errors.Is(err, store.ErrUnknownPartition), core.IsReplicaUnavailable(err), multiraft.Retriable(err):
 		return &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "has a leader that could not serve a queue: " + err.Error()}
 	}
 	return err
@@ -213,7 +213,7 @@ func (b *shareBackend) Recover() (membersSurvive bool, err error) {
 	b.host.mu.Lock()
 	b.host.loaded[b.ledPartition] = struct{}{}
 	b.host.mu.Unlock()
-	return true, b.asLeader(func(ctx context.Context, raft *replication.DataShard) error {
+	return true, b.asLeader(func(ctx context.Context, raft *multiraft.DataShard) error {
 		if err := raft.Fence(ctx, b.at.Epoch()); err != nil {
 			return err
 		}
@@ -237,7 +237,7 @@ func (b *shareBackend) abortUnowned(ctx context.Context) error {
 // Write implements share.Backend. It never calls applied: a transaction commits in another shard, so its
 // holds must be durable first.
 func (b *shareBackend) Write(w queue.Write, _ func()) error {
-	return b.asLeader(func(ctx context.Context, raft *replication.DataShard) error {
+	return b.asLeader(func(ctx context.Context, raft *multiraft.DataShard) error {
 		if err := b.host.disks.AdmitStep(b.p.Shard, b.Share, w); err != nil {
 			return err
 		}
@@ -254,7 +254,7 @@ func (b *shareBackend) Write(w queue.Write, _ func()) error {
 
 // asLeader calls fn with the shard. If the leadership has ended, or a proposal may still be applied, it
 // unloads the share partition, so that the next request recovers it again.
-func (b *shareBackend) asLeader(fn func(ctx context.Context, raft *replication.DataShard) error) error {
+func (b *shareBackend) asLeader(fn func(ctx context.Context, raft *multiraft.DataShard) error) error {
 	ctx, cancel := context.WithCancel(b.host.core.Host.Context()) // Raft limits the time
 	defer cancel()
 	defer b.host.core.Leaders.OnLeaderChange(b.at, cancel)()
@@ -262,14 +262,14 @@ func (b *shareBackend) asLeader(fn func(ctx context.Context, raft *replication.D
 	if err == nil {
 		err = fn(ctx, raft)
 	}
-	if errors.Is(err, kafkatype.ErrNotLeader) || errors.Is(err, replication.ErrNotLeader) || errors.Is(err, replication.ErrTimeout) {
+	if errors.Is(err, kafkatype.ErrNotLeader) || errors.Is(err, multiraft.ErrNotLeader) || errors.Is(err, multiraft.ErrTimeout) {
 		b.host.manager.Unload(b.p.ID(), b.host.core.NotLeader(b.p.Shard))
 	}
 	return err
 }
 
 // leading returns the shard if this node still leads it in the same term, with the same replica.
-func (b *shareBackend) leading() (*replication.DataShard, error) {
+func (b *shareBackend) leading() (*multiraft.DataShard, error) {
 	if sh := b.host.core.Shards.Get(b.p.Shard); sh != nil && b.p.Here() == b.records {
 		if leader, term, ok := sh.Raft.Leader(); ok && leader == sh.Replica && term == b.at.Term {
 			return sh.Raft, nil

@@ -11,10 +11,10 @@ import (
 
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // nameCopy returns an unused path for the directory's backup. An interrupted recovery may have left
@@ -44,7 +44,7 @@ func (r *recovery) copy() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := replication.CopyDir(r.cfg.RaftFS, r.raftDir(r.cfg.Dir), r.raftDir(to)); err != nil {
+	if err := multiraft.CopyDir(r.cfg.RaftFS, r.raftDir(r.cfg.Dir), r.raftDir(to)); err != nil {
 		return "", fmt.Errorf("copy to %s: %w", to, err)
 	}
 	return to, nil
@@ -100,7 +100,7 @@ func (r *recovery) execute() error {
 	var forced []store.ForcedReplica
 	for _, id := range r.found.Goes {
 		x := storetype.LogReplica{Shard: id, Replica: r.kept[id].Replica}
-		f, err := replication.Force(r.store, x, r.id.RaftAddr, id != raftmeta.MetadataShard)
+		f, err := multiraft.Force(r.store, x, r.id.RaftAddr, id != raftmeta.MetadataShard)
 		if err != nil {
 			return err
 		}

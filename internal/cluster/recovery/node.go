@@ -8,9 +8,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Node is a stopped node whose owner accepts the loss of damaged data. It implements loss.Node.
@@ -20,8 +20,8 @@ type Node struct {
 	image *raftmeta.Image
 }
 
-// OpenNode reads the metadata of a cluster's member. s may be a copy of the store in dir, and fs is as in replication.Config.
-func OpenNode(s *store.Store, fs *replication.FS, dir string) (*Node, error) {
+// OpenNode reads the metadata of a cluster's member. s may be a copy of the store in dir, and fs is as in multiraft.Config.
+func OpenNode(s *store.Store, fs *multiraft.FS, dir string) (*Node, error) {
 	v, _, err := s.Get(identity.Setting)
 	if err != nil {
 		return nil, err
@@ -32,7 +32,7 @@ func OpenNode(s *store.Store, fs *replication.FS, dir string) (*Node, error) {
 	}
 	machine := raftmeta.NewMachine()
 	if err = s.CheckReplica(raftmeta.MetadataShard, id.Replica); err == nil {
-		err = replication.ReadMeta(s, storetype.LogReplica{Shard: raftmeta.MetadataShard, Replica: id.Replica}, fs, filepath.Join(dir, identity.RaftDirectory), machine)
+		err = multiraft.ReadMeta(s, storetype.LogReplica{Shard: raftmeta.MetadataShard, Replica: id.Replica}, fs, filepath.Join(dir, identity.RaftDirectory), machine)
 	}
 	switch err = errors.Join(err, machine.Err()); {
 	case errors.Is(err, storetype.ErrCorrupt):
@@ -52,7 +52,7 @@ func (n *Node) ID() base.NodeID { return n.id.NodeID }
 // Image returns the node's copy of the metadata, including its uncommitted entries.
 func (n *Node) Image() *raftmeta.Image { return n.image }
 
-// ResetReplica is replication.Reset.
+// ResetReplica is multiraft.Reset.
 func (n *Node) ResetReplica(shard *raftmeta.Shard, replica base.ReplicaID) error {
 	var learners []base.ReplicaID
 	for _, r := range shard.Replicas {
@@ -60,5 +60,5 @@ func (n *Node) ResetReplica(shard *raftmeta.Shard, replica base.ReplicaID) error
 			learners = append(learners, r.ID)
 		}
 	}
-	return replication.Reset(n.store, storetype.LogReplica{Shard: shard.ID, Replica: replica}, n.id.RaftAddr, shard.Joins(replica), learners)
+	return multiraft.Reset(n.store, storetype.LogReplica{Shard: shard.ID, Replica: replica}, n.id.RaftAddr, shard.Joins(replica), learners)
 }

@@ -20,11 +20,11 @@ import (
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // The store settings in which Recover leaves a command for the node's next start.
@@ -60,8 +60,8 @@ type Config struct {
 	// FS, Network and Clock default to the operating system's, and RaftFS to FS. A nil Logger disables
 	// logging.
 	FS      db.FS
-	RaftFS  *replication.FS
-	Network replication.Network // used to probe the lost nodes
+	RaftFS  *multiraft.FS
+	Network multiraft.Network // used to probe the lost nodes
 	Clock   base.Clock
 	Logger  *slog.Logger
 }
@@ -94,7 +94,7 @@ func ParseRemains(report []byte) (r Remains, err error) {
 type RemainingShard struct {
 	Shard   base.ShardID   `json:"shard"`
 	Replica base.ReplicaID `json:"replica"`
-	replication.Standing
+	multiraft.Standing
 	Partitions []RemainingPartition `json:"partitions"`
 }
 
@@ -141,7 +141,7 @@ type Report struct {
 func Recover(ctx context.Context, cfg Config) (_ *Report, err error) {
 	cfg.Clock = cmp.Or[base.Clock](cfg.Clock, base.SystemClock{})
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	cfg.Network = cmp.Or[replication.Network](cfg.Network, replication.TCP{})
+	cfg.Network = cmp.Or[multiraft.Network](cfg.Network, multiraft.TCP{})
 	switch ok, err := db.Exists(cfg.FS, cfg.Dir); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, &engine.DirectoryError{Dir: cfg.Dir, Rule: "directory does not exist: specify the data directory of the surviving node"}
@@ -159,7 +159,7 @@ func Recover(ctx context.Context, cfg Config) (_ *Report, err error) {
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	cfg.RaftFS = cmp.Or(cfg.RaftFS, replication.NewFS(cfg.FS))
+	cfg.RaftFS = cmp.Or(cfg.RaftFS, multiraft.NewFS(cfg.FS))
 	// Without Options.Salvage, because a dry run must change nothing. A node salvages its files when it starts, even
 	// without a quorum.
 	s, err := store.Open(db.Options{Dir: cfg.Dir, FS: cfg.FS, Lock: lock, Clock: cfg.Clock, Logger: cfg.Logger})

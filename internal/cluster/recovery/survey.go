@@ -14,9 +14,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // loadState reads the directory's identity and its local copy of the metadata.
@@ -44,7 +44,7 @@ func (r *recovery) loadState() error {
 	case r.id.ClusterID == "":
 		return r.refuse("node %d has never been in a cluster", r.id.NodeID)
 	}
-	err = replication.ReadMeta(r.store, r.metaReplica(), r.cfg.RaftFS, r.raftDir(r.cfg.Dir), r.machine)
+	err = multiraft.ReadMeta(r.store, r.metaReplica(), r.cfg.RaftFS, r.raftDir(r.cfg.Dir), r.machine)
 	if err = errors.Join(err, r.machine.Err()); err != nil {
 		return fmt.Errorf("%s: %w", r.cfg.Dir, err)
 	}
@@ -257,7 +257,7 @@ func (r *recovery) survey() error {
 			}
 			continue
 		}
-		stand, err := replication.Stand(r.store, storetype.LogReplica{Shard: s.ID, Replica: here.ID})
+		stand, err := multiraft.Stand(r.store, storetype.LogReplica{Shard: s.ID, Replica: here.ID})
 		if err != nil {
 			return err
 		}

@@ -14,9 +14,9 @@ import (
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/producers"
-	"github.com/leatlog/leat/replication"
 )
 
 // retryMax is the longest pause between two attempts.
@@ -194,7 +194,7 @@ func (a *Aborter) serve(ctx context.Context, req transactionsRequest) (r transac
 		r, err = a.answer(ctx, t.Partition(req.Partition))
 	}
 	if err != nil {
-		return r, &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
+		return r, &multiraft.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return r, nil
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Forced reconfiguration of data shards. When nodes are permanently lost but the metadata keeps its
@@ -113,7 +113,7 @@ func (q *quorumForcer) runOnce(ctx context.Context, keep *raftmeta.KeepReplicas)
 			left[k.Shard] = true
 			continue
 		}
-		f, err := replication.Force(q.core.Store, storetype.LogReplica{Shard: k.Shard, Replica: k.Replica}, q.core.Name(), true)
+		f, err := multiraft.Force(q.core.Store, storetype.LogReplica{Shard: k.Shard, Replica: k.Replica}, q.core.Name(), true)
 		if err != nil {
 			return err
 		}

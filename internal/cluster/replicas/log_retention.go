@@ -99,7 +99,7 @@ func (r *logReader) observe(reply *progressReply, own base.RaftIndex, now time.T
 	r.probed = now
 }
 
-// LogReaders implements replication.Config.LogReaders.
+// LogReaders implements multiraft.Config.LogReaders.
 func (lr *LogRetainer) LogReaders(ctx context.Context, id base.ShardID, first base.RaftIndex) []base.RaftIndex {
 	s, img := lr.replicas.shards.Get(id), lr.core.Machine.Image()
 	meta := img.Shard(id)

@@ -15,10 +15,10 @@ import (
 	"github.com/leatlog/leat/internal/cluster/repair"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Manager keeps this node's replicas, and the shards that they lead, in line with the metadata.
@@ -72,7 +72,7 @@ func (mgr *Manager) StartRecovery() {
 	}
 }
 
-// PartitionsChanged implements replication.Config.OnPartitions.
+// PartitionsChanged implements multiraft.Config.OnPartitions.
 func (mgr *Manager) PartitionsChanged(shard base.ShardID) { mgr.arrivals.note(shard) }
 
 // Wait waits for the goroutines of mgr, which end once the core is canceled.
@@ -228,7 +228,7 @@ func (mgr *Manager) startShard(s *raftmeta.Shard, r raftmeta.Replica) error {
 			return err
 		}
 	}
-	cfg := replication.ShardConfig{Shard: s.ID, Replica: r.ID, Join: s.Joins(r.ID), NonVoting: s.Joins(r.ID)}
+	cfg := multiraft.ShardConfig{Shard: s.ID, Replica: r.ID, Join: s.Joins(r.ID), NonVoting: s.Joins(r.ID)}
 	if !cfg.Join {
 		cfg.Members = make(map[base.ReplicaID]string)
 		for i, n := range s.Initial {
@@ -236,7 +236,7 @@ func (mgr *Manager) startShard(s *raftmeta.Shard, r raftmeta.Replica) error {
 		}
 	}
 	raft, err := mgr.core.Raft.StartData(cfg)
-	if errors.Is(err, replication.ErrOtherReplica) {
+	if errors.Is(err, multiraft.ErrOtherReplica) {
 		// An earlier replica's log was removed, but removing its data failed.
 		if err = mgr.removePartitions(s.ID); err == nil {
 			raft, err = mgr.core.Raft.StartData(cfg)
@@ -288,7 +288,7 @@ func (mgr *Manager) stopShard(sh *managedShard) {
 	mgr.core.ReplicasChanged(sh.ID)
 	sh.cancel()
 	<-sh.done
-	if err := mgr.core.Raft.StopShard(sh.ID); err != nil && !errors.Is(err, replication.ErrShardStopped) {
+	if err := mgr.core.Raft.StopShard(sh.ID); err != nil && !errors.Is(err, multiraft.ErrShardStopped) {
 		mgr.core.Logger.Error("stopping replica failed", "shard", sh.ID, "replica", sh.Replica, "err", err)
 	}
 }

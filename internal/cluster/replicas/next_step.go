@@ -12,13 +12,13 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/cluster/leadership"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // nextStep chooses the next step of a move. Before a voter is dropped, the others must prove that they work. Fencing does
 // not tell: a removed node is fenced but votes on the metadata until it is stopped, and a hung one is not fenced.
-func (mgr *Manager) nextStep(ctx context.Context, raft *replication.Shard, meta *raftmeta.Shard, m replication.Membership) raftmeta.Step {
+func (mgr *Manager) nextStep(ctx context.Context, raft *multiraft.Shard, meta *raftmeta.Shard, m multiraft.Membership) raftmeta.Step {
 	if step, ok := mgr.replaceRemoved(meta, m); ok {
 		return step
 	}
@@ -75,8 +75,8 @@ func (mgr *Manager) nextStep(ctx context.Context, raft *replication.Shard, meta 
 }
 
 // replaceRemoved returns the step that gives a new id to a replica that the metadata is adding, but that a salvage of the only
-// voter has removed from the Raft group; see replication.Reset. The replica's node then deletes its data.
-func (mgr *Manager) replaceRemoved(meta *raftmeta.Shard, m replication.Membership) (raftmeta.Step, bool) {
+// voter has removed from the Raft group; see multiraft.Reset. The replica's node then deletes its data.
+func (mgr *Manager) replaceRemoved(meta *raftmeta.Shard, m multiraft.Membership) (raftmeta.Step, bool) {
 	for _, r := range meta.Replicas {
 		if !m.Removed[r.ID] || r.State != raftmeta.ReplicaAdding && r.State != raftmeta.ReplicaAddingObserver {
 			continue
@@ -96,7 +96,7 @@ func departs(r raftmeta.Replica) bool {
 }
 
 // downVoters returns the voters on other nodes that do not work, and why. Without probe, it relies on fencing.
-func (mgr *Manager) downVoters(ctx context.Context, meta *raftmeta.Shard, m replication.Membership, probe bool) (down []base.ReplicaID, cause error) {
+func (mgr *Manager) downVoters(ctx context.Context, meta *raftmeta.Shard, m multiraft.Membership, probe bool) (down []base.ReplicaID, cause error) {
 	img := mgr.core.Machine.Image()
 	index := mgr.blocked.awaited(meta, img.Index())
 	errs := make([]error, len(meta.Replicas))

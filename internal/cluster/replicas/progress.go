@@ -7,8 +7,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // caughtUpEntries is the maximum lag, in entries, of a replica that is promoted to voter or leader.
@@ -108,7 +108,7 @@ func (mgr *Manager) serveProgress(_ context.Context, req progressRequest) (progr
 	isMetadata := req.Shard == raftmeta.MetadataShard && mgr.joiner.MetaReplica() == req.Replica
 	isData := s != nil && s.Replica == req.Replica
 	if !isMetadata && !isData {
-		return progressReply{}, replication.ErrShardStopped
+		return progressReply{}, multiraft.ErrShardStopped
 	}
 	at, err := mgr.core.Applied(req.Shard)
 	reply := progressReply{Applied: at, Serves: mgr.core.IsServing()}
@@ -117,7 +117,7 @@ func (mgr *Manager) serveProgress(_ context.Context, req progressRequest) (progr
 		reply.Corrupt = mgr.core.Store.KnownCorrupt(s.ID)
 		reply.Unverified = !reply.Corrupt && !mgr.isVerified(s, req.Verify)
 		for _, t := range mgr.core.Transport.Transfers() {
-			active := t.State == replication.TransferRunning || t.State == replication.TransferDone
+			active := t.State == multiraft.TransferRunning || t.State == multiraft.TransferDone
 			if t.Incoming && active && t.Shard == s.ID && t.Replica == s.Replica && t.Index > at {
 				reply.Receiving = t.Index
 			}

@@ -11,8 +11,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // managedShard is a running local replica, with the state of its reconciliation.
@@ -236,7 +236,7 @@ func changedPartitions(d raftmeta.Delta, shard base.ShardID) (added, removed []b
 const partitionChangesMax = 64
 
 // Advance performs the next step of a reassignment of a shard that this node leads.
-func (mgr *Manager) Advance(ctx context.Context, raft *replication.Shard, meta *raftmeta.Shard) error {
+func (mgr *Manager) Advance(ctx context.Context, raft *multiraft.Shard, meta *raftmeta.Shard) error {
 	m, err := raft.Membership(ctx)
 	if err != nil {
 		return err
@@ -263,7 +263,7 @@ func (mgr *Manager) Advance(ctx context.Context, raft *replication.Shard, meta *
 }
 
 // promote gives an observer its vote if it has caught up, and otherwise does nothing.
-func (mgr *Manager) promote(ctx context.Context, raft *replication.Shard, meta *raftmeta.Shard, r raftmeta.Replica, m replication.Membership) error {
+func (mgr *Manager) promote(ctx context.Context, raft *multiraft.Shard, meta *raftmeta.Shard, r raftmeta.Replica, m multiraft.Membership) error {
 	least := base.RaftIndex(1)
 	if meta.Kind == raftmeta.ShardMetadata {
 		least = mgr.promotion.awaited(meta, mgr.core.Machine.Image().Index())

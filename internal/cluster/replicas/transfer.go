@@ -9,15 +9,15 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/leadership"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Package leadership says to whom a leadership should move. This file has the occasions, and the one function that transfers.
 
 // transfer hands a shard that this node leads to the first of the candidates that is ready. It returns nil if one has taken over.
-func (mgr *Manager) transfer(ctx context.Context, raft *replication.Shard, candidates ...raftmeta.Replica) error {
-	err := replication.ErrNotReady
+func (mgr *Manager) transfer(ctx context.Context, raft *multiraft.Shard, candidates ...raftmeta.Replica) error {
+	err := multiraft.ErrNotReady
 	for _, to := range candidates {
 		// A transfer blocks the shard's writes until it succeeds or times out. So the candidate is asked first.
 		err = mgr.checkReady(ctx, raft, to)
@@ -31,8 +31,8 @@ func (mgr *Manager) transfer(ctx context.Context, raft *replication.Shard, candi
 	return err
 }
 
-// checkReady returns an error that matches replication.ErrNotReady unless a replica could take over from this leader now.
-func (mgr *Manager) checkReady(ctx context.Context, raft *replication.Shard, to raftmeta.Replica) error {
+// checkReady returns an error that matches multiraft.ErrNotReady unless a replica could take over from this leader now.
+func (mgr *Manager) checkReady(ctx context.Context, raft *multiraft.Shard, to raftmeta.Replica) error {
 	ctx, cancel := context.WithTimeout(ctx, mgr.pollTimeout())
 	defer cancel()
 	reply, near, err := mgr.progressOf(ctx, raft.ID(), to)
@@ -51,7 +51,7 @@ func (mgr *Manager) checkReady(ctx context.Context, raft *replication.Shard, to 
 		err = errors.New("its replica does not follow this leader yet")
 	}
 	if err != nil {
-		return fmt.Errorf("%w: node %d: %w", replication.ErrNotReady, to.Node, err)
+		return fmt.Errorf("%w: node %d: %w", multiraft.ErrNotReady, to.Node, err)
 	}
 	return nil
 }
@@ -72,7 +72,7 @@ func (mgr *Manager) hasAppliedAll(id base.ShardID, r raftmeta.Replica) func(cont
 
 // StepAside transfers the leadership of a shard if another voter is fitter than this node. An error means that a transfer is
 // due, and worth another attempt.
-func (mgr *Manager) StepAside(ctx context.Context, raft *replication.Shard) (left bool, err error) {
+func (mgr *Manager) StepAside(ctx context.Context, raft *multiraft.Shard) (left bool, err error) {
 	fitter := leadership.Fitter(mgr.core.Machine.Image(), mgr.core.Eligibility.Table(), raft.ID(), mgr.core.Self)
 	if len(fitter) == 0 {
 		return false, nil
@@ -123,7 +123,7 @@ func (mgr *Manager) Leave() {
 	if err := mgr.health.AnnounceShutdown(ctx); err != nil {
 		mgr.core.Logger.Debug("announcing shutdown to the controller failed", "err", err)
 	}
-	handOver := func(raft *replication.Shard) {
+	handOver := func(raft *multiraft.Shard) {
 		if !raft.IsLeader() {
 			return
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/multiraft"
 )
 
 // Timeout bounds one attempt of a call.
@@ -53,17 +53,17 @@ func JSONHandler[Q, A any](serve func(context.Context, Q) (A, error)) Handler {
 }
 
 // Call makes an RPC to the node at addr.
-func Call[A any](ctx context.Context, t *replication.Transport, addr string, kind uint8, req any) (A, error) {
+func Call[A any](ctx context.Context, t *multiraft.Transport, addr string, kind uint8, req any) (A, error) {
 	return exchangeJSON[A](ctx, t.Call, addr, kind, req)
 }
 
 // Ask is Call over Transport.Ask, for requests that may safely be served twice.
-func Ask[A any](ctx context.Context, t *replication.Transport, addr string, kind uint8, req any) (A, error) {
+func Ask[A any](ctx context.Context, t *multiraft.Transport, addr string, kind uint8, req any) (A, error) {
 	return exchangeJSON[A](ctx, t.Ask, addr, kind, req)
 }
 
 // AskApart is Ask with Transport.AskApart.
-func AskApart[A any](ctx context.Context, t *replication.Transport, addr string, kind uint8, req any) (A, error) {
+func AskApart[A any](ctx context.Context, t *multiraft.Transport, addr string, kind uint8, req any) (A, error) {
 	return exchangeJSON[A](ctx, t.AskApart, addr, kind, req)
 }
 
@@ -84,17 +84,17 @@ func exchangeJSON[A any](ctx context.Context, call func(ctx context.Context, add
 // IsPermanentRejection reports whether err is a rejection that a retry cannot fix. A peer that is
 // starting, has a failed disk or has left its address is no reason to give up on the other peers.
 func IsPermanentRejection(err error) bool {
-	var rejected *replication.RefusedError
-	return errors.As(err, &rejected) && rejected.Reason != replication.RefusedNotReady && rejected.Reason != replication.RefusedFailed && !IsWrongPeer(err)
+	var rejected *multiraft.RefusedError
+	return errors.As(err, &rejected) && rejected.Reason != multiraft.RefusedNotReady && rejected.Reason != multiraft.RefusedFailed && !IsWrongPeer(err)
 }
 
 // IsWrongPeer reports whether the node at an address belongs to another cluster, or has the caller's id.
 func IsWrongPeer(err error) bool {
-	var rejected *replication.RefusedError
-	return errors.As(err, &rejected) && (rejected.Reason == replication.RefusedCluster || rejected.Reason == replication.RefusedNode)
+	var rejected *multiraft.RefusedError
+	return errors.As(err, &rejected) && (rejected.Reason == multiraft.RefusedCluster || rejected.Reason == multiraft.RefusedNode)
 }
 
 // IsTransient reports whether err is a node or network error that a retry may fix.
 func IsTransient(err error) bool {
-	return !errors.Is(err, engine.ErrClosed) && !errors.Is(err, replication.ErrClosed) && !errors.Is(err, storetype.ErrFailed) && !errors.Is(err, replication.ErrTooLarge)
+	return !errors.Is(err, engine.ErrClosed) && !errors.Is(err, multiraft.ErrClosed) && !errors.Is(err, storetype.ErrFailed) && !errors.Is(err, multiraft.ErrTooLarge)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/replication"
 )
 
 // lockRequest asks a partition leader to validate and lock an update's reads in a partition that
@@ -52,12 +52,12 @@ func (cm *Committer) lockHere(ctx context.Context, p *core.Partition, req lockRe
 		return err
 	}
 	_, ended := stored.Transaction(req.Producer)
-	pending, err := cm.core.ProposeAppend(at.Shard, replication.AppendCommand{Partition: p.ID(), Epoch: at.Epoch(), Ended: ended, NewEpoch: true,
+	pending, err := cm.core.ProposeAppend(at.Shard, multiraft.AppendCommand{Partition: p.ID(), Epoch: at.Epoch(), Ended: ended, NewEpoch: true,
 		Update: conditions, Producer: req.Producer, ProducerEpoch: req.Epoch})
 	if err == nil {
 		_, err = pending.Wait(ctx)
 	}
-	if errors.Is(err, storetype.ErrTransactionEnded) || replication.Retriable(err) || errors.Is(err, store.ErrUnknownPartition) {
+	if errors.Is(err, storetype.ErrTransactionEnded) || multiraft.Retriable(err) || errors.Is(err, store.ErrUnknownPartition) {
 		return &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "did not lock the rows in time", Err: err}
 	}
 	return err

@@ -17,8 +17,8 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/replication"
 )
 
 // A read-only transaction writes nothing to Raft and takes no locks. It looks at each shard twice,
@@ -405,7 +405,7 @@ func (tb *Tables) serveActivity(ctx context.Context, req activityRequest) (activ
 	}
 	reply, err := tb.activityHere(p, req)
 	if errors.Is(err, kafkatype.ErrNotLeader) || core.IsReplicaUnavailable(err) && !errors.Is(err, storetype.ErrNoRows) {
-		err = &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
+		err = &multiraft.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return reply, err
 }

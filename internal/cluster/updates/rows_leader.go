@@ -12,9 +12,9 @@ import (
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/remoterows"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/replication"
 )
 
 // The limits of a page of rows. A page ends with the row that reaches either, and a reply with the page that reaches the second.
@@ -198,11 +198,11 @@ func readPage(v *store.RowView, in *store.Partition, req pageRequest, bytes *int
 func (tb *Tables) ledHere(ctx context.Context, topic engine.TopicID, number int32) (*core.Partition, error) {
 	t := tb.core.TopicByID(topic)
 	if t == nil || t.Partition(number) == nil {
-		return nil, &replication.CallError{Code: rpc.CodeRetry, Message: "topic is unknown to this node, or was deleted"}
+		return nil, &multiraft.CallError{Code: rpc.CodeRetry, Message: "topic is unknown to this node, or was deleted"}
 	}
 	p := t.Partition(number)
 	if err := tb.core.Barrier(ctx, p.Shard); err != nil {
-		return nil, &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
+		return nil, &multiraft.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return p, nil
 }
@@ -214,7 +214,7 @@ func (tb *Tables) serveRows(ctx context.Context, req rowsRequest) (rowsReply, er
 	}
 	page, err := tb.page(ctx, p, req)
 	if engine.IsRetriable(err) || errors.Is(err, engine.ErrClosed) || errors.Is(err, kafkatype.ErrNotLeader) || core.IsReplicaUnavailable(err) && !errors.Is(err, storetype.ErrNoRows) {
-		err = &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
+		err = &multiraft.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return page, err
 }

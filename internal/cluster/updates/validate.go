@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/replication"
 )
 
 // Key ranges and the last record of a partition take no locks. The leaders validate them between the
@@ -149,9 +149,9 @@ func (tb *Tables) serveValidate(ctx context.Context, req validateRequest) (struc
 func conditionCallError(err error) error {
 	switch {
 	case errors.Is(err, storetype.ErrRowChanged):
-		return &replication.CallError{Code: rpc.CodeChanged, Message: err.Error()}
+		return &multiraft.CallError{Code: rpc.CodeChanged, Message: err.Error()}
 	case engine.IsRetriable(err), errors.Is(err, kafkatype.ErrNotLeader), errors.Is(err, storetype.ErrClosed):
-		return &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
+		return &multiraft.CallError{Code: rpc.CodeRetry, Message: err.Error()}
 	}
 	return err
 }

@@ -18,7 +18,7 @@ type Node interface {
 	ID() base.NodeID
 	// Image returns the node's copy of the metadata.
 	Image() *raftmeta.Image
-	// ResetReplica is replication.Reset.
+	// ResetReplica is multiraft.Reset.
 	ResetReplica(shard *raftmeta.Shard, replica base.ReplicaID) error
 }
 

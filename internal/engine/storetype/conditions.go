@@ -30,7 +30,7 @@ type UpdateConditions struct {
 	// open transaction. It applies to any partition, and needs a batch.
 	Last *LastRecord
 
-	// Whole, if not nil, makes a replication.AppendCommand propose that commit, whose parts have their own
+	// Whole, if not nil, makes a multiraft.AppendCommand propose that commit, whose parts have their own
 	// conditions. It excludes all other fields and the command's batch, and is not part of the encoding.
 	Whole *ShardCommit
 }

@@ -33,12 +33,12 @@ type Machine struct {
 	// NoElection is passed to aggregate.Env.
 	NoElection bool
 	// RaftFS is the file system for a cluster node's Raft files outside the store. It is a
-	// *replication.FS, or nil to keep them on FS.
+	// *multiraft.FS, or nil to keep them on FS.
 	RaftFS RaftFS
 	// Network connects the cluster's nodes, at both their Raft and client addresses.
 	Network Network
 	// RaftLogEntries is the number of entries between Raft log compactions, and the number
-	// retained, so a log has at most twice as many. 0 selects package replication's default.
+	// retained, so a log has at most twice as many. 0 selects package multiraft's default.
 	RaftLogEntries int
 	// Numbers are the first ids that a new cluster allocates. They must be the same on all nodes
 	// and at every start.
@@ -56,14 +56,14 @@ type Machine struct {
 	Opened func(Node)
 }
 
-// RaftFS stands for *replication.FS. This package cannot import replication, which the build tag
+// RaftFS stands for *multiraft.FS. This package cannot import replication, which the build tag
 // leat_nocluster leaves out.
 type RaftFS interface {
 	Crash(with func())
 	Restart()
 }
 
-// Network has the methods of replication.Network.
+// Network has the methods of multiraft.Network.
 type Network interface {
 	Listen(addr string) (net.Listener, error)
 	Dial(ctx context.Context, addr string) (net.Conn, error)

@@ -198,7 +198,7 @@ func TestCheck(t *testing.T) {
 		{"Pebble elsewhere", pkg{ImportPath: module, Imports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, "which only [internal/store "},
 		{"Pebble in a test of leat", pkg{ImportPath: module, XTestImports: []string{"github.com/cockroachdb/pebble/v2/vfs"}}, ""},
 		{"Pebble in another's test", pkg{ImportPath: in("internal/kafka"), TestImports: []string{"github.com/cockroachdb/pebble/v2"}}, "the tests of"},
-		{"dragonboat elsewhere", pkg{ImportPath: in("raftmeta"), Imports: []string{"github.com/lni/dragonboat/v4"}}, "which only [replication] may"},
+		{"dragonboat elsewhere", pkg{ImportPath: in("raftmeta"), Imports: []string{"github.com/lni/dragonboat/v4"}}, "which only [internal/multiraft] may"},
 		{"another of a like name", pkg{ImportPath: module, Imports: []string{"github.com/lni/dragonboatman"}}, ""},
 		{"a client, far below", pkg{ImportPath: module, Deps: []string{"github.com/twmb/franz-go/pkg/kgo/internal/sticky"}}, "outside of tests"},
 		{"a client in tests", pkg{ImportPath: in("internal/kafka"), TestImports: []string{"github.com/twmb/franz-go/pkg/kgo"}}, ""},

@@ -11,19 +11,19 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/sim/simcluster"
-	"github.com/leatlog/leat/replication"
 )
 
 // messageNetwork wraps a node's network to drop, duplicate and reorder Raft messages while enabled.
 // TCP never does this, but Raft must not depend on that. It operates on whole frames of package
 // replication.
 type messageNetwork struct {
-	replication.Network
+	multiraft.Network
 	r *torture
 }
 
-// Dial implements replication.Network.
+// Dial implements multiraft.Network.
 func (n messageNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if isClientAddr(addr) {
 		return n.r.dialTwice(ctx, func(ctx context.Context) (net.Conn, error) { return n.Network.Dial(ctx, addr) }, []kmsg.Key{kmsg.WriteTxnMarkers, kmsg.AddPartitionsToTxn})
@@ -35,7 +35,7 @@ func (n messageNetwork) Dial(ctx context.Context, addr string) (net.Conn, error)
 	return &messageConn{Conn: c, r: n.r, sent: n.r.raftBytesTo(addr), rng: rand.New(rand.NewPCG(n.r.seed, n.r.dialled.Add(1)))}, nil
 }
 
-// The wire format of package replication: a preamble, then frames that each have a header.
+// The wire format of package multiraft: a preamble, then frames that each have a header.
 const (
 	preambleBytes    = 4
 	frameHeaderBytes = 9
@@ -111,6 +111,6 @@ func (r *torture) mixMessages() {
 	wait()
 	r.mixing.Store(false)
 	if r.overtaken.Load() == before {
-		r.t.Error("no message has overtaken another: are these the frames of package replication?")
+		r.t.Error("no message has overtaken another: are these the frames of package multiraft?")
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/multiraft"
 )
 
 const (
@@ -78,7 +78,7 @@ func (p *Prober) respondsWithin(ctx context.Context, l *link, limit, timeout tim
 func (p *Prober) probe(ctx context.Context, l *link, timeout time.Duration) (responded bool) {
 	sent, surplus := time.Now(), p.core.Traffic.Surplus(l.peer)
 	_, err := p.ask(ctx, l.peer, 0, timeout)
-	_, isRemote := errors.AsType[*replication.RemoteError](err)
+	_, isRemote := errors.AsType[*multiraft.RemoteError](err)
 	timedOut := errors.Is(err, context.DeadlineExceeded)
 
 	p.mu.Lock()

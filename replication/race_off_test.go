@@ -1,7 +1,0 @@
-//go:build !race
-
-package replication
-
-import "time"
-
-const testTick = 10 * time.Millisecond

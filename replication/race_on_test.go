@@ -1,9 +1,0 @@
-//go:build race
-
-package replication
-
-import "time"
-
-// testTick is longer under the race detector; otherwise several clusters on two processors would
-// hold endless elections.
-const testTick = 40 * time.Millisecond
