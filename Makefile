@@ -1,6 +1,6 @@
 # Needs Go, make, bash, and a C compiler for the race detector. CONTRIBUTING.md describes the targets.
 
-MODULES := $(patsubst %/go.mod,%,$(wildcard */go.mod clients/*/go.mod))
+MODULES := $(patsubst %/go.mod,%,$(wildcard */go.mod internal/test/*/go.mod internal/test/clients/*/go.mod))
 ADAPTERS := leatotel watermill
 STATICCHECK := go tool -modfile=$(CURDIR)/tools/go.mod staticcheck
 
@@ -97,14 +97,14 @@ fuzz:
 # make test-clients CLIENTS='-only sarama,kafka-clients -v'; see docs/reference/clients.md.
 CLIENTS ?=
 test-clients:
-	cd clients/run && go run . $(CLIENTS)
+	cd internal/test/clients/run && go run . $(CLIENTS)
 
 # OLD=COMMIT upgrades from that commit instead of the previous release.
 test-upgrade:
 	tools/upgrade.sh $(OLD)
 
 check-dashboard:
-	LEAT_SOAK=1 go test -count=1 ./docs/dashboard
+	LEAT_SOAK=1 go test -count=1 ./deploy/dashboard
 
 # make check-console PICTURES=docs/console also replaces the screenshots in the docs.
 PICTURES ?=
@@ -126,7 +126,7 @@ torture-netns:
 	$(SOAK_TEST) ./internal/test/torture -run 'TestNetworkNamespaces$$' -leat.torture-seed=$(SEED) -leat.torture-duration=$(DURATION)
 
 torture-power:
-	cd powertest && $(SOAK_TEST) . -run 'TestPower$$' -leat.power-seeds=$(SEEDS) -leat.power-seed=$(SEED) -leat.power-duration=$(DURATION)
+	cd internal/test/power && $(SOAK_TEST) . -run 'TestPower$$' -leat.power-seeds=$(SEEDS) -leat.power-seed=$(SEED) -leat.power-duration=$(DURATION)
 
 STOPPED ?= 30s
 torture-stopped:

@@ -23,7 +23,7 @@ part_dialed() { step dialed "LEAT_SEED=$seed make dialed"; }
 
 part_modules() {
 	local module
-	for module in */go.mod clients/*/go.mod; do
+	for module in */go.mod internal/test/*/go.mod internal/test/clients/*/go.mod; do
 		module=${module%/go.mod}
 		[[ $module == tools ]] || go_test "module-${module//\//-}" "cd $module && $soak go test -count=1 -timeout 20m -skip '$exclusive'"
 	done

@@ -91,7 +91,7 @@ services:
     volumes:
       - ./grafana-datasource.yaml:/etc/grafana/provisioning/datasources/leat.yaml:ro
       - ./grafana-dashboards.yaml:/etc/grafana/provisioning/dashboards/leat.yaml:ro
-      - ../../docs/dashboard/leat.json:/etc/grafana/dashboards/leat.json:ro
+      - ../dashboard/leat.json:/etc/grafana/dashboards/leat.json:ro
     restart: unless-stopped
 
 volumes:

@@ -109,7 +109,7 @@ func TestDragonboatSurvivesGoexitInSnapshotHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var onTransport atomic.Bool
 		m := receiveSnapshot(t, func(name string) error {
-			if !strings.Contains(name, receiving) || !bytes.Contains(debug.Stack(), []byte("replication.(*Transport).")) {
+			if !strings.Contains(name, receiving) || !bytes.Contains(debug.Stack(), []byte("multiraft.(*Transport).")) {
 				return nil
 			}
 			onTransport.Store(true)

@@ -2,7 +2,7 @@
 //
 //	prometheus.MustRegister(mirrorprom.NewCollector(up, down))
 //
-// docs/reference/metrics.md lists the metrics, and docs/dashboard/README.md has alerts for them.
+// docs/reference/metrics.md lists the metrics, and docs/how-to/dashboard.md has alerts for them.
 package mirrorprom
 
 import (

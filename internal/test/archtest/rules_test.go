@@ -38,7 +38,7 @@ var tiers = []struct {
 		"leattest", "internal/sim/...",
 	}},
 	{"programs", []string{"cmd/...", "examples/..."}},
-	{"tests", []string{"internal/test/...", "internal/cluster/clustertest", "internal/cluster/core/coretest", "docs/dashboard", "deploy"}},
+	{"tests", []string{"internal/test/...", "internal/cluster/clustertest", "internal/cluster/core/coretest", "deploy/dashboard", "deploy"}},
 }
 
 // public lists the packages intended for users. Examples may import no other package of the module.
@@ -88,7 +88,7 @@ var owners = []struct {
 	{
 		dependency: "github.com/prometheus/client_golang",
 		from:       []string{"leatprom", "mirror/mirrorprom", "cmd/leat/internal/serve"},
-		inTests:    []string{"cmd/leat", "docs/dashboard", "internal/test/nocluster"},
+		inTests:    []string{"cmd/leat", "deploy/dashboard", "internal/test/nocluster"},
 	},
 }
 

@@ -21,7 +21,7 @@ import (
 const variablePart = "..."
 
 // notProduct matches the files that no user runs.
-var notProduct = regexp.MustCompile(`^(bench|clients|examples|powertest|tools)/|/test/|_test\.go$`)
+var notProduct = regexp.MustCompile(`^(bench|examples|tools)/|/test/|_test\.go$`)
 
 // program indexes Go source by name. It has no type information, which would take minutes to load.
 type program struct {
@@ -116,7 +116,7 @@ var notLogger = regexp.MustCompile(`\b(http|Host)\.Error$`)
 // unlisted has the functions whose messages cannot be listed, with the reason.
 var unlisted = map[string]string{
 	"db.Errorf":         "forwards Pebble's messages",
-	"replication.log":   "forwards dragonboat's messages",
+	"multiraft.log":     "forwards dragonboat's messages",
 	"statelog.Begin":    "logs the message of its caller, which is checked",
 	"statelog.Repeated": "logs the message of its caller, which is checked",
 }

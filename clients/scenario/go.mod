@@ -1,3 +1,0 @@
-module github.com/leatlog/leat/clients/scenario
-
-go 1.27.0

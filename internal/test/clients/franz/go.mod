@@ -1,0 +1,17 @@
+module github.com/leatlog/leat/internal/test/clients/franz
+
+go 1.27.0
+
+require (
+	github.com/leatlog/leat/internal/test/clients/scenario v0.0.0-00010101000000-000000000000
+	github.com/twmb/franz-go v1.22.6
+	github.com/twmb/franz-go/pkg/kadm v1.20.1
+	github.com/twmb/franz-go/pkg/kmsg v1.15.3
+)
+
+require (
+	github.com/klauspost/compress v1.21.0 // indirect
+	github.com/pierrec/lz4/v4 v4.2.1 // indirect
+)
+
+replace github.com/leatlog/leat/internal/test/clients/scenario => ../scenario

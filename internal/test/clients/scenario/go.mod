@@ -1,0 +1,3 @@
+module github.com/leatlog/leat/internal/test/clients/scenario
+
+go 1.27.0
