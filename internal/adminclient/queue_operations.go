@@ -23,9 +23,6 @@ import (
 // ErrNoQueueOperations is returned by Operate if the broker is not leat, or is too old.
 var ErrNoQueueOperations = errors.New("the broker cannot operate on jobs, queues or schedules: that needs a current version of leat")
 
-// ErrNoSelections is returned by ChangeJobs if the broker can act only on single jobs.
-var ErrNoSelections = errors.New("the broker cannot change a selection of jobs; upgrade it, or name single jobs")
-
 // ErrInvalidPage is returned for a listing of jobs whose Page is not the Next of an earlier listing.
 var ErrInvalidPage = errors.New("the page token does not come from an earlier page of jobs")
 
@@ -143,8 +140,6 @@ func ChangeJobs(ctx context.Context, client *kgo.Client, req *queueapi.Request, 
 		case errors.Is(err, kerr.ThrottlingQuotaExceeded) && resp.Next != "":
 			_ = base.Sleep(ctx, base.SystemClock{}, throttledPause) // the next page checks the context
 			return resp, nil
-		case errors.Is(err, kerr.InvalidRequest) && strings.Contains(err.Error(), "does not support the operation"):
-			err = ErrNoSelections
 		case err != nil && resp.ErrorCode == 0 && !errors.Is(err, ErrNoQueueOperations):
 			resp.Totals.Uncertain = true
 		}

@@ -2,20 +2,25 @@ package base
 
 import (
 	"fmt"
+	"path"
 	"reflect"
 	"unicode/utf8"
 )
 
 // AsPublic implements the As method of an error that mirrors one of the root package, which internal packages
-// cannot import. It sets target if that points to an error type with the same name and fields as err.
+// cannot import. It sets target if that points to a type of the root package to which err converts. No two of
+// those types have the same fields.
 func AsPublic(err error, target any) bool {
 	from, to := reflect.ValueOf(err), reflect.ValueOf(target).Elem()
-	if to.Kind() != reflect.Pointer || to.Type().Elem().Name() != from.Type().Elem().Name() || !from.CanConvert(to.Type()) {
+	if to.Kind() != reflect.Pointer || to.Type().Elem().PkgPath() != rootPackage() || !from.CanConvert(to.Type()) {
 		return false
 	}
 	to.Set(from.Convert(to.Type()))
 	return true
 }
+
+// rootPackage returns the import path of the root package, two levels above this one.
+func rootPackage() string { return path.Dir(path.Dir(reflect.TypeFor[Offset]().PkgPath())) }
 
 // quotedBytesMax limits how much of a user-supplied value an error message quotes.
 const quotedBytesMax = 64

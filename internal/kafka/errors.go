@@ -5,32 +5,15 @@ import (
 	"math"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/errortable"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 // batchCode returns the Kafka error code for an error about a produced batch.
 func (c *conn) batchCode(err error) kafkatype.Code {
-	switch {
-	case errors.Is(err, recordbatch.ErrCorrupt):
-		return kafkatype.CorruptMessage
-	case errors.Is(err, recordbatch.ErrUnsupportedMagic):
-		return kafkatype.UnsupportedForMessageFormat
-	case errors.Is(err, recordbatch.ErrUnsupportedCodec):
-		return kafkatype.UnsupportedCompressionType
-	case errors.Is(err, recordbatch.ErrInvalidRecord):
-		return kafkatype.InvalidRecord
-	case errors.Is(err, recordbatch.ErrInvalidTimestamp):
-		return kafkatype.InvalidTimestamp
-	case errors.Is(err, recordbatch.ErrTooLarge), errors.Is(err, recordbatch.ErrDecompressedTooLarge):
-		return kafkatype.MessageTooLarge
-	case errors.Is(err, storetype.ErrOutOfOrderSequence):
-		return kafkatype.OutOfOrderSequenceNumber
-	case errors.Is(err, storetype.ErrInvalidProducerEpoch):
-		return kafkatype.InvalidProducerEpoch
-	case errors.Is(err, storetype.ErrInvalidTransactionState), errors.Is(err, storetype.ErrTransactionEnded):
-		return kafkatype.InvalidTxnState
+	if code, found := errortable.CodeOf(err, errortable.Batches); found {
+		return code
 	}
 	return c.code(err)
 }
@@ -40,14 +23,8 @@ func (c *conn) code(err error) kafkatype.Code {
 	if code, known := kafkatype.CodeOf(err); known {
 		return code
 	}
-	switch {
-	case errors.Is(err, storetype.ErrPartitionDropped):
-		return kafkatype.UnknownTopicOrPartition
-	case errors.Is(err, storetype.ErrShardImporting): // transient, on a follower
-		return kafkatype.ReplicaNotAvailable
-	case errors.Is(err, storetype.ErrDiskFull), errors.Is(err, storetype.ErrFailed), errors.Is(err, storetype.ErrCorrupt), errors.Is(err, storetype.ErrClosed),
-		errors.Is(err, storetype.ErrRemote):
-		return kafkatype.StorageError
+	if code, found := errortable.CodeOf(err, errortable.Store); found {
+		return code
 	}
 	if _, ok := errors.AsType[*storetype.OffsetOutOfRangeError](err); ok {
 		return kafkatype.OffsetOutOfRange

@@ -426,6 +426,9 @@ func (c *conn) rejectBatch(version int16, p *kmsg.ProduceResponseTopicPartition,
 	} else if errors.As(err, &invalid) && invalid.Record != recordbatch.NoRecord {
 		name(invalid.Record, &invalid.Rule)
 	}
+	if full, ok := errors.AsType[*storetype.DiskFullError](err); ok && full.Node != 0 { // for a node that has forwarded the batch
+		wire.SetDiskFull(p, wire.DiskFull(*full))
+	}
 	var moved *kafkatype.NotLeaderError
 	if version >= produceVersionLeader && errors.As(err, &moved) && moved.Leader != kafkatype.NoNode {
 		p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = moved.Leader, moved.Epoch

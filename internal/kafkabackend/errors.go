@@ -7,38 +7,11 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/errortable"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
-	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/queue/jobadmin"
-	"github.com/leatlog/leat/internal/queue/schedule"
 	"github.com/leatlog/leat/internal/topic/catalog"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
-
-// codes maps sentinel errors to Kafka error codes. The first match wins.
-var codes = []struct {
-	err  error
-	code kafkatype.Code
-}{
-	{engine.ErrUnknownTopic, kafkatype.UnknownTopicOrPartition},
-	{engine.ErrUnknownPartition, kafkatype.UnknownTopicOrPartition},
-	{engine.ErrTopicDeleted, kafkatype.UnknownTopicOrPartition},
-	{engine.ErrTopicExists, kafkatype.TopicAlreadyExists},
-	{engine.ErrTooFewNodes, kafkatype.InvalidReplicationFactor},
-	{engine.ErrNotEnoughReplicas, kafkatype.NotEnoughReplicas},
-	{engine.ErrOffsetOutOfRange, kafkatype.OffsetOutOfRange},
-	{produce.ErrRecordTooLarge, kafkatype.MessageTooLarge},
-	{produce.ErrInvalidRecord, kafkatype.InvalidRecord},
-	{coordinator.ErrShareUnsupported, kafkatype.UnsupportedVersion},
-	{jobadmin.ErrJobState, kafkatype.InvalidRecordState},
-	{jobadmin.ErrActionLimit, kafkatype.InvalidRecordState},
-	{schedule.ErrUnknownSchedule, kafkatype.ResourceNotFound},
-	{engine.ErrReadOnly, kafkatype.PolicyViolation},
-	{storetype.ErrFailed, kafkatype.StorageError},
-	{storetype.ErrCorrupt, kafkatype.StorageError},
-	{engine.ErrClosed, kafkatype.StorageError},
-}
 
 func (b *backend) Code(err error) kafkatype.Code {
 	if err == nil {
@@ -61,17 +34,8 @@ func (b *backend) Code(err error) kafkatype.Code {
 	if code, known := kafkatype.CodeOf(err); known {
 		return code
 	}
-	for _, list := range [...][]engine.ErrorCode{engine.GroupCodes, engine.TransactionCodes} {
-		for _, c := range list {
-			if errors.Is(err, c.Err) {
-				return c.Code
-			}
-		}
-	}
-	for _, c := range codes {
-		if errors.Is(err, c.err) {
-			return c.code
-		}
+	if code, found := errortable.CodeOf(err, errortable.Groups, errortable.Transactions, errortable.Log, errortable.Store); found {
+		return code
 	}
 	return kafkatype.UnknownServerError
 }

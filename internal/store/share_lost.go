@@ -12,7 +12,7 @@ import (
 )
 
 // errSharesLost is returned where the absence of a share group's state would otherwise look like a group without jobs.
-var errSharesLost = fmt.Errorf("%w: the state of queues was lost with a damaged file; %s", storetype.ErrCorrupt, db.SalvageRemedy)
+var errSharesLost = fmt.Errorf("%w: the state of queues was lost with a damaged file; %w", storetype.ErrCorrupt, db.ErrAcceptLoss)
 
 // loadLostShares reads and reports the partitions in which a salvage has removed the state of share groups.
 func (s *Store) loadLostShares() error {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"strings"
 	"sync/atomic"
 )
 
@@ -13,11 +12,18 @@ import (
 type Waits struct{ last atomic.Pointer[string] }
 
 // Watch forgets the last wait, and returns a logger that writes to OrDefault(logger). Until stop is called,
-// it also remembers the messages from level Info that contain the word "waiting".
+// it also remembers the messages of Waiting.
 func (w *Waits) Watch(logger *slog.Logger) (watched *slog.Logger, stop func()) {
 	h := &waitHandler{Handler: OrDefault(logger).Handler(), waits: w, stopped: new(atomic.Bool)}
 	w.last.Store(nil)
 	return slog.New(h), func() { h.stopped.Store(true) }
+}
+
+type waitKey struct{}
+
+// Waiting logs what the caller is waiting for. If the logger is watched, that becomes the last wait.
+func Waiting(logger *slog.Logger, level slog.Level, message string, args ...any) {
+	logger.Log(context.WithValue(context.Background(), waitKey{}, true), level, message, args...)
 }
 
 // Last returns the last such message with its attributes, or "" if there is none.
@@ -34,16 +40,16 @@ type waitHandler struct {
 	stopped *atomic.Bool
 }
 
-func (h *waitHandler) watches(level slog.Level) bool {
-	return level >= slog.LevelInfo && !h.stopped.Load()
+func (h *waitHandler) watches(ctx context.Context) bool {
+	return ctx.Value(waitKey{}) != nil && !h.stopped.Load()
 }
 
 func (h *waitHandler) Enabled(ctx context.Context, level slog.Level) bool {
-	return h.watches(level) || h.Handler.Enabled(ctx, level)
+	return h.watches(ctx) || h.Handler.Enabled(ctx, level)
 }
 
 func (h *waitHandler) Handle(ctx context.Context, r slog.Record) error {
-	if h.watches(r.Level) && strings.Contains(r.Message, "waiting") {
+	if h.watches(ctx) {
 		text := r.Message
 		r.Attrs(func(a slog.Attr) bool {
 			text += fmt.Sprintf("; %s: %v", a.Key, a.Value)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -258,8 +257,8 @@ func (ap *Appender) appendError(s *sentAppend, err error) error {
 		}
 		return &engine.LeaderError{Topic: to.Topic.Name, Partition: to.Number, Rule: "is being created", Err: err}
 	}
-	if full := remoteDiskFull(err); full != nil {
-		return full
+	if response, ok := errors.AsType[*peer.Error](err); ok && response.DiskFull != nil {
+		return (*storetype.DiskFullError)(response.DiskFull)
 	}
 	ap.core.NoteLeaderError(s.at, err)
 	switch { // same errors as with a local leader
@@ -274,23 +273,4 @@ func (ap *Appender) appendError(s *sentAppend, err error) error {
 		return &engine.LeaderError{Topic: to.Topic.Name, Partition: to.Number, Rule: fmt.Sprintf("got no acknowledgement from node %d", s.at.Node), Err: err}
 	}
 	return err
-}
-
-// remoteDiskFull returns the *storetype.DiskFullError behind a leader's Produce response, or nil.
-// Kafka's protocol has one code for all disk errors, so the message is parsed.
-func remoteDiskFull(err error) error {
-	response, ok := errors.AsType[*peer.Error](err)
-	if !ok || response.Code != kerr.KafkaStorageError.Code {
-		return nil
-	}
-	_, text, ok := strings.Cut(response.Message, storetype.ErrDiskFull.Error()+": ")
-	at := strings.LastIndex(text, " on node ")
-	if !ok || at < 0 {
-		return nil
-	}
-	full := &storetype.DiskFullError{Dir: text[:at]}
-	if _, err := fmt.Sscanf(text[at:], " on node %d has %d bytes free and needs %d", &full.Node, &full.FreeBytes, &full.NeededBytes); err != nil {
-		return nil
-	}
-	return full
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/coordinator"
-	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/errortable"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -27,19 +27,16 @@ func groupErrorOf(group string, err error) error {
 	case kafkatype.UnknownTopicOrPartition, kafkatype.UnknownTopicID:
 		return errors.Join(coordinator.ErrUnknownTopicOrPartition, err)
 	}
-	for _, c := range engine.GroupCodes {
-		if int16(c.Code) != e.Code {
-			continue
-		}
-		switch c.Err {
-		case coordinator.ErrGroupNotFound, coordinator.ErrNonEmptyGroup, coordinator.ErrGroupMaxSize, coordinator.ErrUnsupportedAssignor, coordinator.ErrInvalidRegex, coordinator.ErrInconsistentProtocol:
-			return &coordinator.GroupError{Group: group, Detail: e.Message, Err: c.Err}
-		case coordinator.ErrUnknownMember, coordinator.ErrFencedMemberEpoch, coordinator.ErrStaleMemberEpoch, coordinator.ErrFencedInstance, coordinator.ErrUnreleasedInstance:
-			return &coordinator.MemberError{Group: group, Epoch: -1, Current: -1, Err: c.Err}
-		}
-		return errors.Join(c.Err, err)
+	switch known := errortable.Groups.ErrorOf(kafkatype.Code(e.Code)); known {
+	case nil:
+		return err
+	case coordinator.ErrGroupNotFound, coordinator.ErrNonEmptyGroup, coordinator.ErrGroupMaxSize, coordinator.ErrUnsupportedAssignor, coordinator.ErrInvalidRegex, coordinator.ErrInconsistentProtocol:
+		return &coordinator.GroupError{Group: group, Detail: e.Message, Err: known}
+	case coordinator.ErrUnknownMember, coordinator.ErrFencedMemberEpoch, coordinator.ErrStaleMemberEpoch, coordinator.ErrFencedInstance, coordinator.ErrUnreleasedInstance:
+		return &coordinator.MemberError{Group: group, Epoch: -1, Current: -1, Err: known}
+	default:
+		return errors.Join(known, err)
 	}
-	return err
 }
 
 func (g *Groups) heartbeatAt(ctx context.Context, node base.NodeID, req *coordinator.HeartbeatRequest) (resp coordinator.HeartbeatResponse, err error) {

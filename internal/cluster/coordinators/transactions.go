@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/errortable"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 )
 
@@ -249,10 +250,8 @@ func transactionErrorOf(err error) error {
 	case !errors.As(err, &e): // the peer was unreachable, or replaced as leader
 		return fmt.Errorf("%w: %v", txn.ErrNotAvailable, err)
 	}
-	for _, known := range engine.TransactionCodes {
-		if int16(known.Code) == e.Code {
-			return fmt.Errorf("%w: %w", known.Err, err)
-		}
+	if known := errortable.Transactions.ErrorOf(kafkatype.Code(e.Code)); known != nil {
+		return fmt.Errorf("%w: %w", known, err)
 	}
 	return &kafkatype.Error{Code: kafkatype.Code(e.Code), Text: err.Error()}
 }

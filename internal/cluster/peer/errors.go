@@ -132,6 +132,8 @@ type Error struct {
 	// FENCED_LEADER_EPOCH (KIP-951). They are 0 and -1 if the peer reported none.
 	Leader      base.NodeID
 	LeaderEpoch base.LeaderEpoch
+	// DiskFull is set if a full disk has rejected a produced batch.
+	DiskFull *wire.DiskFull
 }
 
 // Error describes the affected resource, the error code and the peer's message.

@@ -103,7 +103,9 @@ func (c *ProduceCall) Wait(ctx context.Context) (Produced, error) {
 	}
 	o := &resp.Topics[0].Partitions[0]
 	if o.ErrorCode != 0 {
-		return Produced{}, from.partition(&c.tp, o.ErrorCode, o.ErrorMessage, o.CurrentLeader.LeaderID, o.CurrentLeader.LeaderEpoch)
+		err := from.partition(&c.tp, o.ErrorCode, o.ErrorMessage, o.CurrentLeader.LeaderID, o.CurrentLeader.LeaderEpoch)
+		err.(*Error).DiskFull = wire.DiskFullOf(o)
+		return Produced{}, err
 	}
 	if o.BaseOffset < 0 {
 		return Produced{}, fmt.Errorf("%w: node %d stored a batch of topic %q partition %d at offset %d", ErrMalformed, c.node, c.tp.label(), c.tp.Partition, o.BaseOffset)

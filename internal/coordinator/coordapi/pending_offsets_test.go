@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/coordapi"
-	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/errortable"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/kafka"
 )
@@ -54,7 +54,7 @@ func TestOffsetsInATransaction(t *testing.T) {
 		Coordinator: func(context.Context, string, bool) (*coordinator.Coordinator, error) { return co, nil },
 		TopicName:   func([16]byte) string { return "" },
 		Code: func(err error) kafkatype.Code {
-			for _, c := range engine.GroupCodes {
+			for _, c := range errortable.Groups {
 				if errors.Is(err, c.Err) {
 					return c.Code
 				}

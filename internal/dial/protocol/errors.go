@@ -1,7 +1,6 @@
 package protocol
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"reflect"
@@ -9,11 +8,8 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/engine/sharetype"
+	"github.com/leatlog/leat/internal/engine/errortable"
 	"github.com/leatlog/leat/internal/engine/storetype"
-	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/jobadmin"
-	"github.com/leatlog/leat/internal/queue/schedule"
 	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -30,35 +26,14 @@ var (
 // errorDepthMax is the depth below which a nested error keeps only its text and its sentinels.
 const errorDepthMax = 3
 
-// sentinels are the errors that keep their identity. engine.ErrClosed is not one: the receiver's Log is open.
-var sentinels = map[string]error{
-	"malformed": ErrMalformed, "stale": ErrStale, "unfit": ErrUnfit,
-	"unsupported": errors.ErrUnsupported, "canceled": context.Canceled, "deadline": context.DeadlineExceeded,
-
-	"denied": engine.ErrDenied, "unavailable": engine.ErrUnavailable, "outcome-unknown": engine.ErrOutcomeUnknown,
-	"unknown-topic": engine.ErrUnknownTopic, "unknown-partition": engine.ErrUnknownPartition,
-	"topic-exists": engine.ErrTopicExists, "topic-deleted": engine.ErrTopicDeleted, "too-few-nodes": engine.ErrTooFewNodes,
-	"no-transactions": engine.ErrNoTransactions, "no-queues": engine.ErrNoQueues, "no-quorum": engine.ErrNoQuorum,
-	"not-ready": engine.ErrNotReady, "read-only": engine.ErrReadOnly, "foreign": engine.ErrForeignDirectory,
-	"not-enough-replicas": engine.ErrNotEnoughReplicas, "invalid-config": engine.ErrInvalidConfig,
-	"invalid-name": engine.ErrInvalidName, "invalid-record": engine.ErrInvalidRecord, "too-large": produce.ErrRecordTooLarge,
-	"out-of-range": engine.ErrOffsetOutOfRange,
-
-	"row-changed": storetype.ErrRowChanged, "no-rows": storetype.ErrNoRows, "view-old": storetype.ErrRowViewOld,
-	"failed": storetype.ErrFailed, "corrupt": storetype.ErrCorrupt, "disk-full": storetype.ErrDiskFull, "bucket": storetype.ErrRemote,
-	"dropped": storetype.ErrPartitionDropped, "sequence": storetype.ErrOutOfOrderSequence, "producer-epoch": storetype.ErrInvalidProducerEpoch,
-
-	"no-share-state": sharetype.ErrNoState, "invalid-ack": queue.ErrInvalidAck, "not-acquired": queue.ErrNotAcquired, "held": queue.ErrHeld,
-	"job-state": jobadmin.ErrJobState, "unknown-schedule": schedule.ErrUnknownSchedule,
-
-	"group-unavailable": coordinator.ErrNotAvailable, "not-coordinator": coordinator.ErrNotCoordinator,
-	"unknown-member": coordinator.ErrUnknownMember, "fenced-member": coordinator.ErrFencedMemberEpoch,
-	"stale-member": coordinator.ErrStaleMemberEpoch, "fenced-instance": coordinator.ErrFencedInstance,
-	"unreleased-instance": coordinator.ErrUnreleasedInstance, "unknown-group": coordinator.ErrGroupNotFound,
-	"group-not-empty": coordinator.ErrNonEmptyGroup, "group-full": coordinator.ErrGroupMaxSize,
-	"group-subscribed": coordinator.ErrGroupSubscribedToTopic, "group-unknown-topic": coordinator.ErrUnknownTopicOrPartition,
-	"offset-metadata": coordinator.ErrOffsetMetadataTooLarge, "unstable-offset": coordinator.ErrUnstableOffset,
-}
+// sentinels are the errors that keep their identity: those of the Log, and those of this protocol.
+var sentinels = func() map[string]error {
+	all := errortable.ByName()
+	all["malformed"] = ErrMalformed
+	all["stale"] = ErrStale
+	all["unfit"] = ErrUnfit
+	return all
+}()
 
 // typedErrors are the errors in a chain that keep their fields.
 type typedErrors struct {

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/store/db"
 )
 
@@ -83,7 +84,7 @@ func Advise(err error) error {
 
 // poll uses the system clock, because the other process does not follow the Log's.
 func poll(ctx context.Context, try func() (io.Closer, error), logger *slog.Logger) (io.Closer, error) {
-	logger.Info("waiting for the directory lock")
+	statelog.Waiting(logger, slog.LevelInfo, "waiting for the directory lock")
 	began, attempts, warnings := time.Now(), time.Tick(pollInterval), time.Tick(warnInterval)
 	waited := func() time.Duration { return time.Since(began).Round(time.Millisecond) }
 	for {
@@ -91,7 +92,7 @@ func poll(ctx context.Context, try func() (io.Closer, error), logger *slog.Logge
 		case <-ctx.Done():
 			return nil, &waitError{waited(), ctx.Err()}
 		case <-warnings:
-			logger.Warn("still waiting for the directory lock; stop the process that has the directory open", "waited", waited())
+			statelog.Waiting(logger, slog.LevelWarn, "still waiting for the directory lock; stop the process that has the directory open", "waited", waited())
 		case <-attempts:
 			held, err := try()
 			if err == nil {

@@ -22,8 +22,8 @@ import (
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
-// SalvageRemedy ends the message about a loss that only the owner can accept.
-const SalvageRemedy = `if there is no other replica, close the Log and run "leat salvage" to see and accept the loss`
+// ErrAcceptLoss ends the error about a loss that only the owner can accept.
+var ErrAcceptLoss = errors.New(`if there is no other replica, close the Log and run "leat salvage" to see and accept the loss`)
 
 // errSalvageLoses ends the salvage of an Open that would give up the data of a file that may still be put back.
 var errSalvageLoses = errors.New(`without the file some data is lost; if there is no copy, run "leat salvage" to see and accept the loss`)

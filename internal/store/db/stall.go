@@ -1,8 +1,8 @@
 package db
 
 import (
+	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/base/openfiles"
@@ -39,8 +39,8 @@ func (db *DB) DiskAlerts() []string {
 		switch {
 		case db.salvageDue() != nil:
 			alert += "; reopen the Log, which then salvages the file"
-		case !strings.Contains(alert, SalvageRemedy):
-			alert += "; " + SalvageRemedy
+		case !errors.Is(d.Err, ErrAcceptLoss):
+			alert += "; " + ErrAcceptLoss.Error()
 		}
 		alerts = append(alerts, alert)
 	}

@@ -169,7 +169,7 @@ func (d *DataIter) Close() error {
 	return err
 }
 
-var errBatchesLost = fmt.Errorf("%w: records were lost with a damaged file; %s", storetype.ErrCorrupt, SalvageRemedy)
+var errBatchesLost = fmt.Errorf("%w: records were lost with a damaged file; %w", storetype.ErrCorrupt, ErrAcceptLoss)
 
 func (d *DataIter) corrupt(r *vlog.Ref, cause error) error {
 	d.db.fileDamaged(d.db.values.Path(r.File), cause)
