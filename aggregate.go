@@ -106,8 +106,8 @@ func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK,
 	}
 	skip := func(err error) bool { return cfg.Skip != nil && cfg.Skip(err.(*DecodeError)) }
 	shape, _ := keyshape.Parse(keys.shape) // zero for a codec without a shape
-	open, err := source.topic.log.openAggregate(ctx, aggregate.Options{
-		Name: name, Version: cmp.Or(cfg.Version, 1), Source: source.topic.entry, KeyShape: keys.shape, ValueShape: values.valueShape(),
+	open, err := instanceOf(source.topic.log).openAggregate(ctx, aggregate.Options{
+		Name: name, Version: cmp.Or(cfg.Version, 1), Source: topicOf(source.topic), KeyShape: keys.shape, ValueShape: values.valueShape(),
 		Interval: cmp.Or(cfg.Interval, 100*time.Millisecond), AllowMissingHistory: cfg.AllowMissingHistory, AllowChangedFunctions: cfg.AllowChangedFunctions,
 		Folder: &aggregate.Functions[TypedRecord[SK, SV], K, V]{Decode: decode, Skip: skip, Rows: rows, Fold: fold, Expires: cfg.Expires,
 			ValueCodec: values.shape, EncodeKey: keys.Encode, KeyShape: shape, EncodeValue: values.Encode, DecodeValue: values.decodeToRewrite},
@@ -120,17 +120,17 @@ func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK,
 	return a, nil
 }
 
-func (l *Log) openAggregate(ctx context.Context, o aggregate.Options) (*openAggregate, error) {
-	if err := l.begin(ctx); err != nil {
+func (in *instance) openAggregate(ctx context.Context, o aggregate.Options) (*openAggregate, error) {
+	if err := in.begin(ctx); err != nil {
 		return nil, err
 	}
-	defer l.end()
-	do, err := aggregate.Open(ctx, l.aggregateEnv(), o)
+	defer in.end()
+	do, err := aggregate.Open(ctx, in.aggregateEnv(), o)
 	if err != nil {
 		return nil, public(err)
 	}
-	a := &openAggregate{l, do}
-	if err := l.adopt(a); err != nil {
+	a := &openAggregate{in.log, do}
+	if err := in.adopt(a); err != nil {
 		return nil, errors.Join(err, do.Close())
 	}
 	return a, nil
@@ -151,8 +151,8 @@ func (a *Aggregate[K, V]) Sync(ctx context.Context) (*TypedTable[K, V], error) {
 }
 
 func (a *Aggregate[K, V]) typed(rows *table.Table) *TypedTable[K, V] {
-	topic := a.log.topic(rows.Topic)
-	return &TypedTable[K, V]{&Table{topic: topic, rows: rows}, &TypedTopic[K, V]{topic, a.keys, a.values}}
+	topic := instanceOf(a.log).topic(rows.Topic)
+	return &TypedTable[K, V]{&Table{topic: topic, inner: rows}, &TypedTopic[K, V]{topic, a.keys, a.values}}
 }
 
 // Close ends this process's part in the aggregate, and waits for a running call of its functions. Other processes continue, and
@@ -162,7 +162,7 @@ func (a *Aggregate[K, V]) Close() error { return a.closeWithLog() }
 func (a *openAggregate) closeWithLog() error {
 	err := a.do.Close()
 	if err == nil {
-		a.log.release(a)
+		instanceOf(a.log).release(a)
 	}
 	return err
 }
@@ -196,11 +196,12 @@ type AggregateInfo struct {
 // Aggregates describes all versions of the Log's aggregates, whichever processes have them open, sorted by name and version. If
 // something is unknown, it returns the rest along with an error.
 func (l *Log) Aggregates(ctx context.Context) ([]AggregateInfo, error) {
-	if err := l.begin(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.begin(ctx); err != nil {
 		return nil, err
 	}
-	defer l.end()
-	all, err := aggregate.Describe(ctx, l.aggregateEnv())
+	defer in.end()
+	all, err := aggregate.Describe(ctx, in.aggregateEnv())
 	return convertEach(all, func(s aggregatestate.Status) AggregateInfo { return AggregateInfo(s) }), public(err)
 }
 
@@ -210,25 +211,21 @@ func (l *Log) Aggregates(ctx context.Context) ([]AggregateInfo, error) {
 // It returns [ErrGroupNotEmpty] and deletes nothing if a process has one of the versions open, and [ErrUnknownTopic] if none of
 // them exists. After another error, call it again to delete the rest.
 func (l *Log) DeleteAggregate(ctx context.Context, name string, versions ...int) error {
-	if err := l.begin(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.begin(ctx); err != nil {
 		return err
 	}
-	defer l.end()
-	return public(aggregate.Delete(ctx, l.aggregateEnv(), name, versions, l.operator.DeleteAggregateTable))
+	defer in.end()
+	return public(aggregate.Delete(ctx, in.aggregateEnv(), name, versions, in.operator.DeleteAggregateTable))
 }
 
 // aggregateAlerts returns the alerts of the aggregates that are open in this Log.
-func (l *Log) aggregateAlerts() (alerts []string) {
-	for _, c := range l.openChildren() {
+func (in *instance) aggregateAlerts() (alerts []string) {
+	for _, c := range in.openChildren() {
 		if a, ok := c.(*openAggregate); ok {
 			alerts = append(alerts, a.do.Alerts()...)
 		}
 	}
 	slices.Sort(alerts)
 	return slices.Compact(alerts)
-}
-
-func (l *Log) aggregateEnv() aggregate.Env {
-	return aggregate.Env{Env: l.memberEnv(), Topics: l.admin, GroupAdmin: l.groupAdmin(), Tables: l.tables, Updates: l.updates, Guard: l.clock,
-		NoElection: l.cfg.Machine.NoElection}
 }

@@ -1,7 +1,6 @@
 package leat
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"strconv"
@@ -11,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/internal/cluster/clusterinfo"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -112,11 +112,12 @@ type TransferInfo struct {
 
 // ClusterInfo describes the cluster. It returns ErrNoCluster on a standalone Log.
 func (l *Log) ClusterInfo(ctx context.Context) (ClusterInfo, error) {
-	if err := l.beginLocal(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.beginLocal(ctx); err != nil {
 		return ClusterInfo{}, err
 	}
-	defer l.end()
-	v, err := l.engine.View()
+	defer in.end()
+	v, err := in.engine.View()
 	if err != nil {
 		return ClusterInfo{}, err
 	}
@@ -152,11 +153,11 @@ func (l *Log) ClusterInfo(ctx context.Context) (ClusterInfo, error) {
 		}
 		info.Shards = append(info.Shards, si)
 	}
-	for _, t := range clusterinfo.Transfers(&v, l.cfg.Clock.Now()) {
+	for _, t := range clusterinfo.Transfers(&v, in.cfg.Clock.Now()) {
 		info.Transfers = append(info.Transfers, TransferInfo(t))
 	}
 	info.Alerts = l.Alerts()
-	last := clusterinfo.LastBackup(l.engine)
+	last := clusterinfo.LastBackup(in.engine)
 	info.LastBackup, info.BackupPeriod = last.Time, last.Every()
 	return info, nil
 }
@@ -182,23 +183,25 @@ func (n *NodeInfo) addReplica(bytes int64) {
 // three SessionTimeouts, DrainNode returns raftmeta.Unrecoverable and names the missing nodes. The
 // node stays in the draining state.
 func (l *Log) DrainNode(ctx context.Context, node uint64) error {
-	if err := l.beginLocal(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.beginLocal(ctx); err != nil {
 		return err
 	}
-	defer l.end()
-	if err := l.engine.SetDraining(ctx, node, true); err != nil {
-		return l.mapError(err)
+	defer in.end()
+	if err := in.engine.SetDraining(ctx, node, true); err != nil {
+		return in.mapError(err)
 	}
-	return l.mapError(l.engine.AwaitDrained(ctx, node))
+	return in.mapError(in.engine.AwaitDrained(ctx, node))
 }
 
 // UndrainNode cancels a drain. Replicas that have already moved are not moved back.
 func (l *Log) UndrainNode(ctx context.Context, node uint64) error {
-	if err := l.beginLocal(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.beginLocal(ctx); err != nil {
 		return err
 	}
-	defer l.end()
-	return l.mapError(l.engine.SetDraining(ctx, node, false))
+	defer in.end()
+	return in.mapError(in.engine.SetDraining(ctx, node, false))
 }
 
 // RemoveNode permanently removes a drained node from the cluster. The node's ID is rejected from
@@ -215,11 +218,12 @@ func (l *Log) UndrainNode(ctx context.Context, node uint64) error {
 // cancel the drains of the nodes that will stay. If the node to remove hangs, stop it, and repeat the
 // call once it is fenced.
 func (l *Log) RemoveNode(ctx context.Context, node uint64) error {
-	if err := l.beginLocal(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.beginLocal(ctx); err != nil {
 		return err
 	}
-	defer l.end()
-	return l.mapError(l.engine.RemoveNode(ctx, node))
+	defer in.end()
+	return in.mapError(in.engine.RemoveNode(ctx, node))
 }
 
 // SetDefaultReplicationFactor changes the cluster's default replication factor, from 1 to 64. The
@@ -234,14 +238,15 @@ func (l *Log) RemoveNode(ctx context.Context, node uint64) error {
 // It returns a [*ConfigError], [ErrTooFewNodes] if factor exceeds the number of live nodes that are
 // not draining, [ErrNoCluster], [ErrClosed] or the context's error.
 func (l *Log) SetDefaultReplicationFactor(ctx context.Context, factor int) error {
-	if err := l.beginLocal(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.beginLocal(ctx); err != nil {
 		return err
 	}
-	defer l.end()
-	if factor < 1 || factor > replicationFactorMax {
+	defer in.end()
+	if factor < 1 || factor > topicconfig.ReplicationFactorMax {
 		return &ConfigError{Property: "default.replication.factor", Value: strconv.Itoa(factor), Rule: "must be from 1 to 64"}
 	}
-	return l.mapError(l.engine.SetDefaultReplicationFactor(ctx, factor))
+	return in.mapError(in.engine.SetDefaultReplicationFactor(ctx, factor))
 }
 
 // FinalizeUpgrade raises the cluster's metadata version to the latest, so that the cluster can no longer be
@@ -251,11 +256,12 @@ func (l *Log) SetDefaultReplicationFactor(ctx context.Context, factor int) error
 // It returns an error that matches [errors.ErrUnsupported] and names a node that runs an earlier release,
 // [ErrNoCluster], [ErrClosed] or the context's error.
 func (l *Log) FinalizeUpgrade(ctx context.Context) error {
-	if err := l.beginLocal(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.beginLocal(ctx); err != nil {
 		return err
 	}
-	defer l.end()
-	return l.mapError(l.engine.FinalizeUpgrade(ctx))
+	defer in.end()
+	return in.mapError(in.engine.FinalizeUpgrade(ctx))
 }
 
 // DialNode connects to the Kafka listener of the cluster node whose ClientAddr is addr, and
@@ -266,24 +272,26 @@ func (l *Log) FinalizeUpgrade(ctx context.Context) error {
 // It returns [ErrNoCluster], [ErrClosed], the context's error, or a connection error, for example
 // if no node has that address.
 func (l *Log) DialNode(ctx context.Context, addr string) (net.Conn, error) {
-	if err := l.beginLocal(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.beginLocal(ctx); err != nil {
 		return nil, err
 	}
-	defer l.end()
-	c, err := l.engine.DialNode(ctx, addr, true)
-	return c, l.mapError(err)
+	defer in.end()
+	c, err := in.engine.DialNode(ctx, addr, true)
+	return c, in.mapError(err)
 }
 
 // DialClient is like DialNode but does not send the inter-node credentials. The caller must
 // authenticate with SASL and is subject to the listener's authorization. Until then, a TLS
 // connection is identified by this node's certificate.
 func (l *Log) DialClient(ctx context.Context, addr string) (net.Conn, error) {
-	if err := l.beginLocal(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.beginLocal(ctx); err != nil {
 		return nil, err
 	}
-	defer l.end()
-	c, err := l.engine.DialNode(ctx, addr, false)
-	return c, l.mapError(err)
+	defer in.end()
+	c, err := in.engine.DialNode(ctx, addr, false)
+	return c, in.mapError(err)
 }
 
 // SetReplicationFactor changes the replication factor of a topic that has its shards to itself. It
@@ -292,96 +300,25 @@ func (l *Log) DialClient(ctx context.Context, addr string) (net.Conn, error) {
 // Partitions in a shared shard have that shard's replication factor. For such a topic, the error
 // names another topic in the shard; use [Log.SetDefaultReplicationFactor] instead.
 func (l *Log) SetReplicationFactor(ctx context.Context, topic string, factor int) error {
-	if err := l.beginLocal(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.beginLocal(ctx); err != nil {
 		return err
 	}
-	defer l.end()
-	return l.mapError(l.engine.SetReplicationFactor(ctx, topic, factor))
+	defer in.end()
+	return in.mapError(in.engine.SetReplicationFactor(ctx, topic, factor))
 }
 
 // InheritsAuthentication is like [Log.RequiresAuthentication], but reports only a requirement that this node's own
 // configuration lacks or, on a standalone Log, that no listener has asked for since Open.
 func (l *Log) InheritsAuthentication() (inherits bool, changed <-chan struct{}) {
-	if l.dialed() || l.inheritsAuthentication == nil {
+	in := instanceOf(l)
+	if in.dialed() || in.inheritsAuthentication == nil {
 		return false, nil
 	}
-	return l.inheritsAuthentication()
+	return in.inheritsAuthentication()
 }
 
 // ErrNoQuorum is returned by [Log.Ready] on a node that cannot reach a majority of the metadata
 // voters, because they are down or the node is isolated. On such a node, the error for an unknown topic
 // or queue also matches it, because the topic or queue may have been created since.
 var ErrNoQuorum = engine.ErrNoQuorum
-
-// RecoverConfig configures [Recover].
-type RecoverConfig struct {
-	// Lost lists the permanently lost nodes.
-	Lost []uint64
-	// Others holds the Recovery.Report of each node in Recovery.OtherSurvivors. Execute requires all
-	// of them.
-	Others [][]byte
-	// Execute performs the recovery. If it is false, Recover is a dry run.
-	Execute bool
-}
-
-// Recovery reports what [Recover] found and did.
-type Recovery struct {
-	// Node is the ID of the node that owns the directory.
-	Node uint64
-	// Partitions lists the offline partitions that have a replica on this node.
-	Partitions []RemainingPartition
-	// LostPartitions lists the partitions with no surviving replica.
-	LostPartitions []TopicPartition
-	// EmptiedPartitions lists the partitions that restart empty, because the surviving replica of
-	// their shard predates them.
-	EmptiedPartitions []TopicPartition
-	// SkippedPartitions lists the partitions that are left unchanged, because the cluster is running
-	// and they have more than one surviving replica.
-	SkippedPartitions []TopicPartition
-	// OtherSurvivors lists the other surviving nodes that recover together with this one; they must
-	// also be stopped.
-	OtherSurvivors []uint64
-	// First is the node to open first afterwards. Until the Reports of all OtherSurvivors are
-	// supplied, First is 0, and LostPartitions and EmptiedPartitions are empty.
-	First uint64
-	// Next lists the nodes on which to call Recover once this node is open again. The cluster is
-	// running, and those nodes hold the last replicas of other partitions.
-	Next []uint64
-	// Report is the value to pass in RecoverConfig.Others on the OtherSurvivors. It is the output
-	// of "leat cluster recover --json".
-	Report []byte
-	// Copy is the path of the hard-linked copy of the directory that Execute made before changing
-	// it.
-	Copy string
-}
-
-// RemainingPartition describes a partition's replica on a surviving node.
-type RemainingPartition struct {
-	TopicPartition
-	Records int64
-	// Newest is the largest record timestamp, or zero if there are no records. Records acknowledged
-	// after that time may be missing.
-	Newest time.Time
-}
-
-// Recover recovers a cluster, or some of its partitions, from permanent quorum loss by forcing a
-// reconfiguration onto the surviving nodes. Records held only by the lost nodes are lost, even if
-// they were acknowledged, and those nodes get [ErrNodeRemoved] from then on. Run it only on an
-// operator's decision: a program cannot distinguish lost nodes from unreachable ones. See
-// [the procedure].
-//
-// cfg is the Open config of a surviving node, which must not be open. Call Recover without Execute
-// first to inspect the state.
-//
-// Recover fails if a lost node still responds, or if no shard on this node needs the lost nodes for
-// its quorum. It returns a [*ConfigError], a [*DirectoryError], [ErrLocked] or a descriptive error,
-// and then leaves the directory unchanged.
-//
-// [the procedure]: https://github.com/leatlog/leat/blob/main/docs/how-to/disaster-recovery.md
-func Recover(ctx context.Context, cfg Config, what RecoverConfig) (Recovery, error) {
-	if err := cmp.Or(contextError(ctx), cfg.validate()); err != nil {
-		return Recovery{}, err
-	}
-	cfg = cfg.withDefaults()
-	return detached(ctx, func() (Recovery, error) { return recoverNode(ctx, cfg, what) }, nil)
-}

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/base/statelog"
+	"github.com/leatlog/leat/internal/cluster/plug"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store/db"
@@ -167,16 +168,25 @@ type Config struct {
 	// It does not change the bucket, and a later start with Remote resumes the backup.
 	EndBackup bool
 
-	// Cluster makes the Log a cluster node. If nil, the Log is standalone.
-	//
-	// The build tag leat_nocluster leaves out clustering and its Raft library, dragonboat, which
-	// does not compile with Pebble v1. In such a program, Cluster must be nil.
-	Cluster *ClusterConfig
+	// Cluster makes the Log a cluster node. Set it to a *replication.Config. If nil, the Log is standalone.
+	Cluster Cluster
 
-	// Machine lets package leattest substitute the disk and the network. Applications leave it
-	// zero.
-	Machine seam.Machine
+	machineSlot // lets leat's tests substitute the disk and the network
 }
+
+type machineSlot = seam.Slot
+
+// Cluster is the type of Config.Cluster. Its only implementation is [replication.Config], so that only programs that
+// import that package build the Raft library. A nil *replication.Config means a standalone Log.
+//
+// [replication.Config]: https://pkg.go.dev/github.com/leatlog/leat/replication#Config
+type Cluster interface {
+	// Plug gives Open the code of a node. Programs do not call it.
+	Plug() plug.Plug
+}
+
+// clustered reports whether c is the config of a cluster node.
+func (c *Config) clustered() bool { return plug.NodeOf(c.Cluster) != nil }
 
 const (
 	memTableBytesMin          = 1 << 20
@@ -197,67 +207,68 @@ func (c Config) withDefaults() Config {
 	c.CompactionInterval = cmp.Or(c.CompactionInterval, defaultCompactionInterval)
 	c.CompactionBytesPerSecond = cmp.Or(c.CompactionBytesPerSecond, defaultCompactionRate)
 	c.Groups = GroupsConfig(groupconfig.Config(c.Groups).WithDefaults())
-	if c.Machine.FS == nil && c.InMemory {
-		c.Machine.FS = db.NewMemFS()
+	machine := seam.Of(&c)
+	if machine.FS == nil && c.InMemory {
+		machine.FS = db.NewMemFS()
 	}
-	if c.Dir == "" && c.Machine.FS != nil {
+	if c.Dir == "" && machine.FS != nil {
 		c.Dir = "leat"
 	}
 	return c
 }
 
-// policy returns the settings of c that are stored with the data. c must not have its defaults yet.
-func (c *Config) policy() policy.Options {
+// policyOf returns the settings of c that are stored with the data. c must not have its defaults yet.
+func policyOf(c *Config) policy.Options {
 	o := policy.Options{Reset: c.ResetDeletionPolicy, ReadOnly: c.ReadOnly}
 	o.Explicit = policy.Policy{Topics: c.TopicDefaults.internal(), OffsetsRetention: c.Groups.OffsetsRetention, ProducerIDExpiration: c.ProducerIDExpiration,
 		RetentionInterval: c.RetentionCheckInterval, CompactionInterval: c.CompactionInterval}
 	o.Fixed.OffsetsPartitions = c.Groups.OffsetsPartitions
-	if n := c.Cluster; n != nil {
-		o.Node, o.Fixed.ReplicationFactor, o.Fixed.ShardsPerFactor = base.NodeID(n.NodeID), n.ReplicationFactor, n.ShardsPerFactor
+	if node := plug.NodeOf(c.Cluster); node != nil {
+		o.Node = node.ID()
+		o.Fixed.ReplicationFactor, o.Fixed.ShardsPerFactor = node.Bootstrap()
 	}
 	return o
-}
-
-func (l *Log) newPolicy(o policy.Options) *policy.Keeper {
-	o.Catalog, o.Store, o.Clock, o.Logger = l.catalog, l.store, l.cfg.Clock, l.cfg.Logger
-	return policy.New(o)
-}
-
-// effectiveConfig returns the Log's config with the deletion policy in force.
-func (l *Log) effectiveConfig() Config {
-	c, p := l.cfg, l.policy.Effective()
-	c.TopicDefaults, c.Groups.OffsetsRetention, c.ProducerIDExpiration = publicTopicConfig(&p.Topics), p.OffsetsRetention, p.ProducerIDExpiration
-	c.RetentionCheckInterval, c.CompactionInterval = p.RetentionInterval, p.CompactionInterval
-	return c.withDefaults()
 }
 
 // Validate returns the error that [Open] would return for an invalid field, usually a
 // [*ConfigError]. It calls Cluster.TLS to check the node's certificate, but neither opens the directory
 // nor binds an address. It therefore checks Cluster.Seeds as for an empty directory.
 func (c Config) Validate() error {
-	if err := c.validate(); err != nil || c.Cluster == nil {
+	if err := c.validate(); err != nil {
 		return err
 	}
-	if err := c.Cluster.validateSeeds(); err != nil {
-		return err
+	if node := plug.NodeOf(c.Cluster); node != nil {
+		return public(node.ValidateFirstStart())
 	}
-	return c.checkNodeCertificate()
+	return nil
 }
 
-// validate returns a *ConfigError for the first invalid field.
+// validate returns a *ConfigError for the first field that is invalid with any directory.
 func (c Config) validate() error {
+	if err := c.validateOwn(); err != nil {
+		return err
+	}
+	if node := plug.NodeOf(c.Cluster); node != nil {
+		return node.Validate()
+	}
+	return nil
+}
+
+// validateOwn is validate without the fields of c.Cluster.
+func (c Config) validateOwn() error {
 	bad := func(field, value, rule string) error {
 		return &ConfigError{Property: field, Value: value, Rule: rule}
 	}
 	number := func(n int64) string { return strconv.FormatInt(n, 10) }
+	simulatedDisk := seam.Of(&c).FS != nil
 	switch {
-	case c.Dir == "" && c.Machine.FS == nil && !c.InMemory:
+	case c.Dir == "" && !simulatedDisk && !c.InMemory:
 		return bad("Dir", "", "must name a directory, or InMemory must be set")
 	case c.Dir != "" && c.InMemory:
-		return bad("Dir", c.Dir, "must be empty when InMemory is set")
-	case c.Socket.start != nil && (c.InMemory || c.Machine.FS != nil):
+		return bad("Dir", c.Dir, "must be empty when InMemory (--in-memory) is set")
+	case c.Socket.start != nil && (c.InMemory || simulatedDisk):
 		return bad("Socket", "true", "requires a directory on disk")
-	case c.ReadOnly && (c.InMemory || c.Cluster != nil):
+	case c.ReadOnly && (c.InMemory || c.clustered()):
 		return bad("ReadOnly", "true", "requires the directory of a standalone Log")
 	case c.ReadOnly && (c.Socket.start != nil || c.EndBackup || c.ResetDeletionPolicy || c.Remote != nil && c.Remote.TakeOver):
 		return bad("ReadOnly", "true", "must not be combined with Socket, EndBackup, ResetDeletionPolicy or Remote.TakeOver, which write")
@@ -277,24 +288,20 @@ func (c Config) validate() error {
 		return bad("ProducerIDExpiration", c.ProducerIDExpiration.String(), "must not be negative")
 	case c.MaxTransactionTimeout != 0 && (c.MaxTransactionTimeout < time.Millisecond || c.MaxTransactionTimeout > math.MaxInt32*time.Millisecond):
 		return bad("MaxTransactionTimeout", c.MaxTransactionTimeout.String(), "must be from 1ms to 2147483647ms")
-	case c.MaxTransactionTimeout != 0 && c.MaxTransactionTimeout < clusterTransactionTimeoutMin && c.Cluster != nil:
+	case c.MaxTransactionTimeout != 0 && c.MaxTransactionTimeout < clusterTransactionTimeoutMin && c.clustered():
 		return bad("MaxTransactionTimeout", c.MaxTransactionTimeout.String(), "must be at least 10s in a cluster, the transaction timeout of Update and Process")
 	}
 	if err := groupconfig.Config(c.Groups).Validate(); err != nil {
 		return public(err)
 	}
-	if c.Cluster != nil {
-		if err := cmp.Or(checkClusterSupport(), c.Cluster.validate()); err != nil {
-			return err
-		}
-	} else if n := c.TopicDefaults.ReplicationFactor; n > 1 {
+	if n := c.TopicDefaults.ReplicationFactor; n > 1 && !c.clustered() {
 		return bad("TopicDefaults.ReplicationFactor", strconv.Itoa(n), "must be 1 on a standalone Log")
 	}
 	if c.Remote != nil {
-		if c.EndBackup && !c.Remote.ReadOnly && c.Cluster == nil {
-			return bad("EndBackup", "true", "must not be combined with a writable Config.Remote")
+		if c.EndBackup && !c.Remote.ReadOnly && !c.clustered() {
+			return bad("EndBackup", "true", "must not be combined with a writable Config.Remote (--bucket)")
 		}
-		if err := c.Remote.internal().Validate(c.Cluster != nil); err != nil {
+		if err := remoteConfigOf(c.Remote).Validate(c.clustered()); err != nil {
 			return public(err)
 		}
 		uploadsPlaintext := !bucket.IsEncrypted(c.Remote.Bucket) && !c.Remote.ReadOnly && !c.ReadOnly

@@ -3,9 +3,7 @@ package leat
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/base/textfile"
@@ -45,25 +43,6 @@ func KeyFile(path string) KeySource {
 	}
 }
 
-// load returns nil for a nil source.
-func (s KeySource) load(ctx context.Context) (cryptfs.Keys, error) {
-	if s == nil {
-		return nil, nil
-	}
-	given, err := s(ctx)
-	if errors.Is(err, fs.ErrNotExist) {
-		err = errors.New(err.Error()) // a missing key file must not pass for a missing directory
-	}
-	if err != nil {
-		return nil, fmt.Errorf("leat: %w: getting the keys: %w", ErrEncryptionKey, err)
-	}
-	keys, err := cryptfs.NewKeys(given)
-	if err != nil {
-		return nil, fmt.Errorf("leat: %w", err)
-	}
-	return keys, nil
-}
-
 // ConvertConfig configures [Convert].
 type ConvertConfig struct {
 	// From is the directory of a stopped Log or cluster node, or a checkpoint. To must not exist.
@@ -97,7 +76,7 @@ func Convert(ctx context.Context, cfg ConvertConfig) (skipped []string, err erro
 		return nil, err
 	}
 	return detached(ctx, func() ([]string, error) {
-		keys, err := cfg.Encryption.load(ctx)
+		keys, err := cryptfs.LoadKeys(ctx, cfg.Encryption)
 		if err != nil {
 			return nil, err
 		}

@@ -9,11 +9,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/base/progress"
-	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/table/aggregate"
-	"github.com/leatlog/leat/internal/topic/erasure"
 	"github.com/leatlog/leat/internal/tx/update"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
@@ -85,14 +82,15 @@ func (e *EraseError) Unwrap() error { return e.Err }
 //
 // [must stay for now]: https://github.com/leatlog/leat/blob/main/docs/reference/erasure.md#the-guarantee
 func (l *Log) Erase(ctx context.Context, progress func(EraseProgress)) (res EraseResult, _ error) {
+	in := instanceOf(l)
 	if err := contextError(ctx); err != nil {
 		return res, err
 	}
-	if err := l.checkEraseCaller(); err != nil {
+	if err := in.checkEraseCaller(); err != nil {
 		return res, err
 	}
-	ctx, done := l.calls.UntilStopping(ctx)
-	left, err := eraseapi.Run(ctx, l.pollErasure, func(p eraseapi.Progress) {
+	ctx, done := in.calls.UntilStopping(ctx)
+	left, err := eraseapi.Run(ctx, in.pollErasure, func(p eraseapi.Progress) {
 		if progress != nil {
 			progress(EraseProgress(p))
 		}
@@ -111,11 +109,11 @@ func (l *Log) Erase(ctx context.Context, progress func(EraseProgress)) (res Eras
 }
 
 // checkEraseCaller returns ErrInCallback if this goroutine holds something that every erasure may wait for.
-func (l *Log) checkEraseCaller() error {
-	if l.tables.InScan() {
+func (in *instance) checkEraseCaller() error {
+	if in.tables.InScan() {
 		return fmt.Errorf("leat: Erase would wait for the scan that calls it; call it after the loop%.0w", ErrInCallback)
 	}
-	for _, owner := range l.callouts.Owners() {
+	for _, owner := range in.callouts.Owners() {
 		switch owner.(type) {
 		case nil: // a hook, which may hold up a compaction
 			return ErrInCallback
@@ -129,9 +127,9 @@ func (l *Log) checkEraseCaller() error {
 }
 
 // pollErasure polls all nodes, and fails if one of them waits for the job that this goroutine runs.
-func (l *Log) pollErasure(ctx context.Context, id string) ([]eraseapi.Status, error) {
-	nodes, err := l.operator.PollErasure(ctx, id)
-	for _, owner := range l.callouts.Owners() {
+func (in *instance) pollErasure(ctx context.Context, id string) ([]eraseapi.Status, error) {
+	nodes, err := in.operator.PollErasure(ctx, id)
+	for _, owner := range in.callouts.Owners() {
 		handler, inWork := owner.(worker.Handler)
 		if inWork && slices.ContainsFunc(nodes, func(n eraseapi.Status) bool { return n.Awaits(handler.Job()) }) {
 			return nil, fmt.Errorf("leat: Erase would wait for the job that calls it, whose record is deleted; the erasure continues when the job has ended%.0w", ErrInCallback)
@@ -141,29 +139,21 @@ func (l *Log) pollErasure(ctx context.Context, id string) ([]eraseapi.Status, er
 }
 
 // readerPositions implements erasure.Positions.
-func (l *Log) readerPositions(ctx context.Context, found func(base.TopicPartition, Offset)) error {
-	l.mu.Lock()
-	children := slices.Collect(maps.Keys(l.children))
-	l.mu.Unlock()
+func (in *instance) readerPositions(ctx context.Context, found func(base.TopicPartition, Offset)) error {
+	in.mu.Lock()
+	children := slices.Collect(maps.Keys(in.children))
+	in.mu.Unlock()
 	for _, child := range children {
 		c, ok := child.(*Consumer)
 		if !ok {
 			continue
 		}
-		for _, tp := range c.do.Assignment() {
-			at, err := c.do.Position(tp)
+		for _, tp := range consumerOf(c).Assignment() {
+			at, err := consumerOf(c).Position(tp)
 			if err == nil { // otherwise the consumer has just closed, or removed the partition
 				found(tp, at)
 			}
 		}
 	}
-	return l.groupAdmin().Positions(ctx, found)
-}
-
-func (l *Log) newErasure(e engine.Engine) *erasure.Service {
-	return erasure.New(erasure.Options{Catalog: l.catalog, Calls: l.calls, Store: l.store, Engine: e, Maintenance: l.maintenance,
-		Queues: l.queueMaintainer, Policy: l.policy, Positions: l.readerPositions, Clock: l.cfg.Clock, Logger: l.cfg.Logger, Labels: &l.labels,
-		AwaitAggregates: func(ctx context.Context, report progress.Reporter, patience time.Duration) error {
-			return aggregate.Await(ctx, l.aggregateEnv(), report, patience)
-		}})
+	return in.groupAdmin().Positions(ctx, found)
 }

@@ -19,7 +19,7 @@ import (
 )
 
 func TestMirroredErrorsReachTheProgramAsPublicTypes(t *testing.T) {
-	for _, c := range []struct{ internal, want error }{
+	mirrors := []struct{ internal, want error }{
 		{&engine.ConfigError{Rule: "r"}, &ConfigError{Rule: "r"}},
 		{&engine.InvalidNameError{Rule: "r"}, &InvalidNameError{Rule: "r"}},
 		{&engine.DirectoryError{Rule: "r"}, &DirectoryError{Rule: "r"}},
@@ -34,7 +34,8 @@ func TestMirroredErrorsReachTheProgramAsPublicTypes(t *testing.T) {
 		{&update.ConflictError{Actual: 1}, &ConflictError{Actual: 1}},
 		{&process.ProcessError{Err: io.EOF}, &ProcessError{Err: io.EOF}},
 		{&storetype.DiskFullError{Node: 1}, &DiskFullError{Node: 1}},
-	} {
+	}
+	for _, c := range mirrors {
 		t.Run(fmt.Sprintf("%T", c.want), func(t *testing.T) {
 			require.Equal(t, c.want, public(c.internal))
 			require.EqualError(t, c.want, c.internal.Error())
@@ -47,6 +48,10 @@ func TestMirroredErrorsReachTheProgramAsPublicTypes(t *testing.T) {
 				require.ErrorAs(t, got, target.Interface())
 				require.Equal(t, c.want, target.Elem().Interface())
 				require.Same(t, got, public(got), "a function may pass the error on")
+			}
+			for _, other := range mirrors {
+				target := reflect.New(reflect.TypeOf(other.want))
+				require.Equal(t, other == c, errors.As(c.internal, target.Interface()), "%T", other.want)
 			}
 		})
 	}

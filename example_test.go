@@ -568,27 +568,3 @@ func ExampleLog_UploadBackup() {
 	}, leat.WithJobTimeout(leat.Forever))
 	fmt.Println(err)
 }
-
-// Each of three machines runs this program with its own id. For a cluster in a test, use leattest.NewCluster.
-func ExampleClusterConfig() {
-	const id = 1
-	seeds := map[uint64]string{1: "node1:7001", 2: "node2:7001", 3: "node3:7001"}
-	ctx := context.Background()
-	log, err := leat.Open(ctx, leat.Config{ // waits for the other nodes
-		Dir:    "data",
-		Logger: slog.Default(),
-		Cluster: &leat.ClusterConfig{
-			NodeID:     id,
-			Seeds:      seeds,
-			RaftAddr:   seeds[id],
-			ClientAddr: fmt.Sprintf("node%d:9092", id),
-			TLS:        leat.ClusterTLSFiles("cert.pem", "key.pem", "ca.pem", "ca.pem"),
-		},
-	})
-	must(err)
-	defer log.Close()
-
-	stock, err := leat.OpenTable(ctx, log, "stock", leat.StringCodec(), leat.JSONCodec[int](), leat.TopicConfig{})
-	must(err)
-	must(stock.Put(ctx, "lamp", 10)) // a majority has fsynced the row
-}

@@ -86,13 +86,13 @@ const (
 
 type groupConfig struct {
 	consumer consumerConfig
-	member   member.Options // without Consumer and Start, which on derives from consumer
+	member   member.Options // without Consumer and Start, which memberOptions derives from consumer
 	failures process.Policy
 }
 
-func (l *Log) defaultGroupConfig() groupConfig {
+func (in *instance) defaultGroupConfig() groupConfig {
 	o := member.DefaultOptions()
-	return groupConfig{consumer: l.newConsumerConfig(o.Consumer), member: o}
+	return groupConfig{consumer: in.newConsumerConfig(o.Consumer), member: o}
 }
 
 func (c *groupConfig) validate() error {
@@ -114,12 +114,12 @@ func (c *groupConfig) rejectFailurePolicy(group string) error {
 	return nil
 }
 
-// on returns the options of a member of l.
-func (c *groupConfig) on(l *Log) member.Options {
+// memberOptions converts the config of a group member.
+func (in *instance) memberOptions(c *groupConfig) member.Options {
 	o := c.member
 	o.Consumer = c.consumer.Options
 	if c.consumer.startGiven {
-		o.Start = c.consumer.start.on(l)
+		o.Start = in.startOf(c.consumer.start)
 	}
 	return o
 }

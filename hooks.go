@@ -1,6 +1,7 @@
 package leat
 
 import (
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"sync"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store/db"
 )
 
 // Hooks are callbacks for events in a Log. Any of them may be nil.
@@ -42,7 +44,7 @@ type Hooks struct {
 	ReplicaDamaged  func(r DamagedReplica)
 	ReplicaReplaced func(r DamagedReplica)
 	// NodeDead is called on the nodes of a cluster when a node has been down for
-	// ClusterConfig.ReplaceAfter and its replicas are being rebuilt on other nodes. NodeReplaced is
+	// replication.Config.ReplaceAfter and its replicas are being rebuilt on other nodes. NodeReplaced is
 	// called when that node has no replicas left.
 	NodeDead     func(node uint64)
 	NodeReplaced func(node uint64)
@@ -60,45 +62,45 @@ type Hooks struct {
 }
 
 // hook calls one of Config.Hooks and recovers from its panic.
-func (l *Log) hook(call func()) {
-	defer l.callouts.Enter(nil)()
-	l.guard("hook", call)
+func (in *instance) hook(call func()) {
+	defer in.callouts.Enter(nil)()
+	in.guard("hook", call)
 }
 
 // guard calls a user-supplied function and recovers from its panic.
-func (l *Log) guard(what string, fn func()) {
+func (in *instance) guard(what string, fn func()) {
 	defer func() {
 		if r := recover(); r != nil {
-			l.callbackPanicked(what, r, debug.Stack())
+			in.callbackPanicked(what, r, debug.Stack())
 		}
 	}()
 	fn()
 }
 
 // callbackPanicked reports a panic. If the CallbackPanicked hook itself panics, that is logged.
-func (l *Log) callbackPanicked(what string, recovered any, stack []byte) {
-	h := l.cfg.Hooks.CallbackPanicked
+func (in *instance) callbackPanicked(what string, recovered any, stack []byte) {
+	h := in.cfg.Hooks.CallbackPanicked
 	if h == nil {
-		l.cfg.Logger.Error(what+" panicked", "panic", recovered, "stack", string(stack))
+		in.cfg.Logger.Error(what+" panicked", "panic", recovered, "stack", string(stack))
 		return
 	}
 	defer func() {
 		if r := recover(); r != nil {
-			l.cfg.Logger.Error("CallbackPanicked hook panicked", "panic", r, "told", recovered, "stack", string(debug.Stack()))
+			in.cfg.Logger.Error("CallbackPanicked hook panicked", "panic", r, "told", recovered, "stack", string(debug.Stack()))
 		}
 	}()
 	h(recovered, stack)
 }
 
-func (l *Log) recordsRemoved(tp base.TopicPartition, from, to Offset) {
-	if h := l.cfg.Hooks.RecordsRemoved; h != nil {
-		l.hook(func() { h(TopicPartition(tp), from, to) })
+func (in *instance) recordsRemoved(tp base.TopicPartition, from, to Offset) {
+	if h := in.cfg.Hooks.RecordsRemoved; h != nil {
+		in.hook(func() { h(TopicPartition(tp), from, to) })
 	}
 }
 
-func (l *Log) compacted(tp base.TopicPartition, records, bytes int64) {
-	if h := l.cfg.Hooks.Compacted; h != nil {
-		l.hook(func() { h(TopicPartition(tp), records, bytes) })
+func (in *instance) compacted(tp base.TopicPartition, records, bytes int64) {
+	if h := in.cfg.Hooks.Compacted; h != nil {
+		in.hook(func() { h(TopicPartition(tp), records, bytes) })
 	}
 }
 
@@ -126,15 +128,15 @@ type DamagedReplica struct {
 }
 
 // repaired calls the hooks for a repair.
-func (l *Log) repaired(r engine.Repair) {
-	h := &l.cfg.Hooks
+func (in *instance) repaired(r engine.Repair) {
+	h := &in.cfg.Hooks
 	if r.Shard == 0 {
 		call := h.NodeDead
 		if r.Done {
 			call = h.NodeReplaced
 		}
 		if call != nil {
-			l.hook(func() { call(uint64(r.Node)) })
+			in.hook(func() { call(uint64(r.Node)) })
 		}
 		return
 	}
@@ -149,7 +151,7 @@ func (l *Log) repaired(r engine.Repair) {
 	for _, p := range r.Partitions {
 		d.Partitions = append(d.Partitions, TopicPartition(p))
 	}
-	l.hook(func() { call(d) })
+	in.hook(func() { call(d) })
 }
 
 // damageReporter tracks which corruptions have been reported, so that each is reported once.
@@ -162,30 +164,30 @@ type damageReporter struct {
 
 // damageFound reports corruption on a new goroutine, because the store calls it while it may hold
 // locks that the Log's methods need.
-func (l *Log) damageFound() {
-	if l.damages.ready.Load() {
-		l.failedHook.Go(func() {
-			l.reportDamage()
-			l.engine.DataDamaged()
+func (in *instance) damageFound() {
+	if in.damages.ready.Load() {
+		in.failedHook.Go(func() {
+			in.reportDamage()
+			in.engine.DataDamaged()
 		})
 	}
 }
 
 // startDamageReports enables corruption reports and reports any corruption found during Open.
-func (l *Log) startDamageReports() {
-	l.damages.ready.Store(true)
-	if len(l.store.Damages()) > 0 {
-		l.damageFound()
+func (in *instance) startDamageReports() {
+	in.damages.ready.Store(true)
+	if len(in.store.Damages()) > 0 {
+		in.damageFound()
 	}
 }
 
-func (l *Log) reportDamage() {
-	l.damages.mu.Lock()
-	defer l.damages.mu.Unlock()
-	found := l.store.Damages()
-	for _, f := range found[l.damages.reported:] {
+func (in *instance) reportDamage() {
+	in.damages.mu.Lock()
+	defer in.damages.mu.Unlock()
+	found := in.store.Damages()
+	for _, f := range found[in.damages.reported:] {
 		d := Damage{File: f.File, Err: f.Err}
-		for _, t := range l.catalog.All() {
+		for _, t := range in.catalog.All() {
 			for _, p := range t.Partitions() {
 				if f.Touches(p.At.ID()) {
 					d.Partitions = append(d.Partitions, TopicPartition{Topic: t.Name, Partition: p.Number})
@@ -193,10 +195,24 @@ func (l *Log) reportDamage() {
 			}
 		}
 		// Log the error as text: for Pebble's errors, a logger would also print the stack.
-		l.cfg.Logger.Error("data corruption detected", "file", d.File, "partitions", d.Partitions, "err", fmt.Sprint(d.Err))
-		if h := l.cfg.Hooks.DataDamaged; h != nil {
-			l.hook(func() { h(d) })
+		in.cfg.Logger.Error("data corruption detected", "file", d.File, "partitions", d.Partitions, "err", fmt.Sprint(d.Err))
+		if h := in.cfg.Hooks.DataDamaged; h != nil {
+			in.hook(func() { h(d) })
 		}
 	}
-	l.damages.reported = len(found)
+	in.damages.reported = len(found)
+}
+
+// storageFailed calls the StorageFailed hook at most once; on a cluster node both the store and the
+// replicas report a disk failure. The hook runs on its own goroutine because the database may hold
+// locks here that the Log's methods need.
+func (in *instance) storageFailed(err error) {
+	in.failed.Do(func() {
+		if errors.Is(err, db.ErrSalvageDue) && in.engineOpened.CompareAndSwap(false, true) {
+			return // Open starts again, and the program never sees this Log
+		}
+		if h := in.cfg.Hooks.StorageFailed; h != nil {
+			in.failedHook.Go(func() { in.hook(func() { h(err) }) })
+		}
+	})
 }

@@ -2,7 +2,6 @@ package leat
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -67,8 +66,8 @@ func NewIndex[K, V, I any](t *TypedTable[K, V], name string, values Codec[I], fn
 		return nil
 	}
 	topic := t.table.topic
-	inner := topic.log.indexes.Declare(t.table.rows, name, values.shape+"/"+t.topic.keys.shape, rowDecoder[K, V]{t.topic}, derive, invalid)
-	return &Index[K, V, I]{inner, t, topic.entry.Name, name, values, t.topic.keys}
+	inner := instanceOf(topic.log).indexes.Declare(tableOf(t.table), name, values.shape+"/"+t.topic.keys.shape, rowDecoder[K, V]{t.topic}, derive, invalid)
+	return &Index[K, V, I]{inner, t, topicOf(topic).Name, name, values, t.topic.keys}
 }
 
 // rowDecoder implements index.Decoder. Its rows are of the type *TypedRecord[K, V].
@@ -206,7 +205,7 @@ func (r IndexRange[K, V, I]) Scan(ctx context.Context) iter.Seq2[IndexRow[K, V],
 // to the table, Update ends with a [*ContentionError] when its context does.
 func (r IndexRange[K, V, I]) ScanTx(tx *Tx) iter.Seq2[IndexRow[K, V], error] {
 	return func(yield func(IndexRow[K, V], error) bool) {
-		for row, err := range r.index.rows(r.inner.ScanTx(&tx.inner)) {
+		for row, err := range r.index.rows(r.inner.ScanTx(txOf(tx))) {
 			if err == nil {
 				r.index.table.guardWriteBack(tx, &row.Record)
 			}
@@ -232,16 +231,4 @@ func (x *Index[K, V, I]) row(m index.Match) IndexRow[K, V] {
 		return IndexRow[K, V]{}
 	}
 	return IndexRow[K, V]{*m.Row.(*TypedRecord[K, V]), x.inner.Cursor(m)}
-}
-
-// newIndexes returns the set that holds the Log's indexes.
-func (l *Log) newIndexes() *index.Set {
-	failure := func() error {
-		if l.dialed() {
-			return nil // the server's reads return its failure
-		}
-		return l.failure()
-	}
-	return index.NewSet(index.Options{Failure: failure, Calls: l.calls, Logger: l.cfg.Logger, LimitBytes: cmp.Or(l.cfg.IndexBytes, int64(l.memory)/2),
-		Fetched: l.metrics.fetch.Fetched})
 }

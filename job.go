@@ -84,11 +84,12 @@ type JobQuery struct {
 // If a partition is corrupt or stays unavailable for 10 seconds, it returns the error with the jobs so far,
 // and next continues after that partition.
 func (l *Log) Jobs(ctx context.Context, group string, q JobQuery) (jobs []JobInfo, next string, err error) {
-	if err := l.beginQueueCall(ctx, group); err != nil {
+	in := instanceOf(l)
+	if err := in.beginQueueCall(ctx, group); err != nil {
 		return nil, "", err
 	}
-	defer l.end()
-	page, err := l.operator.OperateQueue(ctx, &queueapi.Request{Op: queueapi.ListJobs, Group: group, State: queue.State(q.State), Limit: q.Limit, Page: q.Page})
+	defer in.end()
+	page, err := in.operator.OperateQueue(ctx, &queueapi.Request{Op: queueapi.ListJobs, Group: group, State: queue.State(q.State), Limit: q.Limit, Page: q.Page})
 	for _, j := range page.Jobs {
 		jobs = append(jobs, JobInfo{JobID: JobID(j.JobID), State: JobState(j.State), Timestamp: base.FromUnixMillis(j.Timestamp), Key: j.Key, Value: j.Value,
 			Headers: j.Headers, Attempts: j.Attempts, LastError: j.LastError, Since: base.FromUnixMillis(j.Since), NextRun: base.FromUnixMillis(j.NextRun)})
@@ -111,14 +112,14 @@ func (l *Log) Jobs(ctx context.Context, group string, q JobQuery) (jobs []JobInf
 // [ErrUnknownTopic] for a topic that the queue does not read, or [ErrUnknownPartition].
 // After [ErrOutcomeUnknown] the action may have been applied, and after any other error it has not.
 func (l *Log) CancelJob(ctx context.Context, group string, id JobID) (was JobState, err error) {
-	return l.actOnJob(ctx, &queueapi.Request{Op: queueapi.CancelJob, Group: group, Job: queueapi.JobID(id)})
+	return instanceOf(l).actOnJob(ctx, &queueapi.Request{Op: queueapi.CancelJob, Group: group, Job: queueapi.JobID(id)})
 }
 
 // RunJob ends the delay or backoff of a job, or redrives its dead letter as [Log.Redrive] does. The job does not overtake
 // other ready ones. For a job that is in flight, blocked or finished, RunJob returns that state and [ErrJobState]. Otherwise it is like
 // [Log.CancelJob].
 func (l *Log) RunJob(ctx context.Context, group string, id JobID) (was JobState, err error) {
-	return l.actOnJob(ctx, &queueapi.Request{Op: queueapi.RunJob, Group: group, Job: queueapi.JobID(id)})
+	return instanceOf(l).actOnJob(ctx, &queueapi.Request{Op: queueapi.RunJob, Group: group, Job: queueapi.JobID(id)})
 }
 
 // RescheduleJob delays a job that is ready, retrying or scheduled until a time. The job keeps its attempts. With
@@ -126,14 +127,14 @@ func (l *Log) RunJob(ctx context.Context, group string, id JobID) (was JobState,
 // is overtaken by the later jobs of its key. For a job in another state,
 // RescheduleJob returns that state and [ErrJobState]. Otherwise it is like [Log.CancelJob].
 func (l *Log) RescheduleJob(ctx context.Context, group string, id JobID, at time.Time) (was JobState, err error) {
-	return l.actOnJob(ctx, &queueapi.Request{Op: queueapi.RescheduleJob, Group: group, Job: queueapi.JobID(id), At: millisNotBefore(at)})
+	return instanceOf(l).actOnJob(ctx, &queueapi.Request{Op: queueapi.RescheduleJob, Group: group, Job: queueapi.JobID(id), At: millisNotBefore(at)})
 }
 
-func (l *Log) actOnJob(ctx context.Context, req *queueapi.Request) (JobState, error) {
-	if err := l.beginQueueCall(ctx, req.Group); err != nil {
+func (in *instance) actOnJob(ctx context.Context, req *queueapi.Request) (JobState, error) {
+	if err := in.beginQueueCall(ctx, req.Group); err != nil {
 		return "", err
 	}
-	defer l.end()
-	resp, err := l.operator.OperateQueue(ctx, req)
+	defer in.end()
+	resp, err := in.operator.OperateQueue(ctx, req)
 	return JobState(resp.State), public(err)
 }

@@ -46,24 +46,24 @@ type JobTotals struct {
 //
 // CancelJobs also returns [ErrUnknownGroup] or a [*ConfigError].
 func (l *Log) CancelJobs(ctx context.Context, group string, s JobSelection) (JobTotals, error) {
-	return l.changeJobs(ctx, queueapi.CancelJobs, group, s)
+	return instanceOf(l).changeJobs(ctx, queueapi.CancelJobs, group, s)
 }
 
 // RunJobs is [Log.RunJob] for all selected jobs that are retrying, scheduled or dead. Another State is a [*ConfigError].
 // It treats dead letters as [Log.Redrive] does, and has its errors too. A job that is snoozed or dies during the call
 // may be run, and counted, again. Otherwise RunJobs is like [Log.CancelJobs].
 func (l *Log) RunJobs(ctx context.Context, group string, s JobSelection) (JobTotals, error) {
-	return l.changeJobs(ctx, queueapi.RunJobs, group, s)
+	return instanceOf(l).changeJobs(ctx, queueapi.RunJobs, group, s)
 }
 
-func (l *Log) changeJobs(ctx context.Context, op queueapi.Op, group string, s JobSelection) (totals JobTotals, err error) {
+func (in *instance) changeJobs(ctx context.Context, op queueapi.Op, group string, s JobSelection) (totals JobTotals, err error) {
 	req := &queueapi.Request{Op: op, Group: group, State: queue.State(s.State), Key: s.Key, All: s.All}
 	_, err = queueapi.ChangeAll(req, func(req *queueapi.Request) (queueapi.Response, error) {
-		if err := l.beginQueueCall(ctx, group); err != nil { // for each page, so that Close does not wait for all
+		if err := in.beginQueueCall(ctx, group); err != nil { // for each page, so that Close does not wait for all
 			return queueapi.Response{}, err
 		}
-		defer l.end()
-		resp, err := l.operator.OperateQueue(ctx, req)
+		defer in.end()
+		resp, err := in.operator.OperateQueue(ctx, req)
 		return resp, public(err)
 	}, func(t queueapi.Totals) bool {
 		totals = JobTotals{Changed: t.Sum(), ByState: make(map[JobState]int64), Examined: t.Examined}

@@ -3,9 +3,7 @@ package leat
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -14,8 +12,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/access/clientauth"
 	"github.com/leatlog/leat/internal/access/sasl"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/kafka"
 )
 
@@ -33,7 +31,7 @@ type KafkaAccess struct {
 	SuperUsers []string
 	// Admin is the initial superuser, who can create the other users. It is stored with this
 	// password unless a user with that name already exists. A node also presents it to join a
-	// cluster on loopback that requires authentication and has no ClusterConfig.TLS.
+	// cluster on loopback that requires authentication and has no replication.Config.TLS.
 	Admin KafkaUser
 	// ResetAdmin also stores Admin's password if the user exists with another one, and disconnects the
 	// user's clients. It recovers a lost password, in a cluster for all nodes.
@@ -215,7 +213,7 @@ func (a *KafkaAccess) withTokens(p access.Policy, logger *slog.Logger) (*access.
 	tokens, err := sasl.NewTokens(sasl.TokenOptions{Keys: t.Keys, Issuer: t.Issuer, Audience: t.Audience, UserClaim: t.UserClaim,
 		ClockSkew: t.ClockSkew, KeyOptions: sasl.KeyOptions{Refresh: t.KeysRefresh, Logger: logger}})
 	if err != nil {
-		return nil, fmt.Errorf("field Tokens: %w", err)
+		return nil, fmt.Errorf("field Tokens (--token-keys): %w", err)
 	}
 	p.Tokens = tokens
 	return &p, nil
@@ -229,35 +227,35 @@ func (a *KafkaAccess) policy() (*access.Policy, error) {
 	for _, m := range a.Mechanisms {
 		switch {
 		case m == sasl.OAuthBearer && a.Tokens == nil && a.Login == nil:
-			return bad("Mechanisms: %s needs Tokens or Login", m)
+			return bad("Mechanisms (--sasl-enabled-mechanisms): %s needs Tokens (--token-keys) or Login", m)
 		case !slices.Contains([]string{sasl.Plain, sasl.ScramSHA256, sasl.ScramSHA512, sasl.OAuthBearer}, m):
-			return bad("Mechanisms: %q is not PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER", m)
+			return bad("Mechanisms (--sasl-enabled-mechanisms): %q is not PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER", m)
 		}
 		p.Mechanisms = append(p.Mechanisms, m)
 	}
 	if _, err := access.ParseNames(a.CertificateNames); err != nil {
-		return bad("CertificateNames: %w", err)
+		return bad("CertificateNames (--certificate-names): %w", err)
 	}
 	if a.PlainUsers != nil {
 		if a.Login != nil {
-			return bad("PlainUsers must not be combined with Login")
+			return bad("PlainUsers (sasl.jaas.config) must not be combined with Login")
 		}
 		p.PlainUsers = make(map[string]access.Keys, len(a.PlainUsers))
 	}
 	for _, u := range a.PlainUsers {
 		if _, twice := p.PlainUsers[u.Name]; twice {
-			return bad("PlainUsers: duplicate user %q", u.Name)
+			return bad("PlainUsers (sasl.jaas.config): duplicate user %q", u.Name)
 		}
 		keys, err := u.keys()
 		if err != nil {
-			return bad("PlainUsers: %w", err)
+			return bad("PlainUsers (sasl.jaas.config): %w", err)
 		}
 		p.PlainUsers[u.Name] = keys[sasl.ScramSHA256]
 	}
 	if a.Admin != (KafkaUser{}) {
 		keys, err := a.Admin.keys()
 		if err != nil {
-			return bad("Admin: %w", err)
+			return bad("Admin (--admin): %w", err)
 		}
 		p.Admin, p.AdminKeys = a.Admin.Name, keys
 		p.AdminPassword = a.Admin.Password
@@ -265,13 +263,13 @@ func (a *KafkaAccess) policy() (*access.Policy, error) {
 	}
 	if a.ResetAdmin {
 		if p.Admin == "" || a.Users != nil {
-			return bad("ResetAdmin requires Admin, and stored users")
+			return bad("ResetAdmin (--reset-admin-password) requires Admin (--admin), and stored users")
 		}
 		p.KeepAdmin = a.Admin.matches
 	}
 	for _, name := range p.SuperUsers {
 		if name == "" || name == access.AnyUser || strings.HasPrefix(name, access.Principal("")) {
-			return bad("SuperUsers: %q must be a user name without the prefix %q", name, access.Principal(""))
+			return bad("SuperUsers (--super-user): %q must be a user name without the prefix %q", name, access.Principal(""))
 		}
 	}
 	if a.Users != nil {
@@ -377,43 +375,33 @@ func kafkaAction(a access.Action) KafkaAction {
 	return KafkaAction{Operation: access.OperationText(a.Operation), Type: access.TypeText(a.Type), Name: a.Name}
 }
 
-// errNoAdmin is returned for a listener that no user could administer.
-var errNoAdmin = fmt.Errorf("leat: WithKafkaAccess: %w: set KafkaAccess.Admin to a user name and password", access.ErrNoAdmin)
-
-// ensureAdmin stores the initial admin user and checks that an administrator can authenticate.
-func (l *Log) ensureAdmin(ctx context.Context, o *kafka.Options) error {
-	if o.Access == nil {
-		return nil
-	}
-	if o.Access.Err != nil {
-		return o.Validate()
-	}
-	switch err := l.accessCache.EnsureAdmin(ctx, o.Access, o.TLS != nil && o.TLS.ClientAuth != tls.NoClientCert, l.cfg.Logger); {
-	case errors.Is(err, access.ErrNoAdmin):
-		return errNoAdmin
-	case err != nil:
-		return fmt.Errorf("leat: %w", l.mapError(err))
-	}
-	return nil
-}
-
-// initAccess creates the cache of users and ACLs, and finds the stored requirement of authentication.
-func (l *Log) initAccess(configs access.Store) {
-	l.authentication = clientauth.Cluster{Store: configs}
-	if l.cfg.Cluster == nil {
-		s := &clientauth.Standalone{Store: configs}
-		configs, l.authentication, l.inheritsAuthentication = s, s, s.Inherits
-	}
-	l.accessCache = access.NewBook(configs)
-}
-
 // RequiresAuthentication reports whether the Log has stored that clients must authenticate. A program that exposes the Log in
 // its own way, such as through [Log.DialNode], can use it to fail closed. The channel is closed when the result may have
 // changed. On a dialed Log the results are false and nil.
 func (l *Log) RequiresAuthentication() (required bool, changed <-chan struct{}) {
-	if l.dialed() {
+	in := instanceOf(l)
+	if in.dialed() {
 		return false, nil
 	}
-	changed = l.engine.ConfigsChanged() // subscribe before reading, so that no change is missed
-	return l.authentication.Required("").Mode != access.AuthNone, changed
+	changed = in.engine.ConfigsChanged() // subscribe before reading, so that no change is missed
+	return in.authentication.Required("").Mode != access.AuthNone, changed
+}
+
+// ErrAuthenticationRequired is returned by [Log.ServeKafka], and by Open for a cluster node, if a listener cannot
+// authenticate clients as the Log requires.
+var ErrAuthenticationRequired = engine.ErrAuthenticationRequired
+
+// WithKafkaNoAuthentication turns authentication off. It admits other local users on a loopback address, and allows a
+// non-loopback listener with TLS alone. Omitting [WithKafkaAccess] is not enough, because a Log stores that clients must
+// authenticate. The two options cannot be combined.
+//
+// With ServeKafka, that listener accepts everyone. A standalone Log forgets its requirement if all of its listeners have the option.
+//
+// In replication.Config.Kafka, this option withdraws the requirement of this node and of removed nodes.
+// All nodes stop authenticating when the last requirement is withdrawn, with one exception: if the
+// cluster requires only client certificates, this node follows its own TLS configuration
+// immediately. It also opens a RaftAddr on loopback to other users. In replication.KafkaListener.Kafka, it withdraws the requirement
+// of the listeners with that name. In both places, the listener ignores what additional listeners of other names require.
+func WithKafkaNoAuthentication() KafkaOption {
+	return func(o *kafka.Options) { o.NoAuthentication = true }
 }

@@ -19,16 +19,17 @@ import (
 // It returns any other result of run, such as a [*ProcessError] for a bad record, or [ErrStorageFailed]. If ctx ends or
 // the Log closes while it waits, it returns the context's error or [ErrClosed].
 func (l *Log) KeepRunning(ctx context.Context, run func() error) error {
-	if err := l.begin(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.begin(ctx); err != nil {
 		return err
 	}
-	l.end() // Close must not wait for run
+	in.end() // Close must not wait for run
 	if run == nil {
 		return errNoFunction
 	}
 	isTemporary := func(err error) bool {
 		// A full disk can also fail the storage, and the error then matches both.
-		return l.updates.IsOutage(err) && !worker.IsPermanent(err)
+		return in.updates.IsOutage(err) && !worker.IsPermanent(err)
 	}
-	return restart.Run(ctx, restart.Options{Stopping: l.calls.Stopping(), Clock: l.cfg.Clock, Logger: l.cfg.Logger, IsTemporary: isTemporary}, run)
+	return restart.Run(ctx, restart.Options{Stopping: in.calls.Stopping(), Clock: in.cfg.Clock, Logger: in.cfg.Logger, IsTemporary: isTemporary}, run)
 }

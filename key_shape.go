@@ -24,16 +24,16 @@ func (c TopicConfig) withShapes(key, value string) TopicConfig {
 
 // adoptKeyShape makes shape that of a topic's keys, or returns a *ConfigError if the topic has an incompatible one. It only
 // logs a failure to store the shape. shape is "" for a codec without one, and replace is TopicConfig.ReplaceKeyShape.
-func (l *Log) adoptKeyShape(ctx context.Context, t *Topic, shape, replace string) error {
-	stored := t.entry.Given().KeyShape()
+func (in *instance) adoptKeyShape(ctx context.Context, t *Topic, shape, replace string) error {
+	stored := topicOf(t).Given().KeyShape()
 	next, conflict := nextKeyShape(stored, shape, replace)
 	if conflict != nil {
 		return topicError(t.Name(), conflict)
 	}
-	if next == stored || l.cfg.ReadOnly {
+	if next == stored || in.cfg.ReadOnly {
 		return nil
 	}
-	err := l.alterBriefly(ctx, t, func(cfg *topicconfig.Config) error {
+	err := in.alterBriefly(ctx, t, func(cfg *topicconfig.Config) error {
 		// Two programs with different keys can both find the table without a shape. The later one sees the other's here.
 		next, conflict := nextKeyShape(cfg.KeyShape(), shape, replace)
 		if conflict == nil {
@@ -50,7 +50,7 @@ func (l *Log) adoptKeyShape(ctx context.Context, t *Topic, shape, replace string
 	}
 	// A dialed Log may lack the permission, a cluster may lack its quorum, and a disk may be
 	// full. The program could use the table in all of these cases before shapes were stored.
-	l.cfg.Logger.Warn("storing the key shape of a table failed", "topic", t.Name(), "shape", shape, "err", err)
+	in.cfg.Logger.Warn("storing the key shape of a table failed", "topic", t.Name(), "shape", shape, "err", err)
 	return nil
 }
 
@@ -72,8 +72,8 @@ func nextKeyShape(stored, shape, replace string) (string, error) {
 }
 
 // alterBriefly alters a topic, but leaves the caller at least half of its time.
-func (l *Log) alterBriefly(ctx context.Context, t *Topic, alter func(*topicconfig.Config) error) error {
-	if l.admin.LacksQuorum() {
+func (in *instance) alterBriefly(ctx context.Context, t *Topic, alter func(*topicconfig.Config) error) error {
+	if in.admin.LacksQuorum() {
 		return ErrNoQuorum
 	}
 	timeout := keyShapeTimeout
@@ -83,5 +83,5 @@ func (l *Log) alterBriefly(ctx context.Context, t *Topic, alter func(*topicconfi
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return l.admin.Alter(ctx, t.entry, alter, false)
+	return in.admin.Alter(ctx, topicOf(t), alter, false)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -19,7 +20,7 @@ import (
 // directory or a file system.
 func openTest(t testing.TB, cfg Config) *Log {
 	t.Helper()
-	if cfg.Dir == "" && cfg.Machine.FS == nil {
+	if cfg.Dir == "" && seam.Of(&cfg).FS == nil {
 		cfg.InMemory = true
 	}
 	l, err := Open(t.Context(), cfg)
@@ -28,7 +29,7 @@ func openTest(t testing.TB, cfg Config) *Log {
 	return l
 }
 
-func storeOf(l *Log) *store.Store { return l.store }
+func storeOf(l *Log) *store.Store { return instanceOf(l).store }
 
 func mustTopic(t testing.TB, l *Log, name string, cfg TopicConfig) *Topic {
 	t.Helper()

@@ -30,39 +30,35 @@ import (
 //
 // [transactions reference]: https://github.com/leatlog/leat/blob/main/docs/reference/transactions.md#process
 func (l *Log) Process(ctx context.Context, group string, topics []string, fn func(tx *Tx, r Record) error, opts ...GroupOption) error {
-	if err := l.callouts.CheckWait(nil); err != nil {
+	in := instanceOf(l)
+	if err := in.callouts.CheckWait(nil); err != nil {
 		return err
 	}
-	if err := l.begin(ctx); err != nil {
+	if err := in.begin(ctx); err != nil {
 		return err
 	}
-	defer l.end()
+	defer in.end()
 	if fn == nil {
 		return errNoFunction // fail now, not at the first record
 	}
-	if err := l.backend.CheckCommit(ctx); err != nil {
+	if err := in.backend.CheckCommit(ctx); err != nil {
 		return public(err)
 	}
-	cfg, err := l.checkJoin(group, topics, opts)
+	cfg, err := in.checkJoin(group, topics, opts)
 	if err != nil {
 		return public(err)
 	}
-	call, err := process.Join(ctx, l.processEnv(), group, topics, cfg.on(l), cfg.failures,
+	call, err := process.Join(ctx, in.processEnv(), group, topics, in.memberOptions(&cfg), cfg.failures,
 		func(tx *update.Tx, r engine.Record) error { return fn(publicTx(tx), Record(r)) })
 	if err != nil {
 		return public(err)
 	}
-	child := processCall{call, l.backend.CloseTimeout()}
-	if l.adopt(child) != nil {
+	child := processCall{call, in.backend.CloseTimeout()}
+	if in.adopt(child) != nil {
 		call.Stop(0) // Run only leaves the group, and returns ErrClosed
 	}
-	defer l.release(child)
+	defer in.release(child)
 	return public(call.Run())
-}
-
-func (l *Log) processEnv() process.Env {
-	return process.Env{Member: l.memberEnv(), Updates: l.updates, Topics: l.admin, DeadLetters: l.deadLetters,
-		Counters: &l.metrics.process, Panicked: l.callbackPanicked}
 }
 
 // processCall is a call of Process, as a child of its Log.

@@ -42,7 +42,7 @@ func (a *partialAppender) Append(appends []*engine.Append, hooks storetype.Appen
 	var now []*engine.Append
 	for _, x := range appends {
 		switch {
-		case partitionOf(x) != 0 || (err == nil && a.hold == nil):
+		case numberOf(x) != 0 || (err == nil && a.hold == nil):
 			now = append(now, x)
 		case err != nil:
 			x.Err = *err
@@ -70,13 +70,13 @@ func TestUnavailablePartitionDoesNotBlockOthers(t *testing.T) {
 				mustTopic(t, l, "t", TopicConfig{Partitions: 2})
 				p, err := l.NewProducer(WithBatchBytes(2000), WithPartitioner(ManualPartitioner), WithAcks(acks))
 				require.NoError(t, err)
-				partial := &partialAppender{next: l.engine}
+				partial := &partialAppender{next: instanceOf(l).engine}
 				if silent {
 					partial.hold = make(chan struct{})
 				} else {
 					partial.refuse(appendtest.LostError{})
 				}
-				p.do.Appender = partial
+				producerOf(p).Appender = partial
 
 				waitCtx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 				defer cancel()
@@ -125,9 +125,9 @@ func TestUnavailablePartitionReleasesBuffer(t *testing.T) {
 		mustTopic(t, l, "t", TopicConfig{Partitions: 2})
 		p, err := l.NewProducer(WithBatchBytes(1000), WithPartitioner(ManualPartitioner), WithBufferBytes(bufferBytesMin), WithDeliveryTimeout(time.Minute))
 		require.NoError(t, err)
-		partial := &partialAppender{next: l.engine}
+		partial := &partialAppender{next: instanceOf(l).engine}
 		partial.refuse(appendtest.LostError{})
-		p.do.Appender = partial
+		producerOf(p).Appender = partial
 
 		start := time.Now()
 		var produced, reported int // the callbacks own reported until Flush returns
@@ -163,8 +163,8 @@ func TestRejectedBatchLeavesNoSequenceGap(t *testing.T) {
 	mustTopic(t, l, "t", TopicConfig{})
 	p, err := l.NewProducer()
 	require.NoError(t, err)
-	partial := &partialAppender{next: l.engine}
-	p.do.Appender = partial
+	partial := &partialAppender{next: instanceOf(l).engine}
+	producerOf(p).Appender = partial
 	_, err = p.ProduceSync(t.Context(), Record{Topic: "t"})
 	require.NoError(t, err)
 	rejected := errors.New("refused")
@@ -183,8 +183,8 @@ func TestProducerSurvivesEpochExhaustion(t *testing.T) {
 	mustTopic(t, l, "t", TopicConfig{})
 	p, err := l.NewProducer()
 	require.NoError(t, err)
-	partial := &partialAppender{next: l.engine}
-	p.do.Appender = partial
+	partial := &partialAppender{next: instanceOf(l).engine}
+	producerOf(p).Appender = partial
 	rejected := errors.New("refused")
 	stored := 0
 	for i := range math.MaxInt16 + 3 {
@@ -231,8 +231,8 @@ func TestRejectedBatchDoesNotFailLaterBatches(t *testing.T) {
 	mustTopic(t, l, "t", TopicConfig{})
 	p, err := l.NewProducer(WithBatchBytes(1000))
 	require.NoError(t, err)
-	limited := &limitedAppender{next: l.engine, limit: 1000, begin: make(chan struct{})}
-	p.do.Appender = limited
+	limited := &limitedAppender{next: instanceOf(l).engine, limit: 1000, begin: make(chan struct{})}
+	producerOf(p).Appender = limited
 	const n = 40
 	stored := 0 // owned by the callbacks until Close returns
 	for i := range n {
@@ -263,7 +263,7 @@ func TestRejectedBatchDoesNotFailLaterBatches(t *testing.T) {
 	}
 }
 
-func partitionOf(a *engine.Append) int32 {
+func numberOf(a *engine.Append) int32 {
 	i, _ := a.To.Info(context.Background())
 	return i.Number
 }
@@ -390,8 +390,8 @@ func produceAmongFailingLeaders(t *testing.T, seed uint64) {
 	}
 	p, err := l.NewProducer(opts...)
 	require.NoError(t, err)
-	chaos := &chaosAppender{next: l.engine, rng: rand.New(rand.NewPCG(seed, 2)), faults: rng.IntN(60), loses: loses, rejects: rejects}
-	p.do.Appender = chaos
+	chaos := &chaosAppender{next: instanceOf(l).engine, rng: rand.New(rand.NewPCG(seed, 2)), faults: rng.IntN(60), loses: loses, rejects: rejects}
+	producerOf(p).Appender = chaos
 
 	var produced, reported [partitions]int
 	acked := make([]map[Offset]string, partitions)
@@ -458,7 +458,7 @@ func produceAmongFailingLeaders(t *testing.T, seed uint64) {
 // idle checks that a closed producer's counters are back at rest.
 func (p *Producer) idle(t *testing.T) {
 	t.Helper()
-	require.Equal(t, produce.Load{Flushing: 1}, p.do.Load())
+	require.Equal(t, produce.Load{Flushing: 1}, producerOf(p).Load())
 }
 
 // failingFS fails every write once failing is set.
@@ -526,7 +526,7 @@ func TestProducerStress(t *testing.T) {
 
 func stressProducer(t *testing.T, end string, opts ...ProducerOption) {
 	disk := &failingFS{FS: vfs.NewMem()}
-	l, err := Open(t.Context(), Config{Machine: seam.Machine{FS: disk}, AutoCreateTopics: true})
+	l, err := Open(t.Context(), seam.With(Config{AutoCreateTopics: true}, seam.Machine{FS: disk}))
 	require.NoError(t, err)
 	mustTopic(t, l, "small", TopicConfig{Partitions: 5, MaxMessageBytes: 2000})
 	mustTopic(t, l, "large", TopicConfig{Partitions: 2})

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/backup/remote"
-	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/store/cryptfs"
 	"github.com/leatlog/leat/internal/store/db"
 )
 
@@ -101,7 +101,7 @@ type RemoteConfig struct {
 	AllowUnencrypted bool
 }
 
-func (c *RemoteConfig) internal() *remote.Config {
+func remoteConfigOf(c *RemoteConfig) *remote.Config {
 	if c == nil {
 		return nil
 	}
@@ -116,13 +116,14 @@ func (c *RemoteConfig) internal() *remote.Config {
 // also returns [ErrFenced], [ErrStorageFailed], [ErrClosed], [ErrInCallback] in a hook, or [errors.ErrUnsupported] for a Log without a continuous
 // backup.
 func (l *Log) WaitBackup(ctx context.Context) error {
-	if l.dialed() {
-		return l.beginLocal(ctx) // always fails
+	in := instanceOf(l)
+	if in.dialed() {
+		return in.beginLocal(ctx) // always fails
 	}
-	if err := l.callouts.CheckWait(l.remote); err != nil { // only a hook can hold up the backup
+	if err := in.callouts.CheckWait(in.remote); err != nil { // only a hook can hold up the backup
 		return err
 	}
-	return l.mapError(l.remote.WaitBackup(ctx))
+	return in.mapError(in.remote.WaitBackup(ctx))
 }
 
 // UploadConfig configures [Log.UploadBackup].
@@ -151,12 +152,13 @@ type UploadConfig struct {
 // UploadBackup also returns a [*ConfigError], [ErrRemote] or an error of Checkpoint. A standalone Log, which Config.Remote
 // backs up continuously, returns [errors.ErrUnsupported].
 func (l *Log) UploadBackup(ctx context.Context, cfg UploadConfig) error {
-	if err := l.beginLocal(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.beginLocal(ctx); err != nil {
 		return err
 	}
-	defer l.end()
+	defer in.end()
 	c := remote.UploadConfig{Bucket: cfg.Bucket, Dir: cfg.Dir, Every: cfg.Every, Retention: cfg.Retention, AllowUnencrypted: cfg.AllowUnencrypted}
-	return l.calls.Offload.Do(ctx, cfg.Dir, func() error { return l.mapError(l.remote.UploadBackup(ctx, c, l.cfg.Logger)) })
+	return in.calls.Offload.Do(ctx, cfg.Dir, func() error { return in.mapError(in.remote.UploadBackup(ctx, c, in.cfg.Logger)) })
 }
 
 // Restore writes the state of a Log at a time to dir, which must be empty or not exist. The zero time, like any after the
@@ -193,7 +195,7 @@ func restore(ctx context.Context, b Bucket, dir string, at time.Time, o restoreO
 	if err != nil {
 		return err
 	}
-	keys, err := o.keys.load(ctx)
+	keys, err := cryptfs.LoadKeys(ctx, o.keys)
 	if err != nil {
 		return err
 	}
@@ -326,17 +328,4 @@ type RemoteMetrics struct {
 	VerifyErrors int64
 	// BackupInterrupted is true if the directory has had a continuous backup, and runs without it; see Config.EndBackup.
 	BackupInterrupted bool
-}
-
-func (l *Log) newRemote(budget memory.Budget) (*remote.Service, error) {
-	cfg := &l.cfg
-	return remote.New(remote.Options{Config: cfg.Remote.internal(), Clustered: cfg.Cluster != nil, FS: cfg.Machine.FS, Dir: cfg.Dir,
-		Clock: cfg.Clock, Guard: l.clock, Logger: cfg.Logger, Labels: &l.labels, Calls: l.calls, RetentionInterval: cfg.RetentionCheckInterval,
-		EndBackup: cfg.EndBackup, Memory: budget,
-		Every: func(job string, d time.Duration, pass func(context.Context) bool) { l.maintenance.Every(job, d, pass) },
-		OnFailure: func(err error, lag time.Duration) {
-			if h := cfg.Hooks.BackupFailed; h != nil {
-				l.hook(func() { h(err, lag) })
-			}
-		}})
 }

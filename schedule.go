@@ -80,22 +80,24 @@ var ErrUnknownSchedule = schedule.ErrUnknownSchedule
 //
 // SetSchedule returns a [*ConfigError], an [*InvalidNameError], or an error of [Log.Update] for the record.
 func (l *Log) SetSchedule(ctx context.Context, s Schedule) error {
-	if err := l.begin(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.begin(ctx); err != nil {
 		return err
 	}
-	defer l.end()
-	_, err := l.operator.OperateQueue(ctx, &queueapi.Request{Op: queueapi.SetSchedule, Schedule: queueapi.Schedule(s)})
+	defer in.end()
+	_, err := in.operator.OperateQueue(ctx, &queueapi.Request{Op: queueapi.SetSchedule, Schedule: queueapi.Schedule(s)})
 	return public(err)
 }
 
 // DeleteSchedule deletes a schedule, and blocks until that is durable. The records that it has produced stay. It returns
 // [ErrUnknownSchedule] or an error of [Log.Update].
 func (l *Log) DeleteSchedule(ctx context.Context, name string) error {
-	if err := l.begin(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.begin(ctx); err != nil {
 		return err
 	}
-	defer l.end()
-	_, err := l.operator.OperateQueue(ctx, &queueapi.Request{Op: queueapi.DeleteSchedule, Schedule: queueapi.Schedule{Name: name}})
+	defer in.end()
+	_, err := in.operator.OperateQueue(ctx, &queueapi.Request{Op: queueapi.DeleteSchedule, Schedule: queueapi.Schedule{Name: name}})
 	return public(err)
 }
 
@@ -110,12 +112,13 @@ type ScheduleInfo struct {
 
 // Schedules returns all schedules, sorted by name. Its errors are those of [Table.Scan].
 func (l *Log) Schedules(ctx context.Context) (all []ScheduleInfo, err error) {
-	if err := l.begin(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.begin(ctx); err != nil {
 		return nil, err
 	}
-	defer l.end()
+	defer in.end()
 	for after, more := "", true; more; more = after != "" {
-		page, err := l.operator.OperateQueue(ctx, &queueapi.Request{Op: queueapi.ListSchedules, Page: after})
+		page, err := in.operator.OperateQueue(ctx, &queueapi.Request{Op: queueapi.ListSchedules, Page: after})
 		after = page.Next
 		if err != nil {
 			return nil, public(err)
@@ -129,10 +132,4 @@ func (l *Log) Schedules(ctx context.Context) (all []ScheduleInfo, err error) {
 		}
 	}
 	return all, nil
-}
-
-// newSchedules needs the Log's topics, tables and transactions.
-func (l *Log) newSchedules() *schedule.Service {
-	return schedule.New(schedule.Options{Topics: l.admin, Tables: l.tables, Updates: l.updates, Configs: l.engine, Members: l.engine,
-		Access: l.accessCache, Leads: l.engine.Leads, Calls: l.calls, Labels: &l.labels, Clock: l.cfg.Clock, Guard: l.clock, Logger: l.cfg.Logger})
 }

@@ -2,11 +2,6 @@ package leat
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"net"
-
-	"github.com/leatlog/leat/internal/directory/dirsocket"
 )
 
 // Socket is the type of Config.Socket. The zero value means no socket; see [UnixSocket].
@@ -25,53 +20,13 @@ type Socket struct {
 // socket. A path of more than 103 bytes is reached through /proc on Linux, and elsewhere through a temporary symbolic link.
 // A cluster node also relays up to 256 connections at run/nodes.sock to the cluster's nodes, with its own credentials.
 // Calling UnixSocket links the Kafka listener into the program.
-func UnixSocket() Socket { return Socket{(*Log).serveSocket} }
+func UnixSocket() Socket {
+	return Socket{func(l *Log, ctx context.Context) error { return instanceOf(l).serveSocket(ctx) }}
+}
 
 func (s Socket) open(ctx context.Context, l *Log) error {
 	if s.start == nil {
 		return nil
 	}
 	return s.start(l, ctx)
-}
-
-// serveSocket serves the directory's sockets. Close waits for their removal before it unlocks the directory.
-func (l *Log) serveSocket(ctx context.Context) error {
-	ln, err := l.listenInDir(dirsocket.Kafka)
-	if err != nil {
-		return err
-	}
-	s, err := l.newKafkaServer(ctx, "", nil, []KafkaOption{WithKafkaAdvertised(dirsocket.Addr), WithKafkaDial()})
-	if err != nil {
-		return errors.Join(err, ln.Close())
-	}
-	report := func(err error) {
-		if err != nil {
-			l.cfg.Logger.Error("serving the directory's socket failed", "dir", l.cfg.Dir, "err", err)
-		}
-	}
-	go func() {
-		defer close(s.ended)
-		report(errors.Join(s.server.Serve(l.labels.With(context.Background()), ln), ln.Close()))
-	}()
-	if l.engine.Membership() == nil {
-		return nil
-	}
-	nodes, err := l.listenInDir(dirsocket.Nodes)
-	if err == nil {
-		nodes = dirsocket.LogFailures(nodes, l.cfg.Logger)
-		l.calls.Go(func() { report(dirsocket.Relay(l.calls.Stopping(), nodes, l.DialNode)) })
-	}
-	return err
-}
-
-// listenInDir also works on a full disk, where the operator needs the socket to free space.
-func (l *Log) listenInDir(name dirsocket.Name) (ln net.Listener, _ error) {
-	err := l.store.WithReserve(func() (err error) {
-		ln, err = dirsocket.Listen(l.cfg.Dir, name)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("leat: %w", err)
-	}
-	return ln, nil
 }

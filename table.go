@@ -27,7 +27,7 @@ import (
 // Every read of the table of an [Aggregate] can return [ErrAggregateBehind].
 type Table struct {
 	topic       *Topic
-	rows        *table.Table
+	inner       any // *table.Table
 	consistency table.Consistency
 }
 
@@ -38,19 +38,11 @@ func (l *Log) Table(ctx context.Context, topic string) (*Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	rows, err := l.tables.Open(ctx, t.entry)
+	rows, err := instanceOf(l).tables.Open(ctx, topicOf(t))
 	if err != nil {
 		return nil, public(err)
 	}
-	return &Table{topic: t, rows: rows}, nil
-}
-
-// inner returns nil unless t comes from Log.Table.
-func (t *Table) inner() *table.Table {
-	if t == nil {
-		return nil
-	}
-	return t.rows
+	return &Table{topic: t, inner: rows}, nil
 }
 
 // Topic returns the table's topic.
@@ -65,11 +57,11 @@ func (t *Table) Topic() *Topic { return t.topic }
 // After at most 10 s without contact to the leader, reads wait for it, and then return a [*LeaderError].
 //
 // A dialed Log reads the replica of its server. If it reconnects to another node, its reads can go backwards.
-func (t *Table) AllowStale() *Table { return &Table{t.topic, t.rows, table.Stale} }
+func (t *Table) AllowStale() *Table { return &Table{t.topic, t.inner, table.Stale} }
 
 // AllowBehind returns the same table with a Get, a GetMany and a Scan that never return [ErrAggregateBehind]. Use it for
 // totals that cannot become current, as in a read-only Log or after their source was deleted. It undoes [Table.AllowStale].
-func (t *Table) AllowBehind() *Table { return &Table{t.topic, t.rows, table.Unchecked} }
+func (t *Table) AllowBehind() *Table { return &Table{t.topic, t.inner, table.Unchecked} }
 
 // Get returns the row for key, or false if there is none. The row is durable, and the caller owns
 // its bytes.
@@ -79,7 +71,7 @@ func (t *Table) AllowBehind() *Table { return &Table{t.topic, t.rows, table.Unch
 // leader, and with the transaction coordinators if a transaction is writing the row. It returns a
 // [*LeaderError] if they do not respond before ctx is done, or within about 5 s if ctx can never be canceled.
 func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err error) {
-	row, ok, err := t.rows.Get(ctx, key, t.consistency)
+	row, ok, err := tableOf(t).Get(ctx, key, t.consistency)
 	return Record(row), ok, public(err)
 }
 
@@ -88,7 +80,7 @@ func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err err
 //
 // The rows are not necessarily from the same moment. For that, use [Tx.GetMany] in [Log.View].
 func (t *Table) GetMany(ctx context.Context, keys ...[]byte) (rows []Record, found []bool, err error) {
-	return withFound(t.rows.GetMany(ctx, keys, t.consistency))
+	return withFound(tableOf(t).GetMany(ctx, keys, t.consistency))
 }
 
 // withFound converts the result of a read of several rows, in which a missing row is the zero value.
@@ -112,7 +104,7 @@ func withFound(rows []engine.Record, err error) ([]Record, []bool, error) {
 // local replica is fetched in pages, each from a separate snapshot.
 func (t *Table) Scan(ctx context.Context, keys KeyRange) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		for r, err := range t.rows.Scan(ctx, keys.internal(), t.consistency) {
+		for r, err := range tableOf(t).Scan(ctx, keys.internal(), t.consistency) {
 			if !yield(Record(r), public(err)) {
 				return
 			}
@@ -157,10 +149,3 @@ func (k KeyRange) internal() storetype.KeyRange {
 // decimal integer. With any other value, RowTTL applies and the partition's leader logs a warning. If a record
 // has several such headers, the last one counts. A record without a timestamp expires only by this header.
 func ExpiresAt(t time.Time) Header { return table.ExpiresAt(base.UnixMillis(t)) }
-
-// newTables returns the set that serves the reads of the Log's tables.
-func (l *Log) newTables() *table.Set {
-	return table.NewSet(table.Options{Calls: l.calls, Catalog: l.catalog, Clock: l.cfg.Clock, Guard: l.clock, Logger: l.cfg.Logger, Labels: &l.labels,
-		Memory: l.memory, View: l.backend.Rows, StaleView: l.backend.StaleRows, Clustered: l.backend.LocksReads,
-		ReadAt: l.readAt, Notice: l.operator.AggregateNotice, Fetched: l.metrics.fetch.Fetched, Delivered: l.metrics.fetch.Delivered})
-}

@@ -69,7 +69,7 @@ func (k ChangeKind) String() string {
 // [tables reference]: https://github.com/leatlog/leat/blob/main/docs/reference/tables.md#changes
 func (t *Table) Changes(ctx context.Context, keys KeyRange, from TablePosition) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
-		for c, err := range t.rows.Changes(engine.Persistent(ctx), keys.internal(), from.at) {
+		for c, err := range tableOf(t).Changes(engine.Persistent(ctx), keys.internal(), from.at) {
 			if read, ok := err.(*watch.ReadError); ok {
 				err = corruptRecords(t.topic.Name(), read)
 			}
@@ -125,16 +125,16 @@ func (p TablePosition) MarshalText() ([]byte, error) { return p.at.MarshalText()
 func (p *TablePosition) UnmarshalText(text []byte) error { return p.at.UnmarshalText(text) }
 
 // readAt implements table.Options.ReadAt.
-func (l *Log) readAt(ctx context.Context, offsets map[*catalog.Partition]Offset) iter.Seq2[engine.Record, error] {
+func (in *instance) readAt(ctx context.Context, offsets map[*catalog.Partition]Offset) iter.Seq2[engine.Record, error] {
 	return func(yield func(engine.Record, error) bool) {
-		c, err := l.NewConsumer(WithUncommitted(), WithFetchBytes(1), WithResetPolicy(ResetEarliest))
+		c, err := in.log.NewConsumer(WithUncommitted(), WithFetchBytes(1), WithResetPolicy(ResetEarliest))
 		if err != nil {
 			yield(engine.Record{}, err)
 			return
 		}
 		defer c.Close()
 		for p, offset := range offsets {
-			if _, err := c.do.Assign(p, offset); err != nil {
+			if _, err := consumerOf(c).Assign(p, offset); err != nil {
 				yield(engine.Record{}, err)
 				return
 			}

@@ -100,9 +100,9 @@ func TestExpiryOverflowConflictIsRetried(t *testing.T) {
 						put(t, l, table, fmt.Sprintf("%0*d=", update.TombstoneBytesMax/8, i))
 					}
 					clock.ms.Store(1000)
-					committer := &conflictingCommitter{Committer: l.engine}
+					committer := &conflictingCommitter{Committer: instanceOf(l).engine}
 					committer.conflicts.Store(true)
-					l.updates.Committer = committer
+					instanceOf(l).updates.Committer = committer
 					scanned := false
 					require.NoError(t, transactionRunners[name](l, t.Context(), func(tx *Tx) error {
 						for _, err := range tx.Scan(table, KeyRange{}) {
@@ -142,9 +142,9 @@ func TestDeleteExpiredKeepsRewrittenRow(t *testing.T) {
 		synctest.Wait()
 		put(t, l, table, "a=1", "b=1")
 		clock.ms.Store(1000)
-		l.updates.Committer = &interposedCommitter{l.engine, func() { put(t, l, table, "a=2") }}
-		p := table.topic.entry.Partitions()[0]
-		require.NoError(t, l.updates.DeleteExpired(t.Context(), p, [][]byte{[]byte("a"), []byte("b")}, clockguard.At(1000)))
+		instanceOf(l).updates.Committer = &interposedCommitter{instanceOf(l).engine, func() { put(t, l, table, "a=2") }}
+		p := topicOf(table.topic).Partitions()[0]
+		require.NoError(t, instanceOf(l).updates.DeleteExpired(t.Context(), p, [][]byte{[]byte("a"), []byte("b")}, clockguard.At(1000)))
 		require.Equal(t, []string{"a=1", "b=1", "a=2", "b"}, recordedChanges(t, l))
 	})
 }
@@ -208,7 +208,7 @@ func TestTableKeepsPolicyWithOtherDefaults(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, []string{"a=1"}, rows(t, table.Scan(ctx, KeyRange{})))
 				// A cluster's metadata reaches the Log in this form.
-				require.Equal(t, topicconfig.Compact, l.catalog.ConfigOf("t", engine.Settings{Properties: map[string]string{topicconfig.TableProperty: "true"}}).CleanupPolicy)
+				require.Equal(t, topicconfig.Compact, instanceOf(l).catalog.ConfigOf("t", engine.Settings{Properties: map[string]string{topicconfig.TableProperty: "true"}}).CleanupPolicy)
 				require.NoError(t, l.Close())
 			}
 		})
@@ -239,7 +239,7 @@ func TestTxMisuse(t *testing.T) {
 		kept = tx
 		require.ErrorIs(t, l.Close(), ErrInCallback)
 		require.NoError(t, l.Update(t.Context(), func(*Tx) error { return tx.Produce(Record{Topic: "t"}) }), "another one inside")
-		require.NoError(t, tx.inner.Produce(1, func(int) *engine.Record { // runs while a method is in progress
+		require.NoError(t, txOf(tx).Produce(1, func(int) *engine.Record { // runs while a method is in progress
 			require.ErrorIs(t, tx.Produce(Record{Topic: "t"}), ErrConcurrentTx)
 			return &engine.Record{Topic: "t"}
 		}))

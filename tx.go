@@ -19,23 +19,29 @@ import (
 // a View may the function continue after a failed read.
 //
 // A Tx is not safe for concurrent use; concurrent calls return [ErrConcurrentTx].
-type Tx struct{ inner update.Tx }
+type Tx struct {
+	inner any // *update.Tx
+}
 
 // allocateTx implements update.Options.Allocate.
 func allocateTx() (*update.Tx, any) {
-	tx := new(Tx)
-	return &tx.inner, tx
+	both := new(struct {
+		handle Tx
+		state  update.Tx
+	})
+	both.handle.inner = &both.state
+	return &both.state, &both.handle
 }
 
 // publicTx returns the Tx that contains tx.
 func publicTx(tx *update.Tx) *Tx { return tx.Handle().(*Tx) }
 
 // wrote returns the result of a write. Every write passes it, so that an error fails the transaction.
-func (tx *Tx) wrote(err error) error { return tx.inner.FailCall(public(err)) }
+func (tx *Tx) wrote(err error) error { return txOf(tx).FailCall(public(err)) }
 
 // read is wrote for every other call. A View stores nothing that could rest on a failed read, so it continues.
 func (tx *Tx) read(err error) error {
-	if tx.inner.ReadOnly() {
+	if txOf(tx).ReadOnly() {
 		return public(err)
 	}
 	return tx.wrote(err)
@@ -70,7 +76,7 @@ func readEach[T any](tx *Tx, rows iter.Seq2[T, error]) iter.Seq2[T, error] {
 //
 // Unlike the other methods, Context is safe for concurrent use.
 func (tx *Tx) Context() context.Context {
-	return tx.inner.Context()
+	return txOf(tx).Context()
 }
 
 // Produce adds records to the transaction, in order. The caller may reuse the records' memory once
@@ -79,7 +85,7 @@ func (tx *Tx) Context() context.Context {
 // Partitioning, timestamps, topic auto-creation and errors are those of a [Producer] with default
 // options. Produce may also return a [*TxTooLargeError] or the error of the transaction's context.
 func (tx *Tx) Produce(rs ...Record) error {
-	return tx.wrote(tx.inner.Produce(len(rs), func(i int) *engine.Record { return (*engine.Record)(&rs[i]) }))
+	return tx.wrote(txOf(tx).Produce(len(rs), func(i int) *engine.Record { return (*engine.Record)(&rs[i]) }))
 }
 
 // Mark adds the offsets of records polled from g to the transaction, so that each record is
@@ -94,9 +100,9 @@ func (tx *Tx) Produce(rs ...Record) error {
 // owns. A transaction holds the offsets of only one member; Process marks its records itself.
 func (tx *Tx) Mark(g *ConsumerGroup, rs ...Record) error {
 	if g == nil {
-		return tx.wrote(tx.inner.Mark(nil, nil, nil))
+		return tx.wrote(txOf(tx).Mark(nil, nil, nil))
 	}
-	return tx.wrote(tx.inner.Mark(g.do, g.log.updates, internalRecords(rs)))
+	return tx.wrote(txOf(tx).Mark(memberOf(g), instanceOf(g.log).updates, internalRecords(rs)))
 }
 
 // Get returns the value for key, or false if there is no such row. It reads from a snapshot taken
@@ -110,7 +116,7 @@ func (tx *Tx) Get(t *Table, key []byte) (value []byte, ok bool, err error) {
 // GetMany is [Tx.Get] for several keys, whose reads share a round trip as in [Table.GetMany]. values[i] is the value for keys[i]
 // if found[i] is true.
 func (tx *Tx) GetMany(t *Table, keys ...[]byte) (values [][]byte, found []bool, err error) {
-	rows, found, err := withFound(tx.inner.GetRows(t.inner(), keys))
+	rows, found, err := withFound(txOf(tx).GetRows(tableOf(t), keys))
 	for _, r := range rows {
 		values = append(values, r.Value)
 	}
@@ -119,7 +125,7 @@ func (tx *Tx) GetMany(t *Table, keys ...[]byte) (values [][]byte, found []bool, 
 
 // getRow is GetRecord for a caller that does not need the offset.
 func (tx *Tx) getRow(t *Table, key []byte) (Record, bool, error) {
-	r, ok, err := tx.inner.GetRow(t.inner(), key, false)
+	r, ok, err := txOf(tx).GetRow(tableOf(t), key, false)
 	return Record(r), ok, tx.read(err)
 }
 
@@ -130,7 +136,7 @@ func (tx *Tx) getRow(t *Table, key []byte) (Record, bool, error) {
 // the row and has no offset yet, GetRecord returns an error, and Process commits that transaction
 // and runs the function again. For a row that consecutive records write, Get is therefore faster.
 func (tx *Tx) GetRecord(t *Table, key []byte) (r Record, ok bool, err error) {
-	row, ok, err := tx.inner.GetRecord(t.inner(), key)
+	row, ok, err := txOf(tx).GetRecord(tableOf(t), key)
 	return Record(row), ok, tx.read(err)
 }
 
@@ -149,7 +155,7 @@ func (tx *Tx) GetRecord(t *Table, key []byte) (r Record, ok bool, err error) {
 // [limit]: https://github.com/leatlog/leat/blob/main/docs/reference/guarantees.md#limits
 func (tx *Tx) Scan(t *Table, keys KeyRange) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		for r, err := range tx.inner.Scan(t.inner(), keys.internal()) {
+		for r, err := range txOf(tx).Scan(tableOf(t), keys.internal()) {
 			if !yield(Record(r), tx.read(err)) {
 				return
 			}
@@ -160,7 +166,7 @@ func (tx *Tx) Scan(t *Table, keys KeyRange) iter.Seq2[Record, error] {
 // Put sets the value for key. A nil value is stored as an empty value. Put produces a record to the
 // table's topic and returns the same errors as [Tx.Produce].
 func (tx *Tx) Put(t *Table, key, value []byte) error {
-	return tx.wrote(tx.inner.Put(t.inner(), key, value))
+	return tx.wrote(txOf(tx).Put(tableOf(t), key, value))
 }
 
 // PutWithTTL is like [Tx.Put], but the row expires ttl after the call, or never if ttl is [Forever].
@@ -169,7 +175,7 @@ func (tx *Tx) Put(t *Table, key, value []byte) error {
 // It returns a [*ConfigError] if ttl is less than a millisecond, or if the table has no
 // [TopicConfig].RowTTL. Set RowTTL to Forever if only some rows should expire.
 func (tx *Tx) PutWithTTL(t *Table, key, value []byte, ttl time.Duration) error {
-	return tx.wrote(tx.inner.PutWithTTL(t.inner(), key, value, ttl))
+	return tx.wrote(txOf(tx).PutWithTTL(tableOf(t), key, value, ttl))
 }
 
 // Delete deletes the row for key, if any. It produces a tombstone and returns the same errors as
@@ -177,7 +183,7 @@ func (tx *Tx) PutWithTTL(t *Table, key, value []byte, ttl time.Duration) error {
 //
 // Delete also removes copies of the row that release 0.2.0 stored in other partitions.
 func (tx *Tx) Delete(t *Table, key []byte) error {
-	return tx.wrote(tx.inner.Delete(t.inner(), key))
+	return tx.wrote(txOf(tx).Delete(tableOf(t), key))
 }
 
 // ExpectRow returns a [*ConflictError] unless the row for key has the given offset. [NoOffset] expects
@@ -193,7 +199,7 @@ func (tx *Tx) ExpectRow(t *Table, key []byte, offset Offset) error {
 	if err := checkExpected(offset); err != nil {
 		return tx.read(err)
 	}
-	return tx.read(tx.inner.ExpectRow(t.inner(), key, offset))
+	return tx.read(txOf(tx).ExpectRow(tableOf(t), key, offset))
 }
 
 // ExpectPartition returns a [*ConflictError] unless the last committed record of a partition has the
@@ -217,7 +223,7 @@ func (tx *Tx) ExpectPartition(tp TopicPartition, offset Offset) error {
 	if err := checkExpected(offset); err != nil {
 		return tx.read(err)
 	}
-	return tx.read(tx.inner.ExpectPartition(base.TopicPartition(tp), offset))
+	return tx.read(txOf(tx).ExpectPartition(base.TopicPartition(tp), offset))
 }
 
 func checkExpected(offset Offset) error {

@@ -39,7 +39,7 @@ func (t *TypedTable[K, V]) All() TypedRange[K, V] { return TypedRange[K, V]{tabl
 // changes the start of the encoding whenever the key is extended. To find that out, Prefix encodes some
 // longer keys. It cannot check your own codec for another type.
 func (t *TypedTable[K, V]) Prefix(leading ...any) TypedRange[K, V] {
-	prefix, err := t.topic.keys.prefix(t.table.topic.entry.Name, "key", leading, t.encodeKey)
+	prefix, err := t.topic.keys.prefix(topicOf(t.table.topic).Name, "key", leading, t.encodeKey)
 	return TypedRange[K, V]{table: t, keys: Prefix(prefix), prefix: bytes.Clone(prefix), err: err}
 }
 
@@ -64,13 +64,13 @@ func (r TypedRange[K, V]) To(key K) TypedRange[K, V] {
 }
 
 func (r TypedRange[K, V]) bound(method string, key K) ([]byte, error) {
-	return r.table.topic.keys.bound(r.table.table.topic.entry.Name, method, key, r.prefix, r.table.encodeKey)
+	return r.table.topic.keys.bound(topicOf(r.table.table.topic).Name, method, key, r.prefix, r.table.encodeKey)
 }
 
 // Reverse selects descending order. It does not change the meaning of From and To.
 func (r TypedRange[K, V]) Reverse() TypedRange[K, V] {
 	r.keys.Reverse = true
-	r.err = cmp.Or(r.err, r.table.topic.keys.checkOrdered(r.table.table.topic.entry.Name, "Reverse"))
+	r.err = cmp.Or(r.err, r.table.topic.keys.checkOrdered(topicOf(r.table.table.topic).Name, "Reverse"))
 	return r
 }
 
@@ -87,7 +87,7 @@ func (r TypedRange[K, V]) After(cursor string) TypedRange[K, V] {
 }
 
 func (r TypedRange[K, V]) cursors() table.Cursors {
-	return table.NewCursors(r.table.table.topic.entry.Name, "", r.table.topic.keys.shape)
+	return table.NewCursors(topicOf(r.table.table.topic).Name, "", r.table.topic.keys.shape)
 }
 
 // selected returns the keys of the range that follow its cursor.

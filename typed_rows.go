@@ -81,7 +81,7 @@ func (t *TypedTopic[K, V]) checkScannedKey(r TypedRecord[K, V], err error) (Type
 
 // decode decodes a row that tx has read. tx is nil outside a transaction.
 func (t *TypedTable[K, V]) decode(tx *Tx, row Record) (TypedRecord[K, V], error) {
-	if tx == nil || tx.inner.ReadOnly() {
+	if tx == nil || txOf(tx).ReadOnly() {
 		return t.topic.Decode(row)
 	}
 	return t.topic.decodeWith(row, func(b []byte) (V, error) {
@@ -103,7 +103,7 @@ func (t *TypedTable[K, V]) guardWriteBack(tx *Tx, row *Record) {
 
 // guardKey is guardWriteBack for a row whose value is not at hand.
 func (t *TypedTable[K, V]) guardKey(tx *Tx, key []byte) {
-	if !tx.inner.ReadOnly() && t.topic.values.mayBeJSON() {
-		tx.inner.GuardRow(t.table.rows, key, t.topic.values.checkWriteBack)
+	if !txOf(tx).ReadOnly() && t.topic.values.mayBeJSON() {
+		txOf(tx).GuardRow(tableOf(t.table), key, t.topic.values.checkWriteBack)
 	}
 }

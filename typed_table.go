@@ -29,6 +29,7 @@ type TypedTable[K, V any] struct {
 // A codec from [NewCodec] has no shape, and opens any table. A table without a shape adopts that of keys;
 // if the Log cannot store it within 2 s, OpenTable logs a warning and succeeds.
 func OpenTable[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig) (*TypedTable[K, V], error) {
+	in := instanceOf(l)
 	cfg.Table, cfg.CleanupPolicy = true, cmp.Or(cfg.CleanupPolicy, Compact)
 	topic, err := openTopic(ctx, l, name, keys, values, cfg, keys.keyShape())
 	if err != nil {
@@ -38,10 +39,10 @@ func OpenTable[K, V any](ctx context.Context, l *Log, name string, keys Codec[K]
 	if err != nil {
 		return nil, err
 	}
-	if err := l.adoptKeyShape(ctx, topic.topic, keys.keyShape(), cfg.ReplaceKeyShape); err != nil {
+	if err := in.adoptKeyShape(ctx, topic.topic, keys.keyShape(), cfg.ReplaceKeyShape); err != nil {
 		return nil, err
 	}
-	if err := l.declare(ctx, topic.topic, cfg); err != nil {
+	if err := in.declare(ctx, topic.topic, cfg); err != nil {
 		return nil, err
 	}
 	topic.adoptValueShape(ctx)
@@ -84,7 +85,7 @@ func (t *TypedTable[K, V]) GetMany(ctx context.Context, keys ...K) (values []V, 
 
 // GetManyTx is GetMany in a transaction; see [Tx.GetMany].
 func (t *TypedTable[K, V]) GetManyTx(tx *Tx, keys ...K) (values []V, found []bool, err error) {
-	read := func(k [][]byte) ([]Record, []bool, error) { return withFound(tx.inner.GetRows(t.table.rows, k)) }
+	read := func(k [][]byte) ([]Record, []bool, error) { return withFound(txOf(tx).GetRows(tableOf(t.table), k)) }
 	values, found, err = t.getMany(tx, t.table.scannerTx(tx), keys, read)
 	return values, found, tx.read(err)
 }

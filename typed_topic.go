@@ -37,6 +37,7 @@ type TypedTopic[K, V any] struct {
 // OpenTopic also returns a [*ConfigError] for an invalid codec, the errors of [Log.CreateTopic]
 // other than ErrTopicExists, and with AlterExisting those of [Log.AlterTopic].
 func OpenTopic[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig) (*TypedTopic[K, V], error) {
+	in := instanceOf(l)
 	shape := keys.keyShape()
 	if shape == keyshape.String { // what every tool assumes of a topic without a shape
 		shape = ""
@@ -45,12 +46,12 @@ func OpenTopic[K, V any](ctx context.Context, l *Log, name string, keys Codec[K]
 	if err != nil {
 		return nil, err
 	}
-	if t.topic.entry.Given().KeyShape() != "" {
-		if err := l.adoptKeyShape(ctx, t.topic, keys.keyShape(), cfg.ReplaceKeyShape); err != nil {
+	if topicOf(t.topic).Given().KeyShape() != "" {
+		if err := in.adoptKeyShape(ctx, t.topic, keys.keyShape(), cfg.ReplaceKeyShape); err != nil {
 			return nil, err
 		}
 	}
-	if err := l.declare(ctx, t.topic, cfg); err != nil {
+	if err := in.declare(ctx, t.topic, cfg); err != nil {
 		return nil, err
 	}
 	t.adoptValueShape(ctx)
@@ -58,20 +59,20 @@ func OpenTopic[K, V any](ctx context.Context, l *Log, name string, keys Codec[K]
 }
 
 // declare applies the config that the program declares for a topic, or reports where it differs.
-func (l *Log) declare(ctx context.Context, t *Topic, cfg TopicConfig) error {
-	if t.entry.Config().Aggregate { // a reader has no say in its config
+func (in *instance) declare(ctx context.Context, t *Topic, cfg TopicConfig) error {
+	if topicOf(t).Config().Aggregate { // a reader has no say in its config
 		return nil
 	}
 	if cfg.AlterExisting {
-		if err := policy.Apply(ctx, l.admin, t.entry, cfg.internal()); err != nil {
+		if err := policy.Apply(ctx, in.admin, topicOf(t), cfg.internal()); err != nil {
 			return public(err)
 		}
-	} else if !l.cfg.ReadOnly { // which deletes nothing
-		if err := policy.Check(ctx, l.admin, t.entry, cfg.internal()); err != nil {
+	} else if !in.cfg.ReadOnly { // which deletes nothing
+		if err := policy.Check(ctx, in.admin, topicOf(t), cfg.internal()); err != nil {
 			return public(err)
 		}
 	}
-	l.declarations.Declare(l.admin, t.entry, cfg.internal(), l.cfg.Logger)
+	in.declarations.Declare(in.admin, topicOf(t), cfg.internal(), in.cfg.Logger)
 	return nil
 }
 
@@ -119,7 +120,7 @@ func (t *TypedTopic[K, V]) encodeValue(k []byte, value V) (Record, error) {
 	if err != nil {
 		return Record{}, t.encodeError("value", err)
 	}
-	return Record{Topic: t.topic.entry.Name, Key: k, Value: nonNil(v)}, nil
+	return Record{Topic: topicOf(t.topic).Name, Key: k, Value: nonNil(v)}, nil
 }
 
 func (t *TypedTopic[K, V]) encodeKey(key K) ([]byte, error) {
@@ -131,7 +132,7 @@ func (t *TypedTopic[K, V]) encodeKey(key K) ([]byte, error) {
 }
 
 func (t *TypedTopic[K, V]) encodeError(field string, err error) error {
-	return fmt.Errorf("%w: %w", &InvalidRecordError{Topic: t.topic.entry.Name, Rule: field + " cannot be encoded"}, err)
+	return fmt.Errorf("%w: %w", &InvalidRecordError{Topic: topicOf(t.topic).Name, Rule: field + " cannot be encoded"}, err)
 }
 
 // nonNil returns b, or an empty slice if b is nil.
@@ -197,7 +198,7 @@ func decodeEach[E, T any](invalid error, seq iter.Seq2[E, error], decode func(E)
 func (t *TypedTopic[K, V]) Produce(ctx context.Context, key K, value V, headers ...Header) (RecordMetadata, error) {
 	stored, err := t.ProduceRecords(ctx, TypedRecord[K, V]{Key: key, Value: value, Headers: headers})
 	if err != nil {
-		return RecordMetadata{Topic: t.topic.entry.Name, Offset: -1}, err
+		return RecordMetadata{Topic: topicOf(t.topic).Name, Offset: -1}, err
 	}
 	return stored[0], nil
 }
@@ -209,7 +210,7 @@ func (t *TypedTopic[K, V]) ProduceRecords(ctx context.Context, rs ...TypedRecord
 	if err != nil {
 		return nil, err
 	}
-	p, err := t.topic.log.sharedProducer(ctx)
+	p, err := instanceOf(t.topic.log).sharedProducer(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -221,7 +222,7 @@ func (t *TypedTopic[K, V]) encodeRecords(rs []TypedRecord[K, V]) (encoded []Reco
 	for i := range rs {
 		from, to := &rs[i], &encoded[i]
 		if from.Tombstone {
-			to.Topic = t.topic.entry.Name
+			to.Topic = topicOf(t.topic).Name
 			to.Key, err = t.encodeKey(from.Key)
 		} else {
 			*to, err = t.Encode(from.Key, from.Value)
@@ -250,14 +251,14 @@ func (t *TypedTopic[K, V]) produceAll(ctx context.Context, records iter.Seq2[K, 
 	if err := contextError(ctx); err != nil {
 		return err
 	}
-	p, err := t.topic.log.sharedProducer(ctx)
+	p, err := instanceOf(t.topic.log).sharedProducer(ctx)
 	if err != nil {
 		return err
 	}
-	if err := p.log.callouts.CheckWait(p.do); err != nil {
+	if err := instanceOf(p.log).callouts.CheckWait(producerOf(p)); err != nil {
 		return err
 	}
-	if p.do.Closed() {
+	if producerOf(p).Closed() {
 		return ErrClosed
 	}
 	// Flush would also wait for the records of other calls, whose partitions may be unavailable.
@@ -296,13 +297,13 @@ func (t *TypedTopic[K, V]) produceAll(ctx context.Context, records iter.Seq2[K, 
 }
 
 // sharedProducer returns the producer of the typed topics, creating it on first use.
-func (l *Log) sharedProducer(ctx context.Context) (*Producer, error) {
-	if p := l.producer.Load(); p != nil {
+func (in *instance) sharedProducer(ctx context.Context) (*Producer, error) {
+	if p := in.producer.Load(); p != nil {
 		return p, nil
 	}
-	p, err := l.newProducer(ctx, nil)
-	if err == nil && !l.producer.CompareAndSwap(nil, p) {
-		return l.producer.Load(), p.Close()
+	p, err := in.newProducer(ctx, nil)
+	if err == nil && !in.producer.CompareAndSwap(nil, p) {
+		return in.producer.Load(), p.Close()
 	}
 	return p, err
 }
@@ -314,8 +315,8 @@ func (t *TypedTopic[K, V]) ProduceTx(tx *Tx, key K, value V, headers ...Header) 
 
 // ProduceRecordsTx is [TypedTopic.ProduceRecords] in a transaction.
 func (t *TypedTopic[K, V]) ProduceRecordsTx(tx *Tx, rs ...TypedRecord[K, V]) error {
-	if !tx.inner.BelongsTo(t.topic.log.updates) {
-		return tx.wrote(&ConfigError{Property: "t", Value: t.topic.entry.Name, Rule: "must belong to the same Log as the transaction"})
+	if !txOf(tx).BelongsTo(instanceOf(t.topic.log).updates) {
+		return tx.wrote(&ConfigError{Property: "t", Value: topicOf(t.topic).Name, Rule: "must belong to the same Log as the transaction"})
 	}
 	encoded, err := t.encodeRecords(rs)
 	if err != nil {
@@ -332,7 +333,7 @@ func (t *TypedTopic[K, V]) Process(ctx context.Context, group string, fn func(tx
 	if fn == nil {
 		return errNoFunction
 	}
-	return t.topic.log.Process(ctx, group, []string{t.topic.entry.Name}, func(tx *Tx, r Record) error {
+	return t.topic.log.Process(ctx, group, []string{topicOf(t.topic).Name}, func(tx *Tx, r Record) error {
 		typed, err := t.Decode(r)
 		if err != nil {
 			return Reject(err)
@@ -347,7 +348,7 @@ func (t *TypedTopic[K, V]) Work(ctx context.Context, group string, fn func(ctx c
 	if fn == nil {
 		return errNoFunction
 	}
-	return t.topic.log.Work(ctx, group, []string{t.topic.entry.Name}, func(ctx context.Context, j *Job) error {
+	return t.topic.log.Work(ctx, group, []string{topicOf(t.topic).Name}, func(ctx context.Context, j *Job) error {
 		typed, err := t.Decode(j.Record)
 		if err != nil {
 			return Reject(err)

@@ -2,9 +2,7 @@ package leat
 
 import (
 	"context"
-	"errors"
 
-	"github.com/leatlog/leat/internal/tx/txbuf"
 	"github.com/leatlog/leat/internal/tx/update"
 )
 
@@ -27,14 +25,15 @@ import (
 //
 // [transactions reference]: https://github.com/leatlog/leat/blob/main/docs/reference/transactions.md
 func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
-	if err := l.begin(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.begin(ctx); err != nil {
 		return err
 	}
-	defer l.end()
+	defer in.end()
 	if fn == nil {
 		return errNoFunction
 	}
-	return public(l.updates.Update(ctx, func(tx *update.Tx) error { return fn(publicTx(tx)) }))
+	return public(in.updates.Update(ctx, func(tx *update.Tx) error { return fn(publicTx(tx)) }))
 }
 
 // UpdateWithMetadata is like [Log.Update], and also returns where the transaction's records were
@@ -54,7 +53,7 @@ func (l *Log) UpdateWithMetadata(ctx context.Context, fn func(tx *Tx) error) ([]
 		return nil, err
 	}
 	var stored []RecordMetadata
-	for at := range last.inner.Positions() {
+	for at := range txOf(last).Positions() {
 		stored = append(stored, RecordMetadata(at))
 	}
 	return stored, nil
@@ -78,14 +77,15 @@ func (l *Log) UpdateWithMetadata(ctx context.Context, fn func(tx *Tx) error) ([]
 //
 // [transactions reference]: https://github.com/leatlog/leat/blob/main/docs/reference/transactions.md#consistent-reads
 func (l *Log) View(ctx context.Context, fn func(tx *Tx) error) error {
-	if err := l.begin(ctx); err != nil {
+	in := instanceOf(l)
+	if err := in.begin(ctx); err != nil {
 		return err
 	}
-	defer l.end()
+	defer in.end()
 	if fn == nil {
 		return errNoFunction
 	}
-	return public(l.updates.View(ctx, func(tx *update.Tx) error { return fn(publicTx(tx)) }))
+	return public(in.updates.View(ctx, func(tx *update.Tx) error { return fn(publicTx(tx)) }))
 }
 
 // errNoFunction is returned when Update or Process is called with a nil function.
@@ -124,15 +124,4 @@ type TransactionMetrics struct {
 	// Retries counts the calls of transaction functions that repeat a discarded call. It omits the records
 	// that Process delivers again after a failure.
 	Retries int64
-}
-
-// newUpdates returns the runner of the Log's transactions. It needs the engine and the tables.
-func (l *Log) newUpdates() *update.Runner {
-	return update.NewRunner(update.Options{
-		Committer: l.backend, Tables: l.tables, Catalog: l.catalog,
-		Buffers: &txbuf.Factory{Host: host{l}, Clock: l.cfg.Clock, Guard: l.clock, Metrics: &l.metrics.produce},
-		Calls:   l.calls, Callouts: &l.callouts, Labels: &l.labels, Clock: l.cfg.Clock, Logger: l.cfg.Logger,
-		Allocate: allocateTx, MergeWindow: l.cfg.Machine.MergeWindow,
-		IsLeaderError: func(err error) bool { return errors.As(err, new(*LeaderError)) },
-	})
 }

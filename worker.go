@@ -35,17 +35,18 @@ import (
 //
 // [queues reference]: https://github.com/leatlog/leat/blob/main/docs/reference/queues.md
 func (l *Log) Work(ctx context.Context, group string, topics []string, fn func(ctx context.Context, j *Job) error, opts ...WorkOption) error {
-	if err := l.beginQueueCall(ctx, group); err != nil {
+	in := instanceOf(l)
+	if err := in.beginQueueCall(ctx, group); err != nil {
 		return err
 	}
 	if fn == nil {
-		l.end()
+		in.end()
 		return errNoFunction
 	}
-	w, err := l.workers.Start(engine.Persistent(ctx), group, topics, newWorkConfig(opts), func(ctx context.Context, j *worker.Job) error {
+	w, err := in.workers.Start(engine.Persistent(ctx), group, topics, newWorkConfig(opts), func(ctx context.Context, j *worker.Job) error {
 		return fn(ctx, j.Handle.(*Job))
 	})
-	l.end() // Log.Close waits for the worker instead
+	in.end() // Log.Close waits for the worker instead
 	if err != nil {
 		return public(err)
 	}
@@ -65,7 +66,7 @@ type Job struct {
 	// LastError is the error of an earlier attempt, or "". Above 256 bytes, " … " replaces its middle.
 	LastError string
 
-	state *worker.Job
+	inner any // *worker.Job
 }
 
 // setJobHandles implements worker.Options.SetHandles.
@@ -77,18 +78,10 @@ func setJobHandles(states []worker.Job, tp base.TopicPartition, deliveries []que
 		if err != nil {
 			malformed = err
 		}
-		jobs[i] = Job{Record: Record(r), Attempt: d.Count, LastError: d.LastError, state: &states[i]}
+		jobs[i] = Job{Record: Record(r), Attempt: d.Count, LastError: d.LastError, inner: &states[i]}
 		states[i].Handle = &jobs[i]
 	}
 	return malformed
-}
-
-// inner returns the job's state, or nil if j is a copy or does not come from a worker.
-func (j *Job) inner() *worker.Job {
-	if j == nil || j.state == nil || j.state.Handle != j {
-		return nil
-	}
-	return j.state
 }
 
 // NotBefore returns a header that delays a record: no queue delivers it before t, by the clock of the
@@ -136,7 +129,7 @@ func Reject(err error) error { return worker.Reject(err) }
 // [*ConfigError] if a job is not from a worker of this Log. Process commits such a transaction at once,
 // instead of batching it with later ones.
 func (tx *Tx) Ack(jobs ...*Job) error {
-	return tx.wrote(tx.inner.Ack(len(jobs), func(i int) update.Job { return jobs[i].inner() }))
+	return tx.wrote(txOf(tx).Ack(len(jobs), func(i int) update.Job { return jobOf(jobs[i]) }))
 }
 
 // WorkOption configures [Log.Work] or a [Worker].
@@ -198,7 +191,7 @@ func newWorkConfig(opts []WorkOption) worker.Config {
 // The Worker renews the acquisition lock of each job until the job is finished or times out; see
 // [WithJobTimeout]. Its jobs have no context, so a lost lock shows only when the job is finished.
 type Worker struct {
-	inner *worker.Worker
+	inner any // *worker.Worker
 }
 
 // NewWorker returns a worker of a group's queue for the topics, which must exist unless
@@ -212,11 +205,12 @@ type Worker struct {
 // [ErrUnknownGroup] if a consumer group has that name. Without a quorum, the error for a topic that this node
 // does not know matches both ErrUnknownTopic and [ErrNoQuorum].
 func (l *Log) NewWorker(ctx context.Context, group string, topics []string, opts ...WorkOption) (*Worker, error) {
-	if err := l.beginQueueCall(ctx, group); err != nil {
+	in := instanceOf(l)
+	if err := in.beginQueueCall(ctx, group); err != nil {
 		return nil, err
 	}
-	defer l.end()
-	w, err := l.workers.Start(ctx, group, topics, newWorkConfig(opts), nil)
+	defer in.end()
+	w, err := in.workers.Start(ctx, group, topics, newWorkConfig(opts), nil)
 	if err != nil {
 		return nil, public(err)
 	}
@@ -230,7 +224,7 @@ func (l *Log) NewWorker(ctx context.Context, group string, topics []string, opts
 // [ErrTopicDeleted], [ErrUnknownGroup] if the queue was deleted, [ErrStorageFailed] or [ErrCorrupt].
 // After a corrupt batch, the queue continues once [Partition.DeleteRecords] has removed it.
 func (w *Worker) Take(ctx context.Context, limit int) ([]*Job, error) {
-	jobs, err := worker.Take[*Job](ctx, w.inner, limit)
+	jobs, err := worker.Take[*Job](ctx, workerOf(w), limit)
 	return jobs, public(err)
 }
 
@@ -243,9 +237,9 @@ func (w *Worker) Take(ctx context.Context, limit int) ([]*Job, error) {
 // that of ctx, the outcome may or may not be stored; if it is not, the jobs are delivered again. In a
 // cluster that is also true of ErrLockLost, because an outcome is sent again if its response was lost.
 func (w *Worker) Finish(ctx context.Context, outcome error, jobs ...*Job) error {
-	return public(w.inner.Finish(ctx, outcome, len(jobs), func(i int) *worker.Job { return jobs[i].inner() }))
+	return public(workerOf(w).Finish(ctx, outcome, len(jobs), func(i int) *worker.Job { return jobOf(jobs[i]) }))
 }
 
 // Close returns the unfinished jobs to the queue without counting their attempts, and blocks until that
 // is durable. A blocked Take returns [ErrClosed]. Later calls return the same result.
-func (w *Worker) Close() error { return public(w.inner.Close()) }
+func (w *Worker) Close() error { return public(workerOf(w).Close()) }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/replication"
 )
 
 // leatCluster is a cluster of three Logs with default settings: a record is acknowledged after at
@@ -29,7 +30,7 @@ const envLog = "LEAT_BENCH_LOG"
 
 // leatNode returns the configuration of one node.
 func leatNode(dir string, id uint64, raft, client string, seeds map[uint64]string) leat.Config {
-	cfg := leat.Config{Dir: dir, Cluster: &leat.ClusterConfig{
+	cfg := leat.Config{Dir: dir, Cluster: &replication.Config{
 		NodeID:     id,
 		RaftAddr:   raft,
 		ClientAddr: client,

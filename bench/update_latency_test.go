@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // offeredCallsMax bounds the calls in flight. Further ones start late, which counts toward their latency.
@@ -42,7 +42,7 @@ func BenchmarkUpdateLatency(b *testing.B) {
 
 // openDistantNode returns the leader of three nodes whose links have a round trip of 2 ms.
 func openDistantNode(b *testing.B) []tableNode {
-	c := leattest.NewCluster(b, clusterNodes)
+	c := replicationtest.NewCluster(b, clusterNodes)
 	for _, t := range updateTopics {
 		_, err := c.Node(1).CreateTopic(b.Context(), t, leat.TopicConfig{})
 		must(b, err)
@@ -53,7 +53,7 @@ func openDistantNode(b *testing.B) []tableNode {
 	must(b, awaitTopic(b.Context(), l, "accounts"))
 	rows, err := l.Table(b.Context(), "accounts")
 	must(b, err)
-	c.SlowAll(leattest.Link{Latency: time.Millisecond})
+	c.SlowAll(replicationtest.Link{Latency: time.Millisecond})
 	return []tableNode{{l, rows}}
 }
 

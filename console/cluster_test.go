@@ -17,6 +17,8 @@ import (
 	"github.com/leatlog/leat/console"
 	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // TestCluster views a three-node cluster through one node, while another is drained and then
@@ -24,9 +26,9 @@ import (
 func TestCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		access := leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "secret"}})
-		nodes := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, c *leat.Config) {
+		nodes := replicationtest.NewCluster(t, 3, replicationtest.WithNodeConfig(func(_ int, c *leat.Config) {
 			// All clients must authenticate, and the console reaches the other nodes as a node.
-			c.Cluster = &leat.ClusterConfig{HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 2 * time.Second, Kafka: []leat.KafkaOption{access}}
+			c.Cluster = &replication.Config{HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 2 * time.Second, Kafka: []leat.KafkaOption{access}}
 		}))
 		_, err := nodes.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 12})
 		require.NoError(t, err)
@@ -75,8 +77,8 @@ func TestCluster(t *testing.T) {
 // Nodes accept the console's connections but do not respond, as starting nodes do.
 func TestPagesWithSilentNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := leattest.NewCluster(t, 3, leattest.WithConfig(func(c *leat.Config) {
-			c.Cluster, c.Groups.OffsetsPartitions = &leat.ClusterConfig{DisableBalancing: true}, 1
+		nodes := replicationtest.NewCluster(t, 3, leattest.WithConfig(func(c *leat.Config) {
+			c.Cluster, c.Groups.OffsetsPartitions = &replication.Config{DisableBalancing: true}, 1
 		}))
 		ctx, l := t.Context(), nodes.Node(1)
 		_, err := l.CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 3})

@@ -26,6 +26,7 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // request is a page, with a form if it is posted. The form needs no confirmation.
@@ -383,7 +384,7 @@ func TestLiveViewReportsFaults(t *testing.T) {
 
 func TestLostQuorumIsNotShownAsEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := leattest.NewCluster(t, 3)
+		nodes := replicationtest.NewCluster(t, 3)
 		makeTopic(t, nodes.Node(1), "orders", 3)
 		store(t, nodes.Node(1), "orders", 0, "a", "b", "c")
 		require.NoError(t, nodes.Node(1).SetGroupOffsets(t.Context(), "billing", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "orders"}: {Offset: 1}}))

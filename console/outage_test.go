@@ -9,12 +9,14 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // newShopCluster returns three nodes with the topic orders and the group billing.
-func newShopCluster(t *testing.T) *leattest.Cluster {
-	nodes := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithConfig(func(c *leat.Config) {
-		c.Cluster, c.Groups.OffsetsPartitions = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 3 * time.Second}, 2
+func newShopCluster(t *testing.T) *replicationtest.Cluster {
+	nodes := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithConfig(func(c *leat.Config) {
+		c.Cluster, c.Groups.OffsetsPartitions = &replication.Config{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 3 * time.Second}, 2
 	}))
 	makeTopic(t, nodes.Node(1), "orders", 3)
 	store(t, nodes.Node(1), "orders", 0, "a", "b", "c")

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // storeNumberedRows creates the table t with 100 keys that start with a/, 120 long ones with b/, and 1 with c/.
@@ -114,7 +115,7 @@ func TestTableBrowse(t *testing.T) {
 
 func TestTableBrowseInCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := leattest.NewCluster(t, 3)
+		nodes := replicationtest.NewCluster(t, 3)
 		values := storeNumberedRows(t, nodes.Node(1))
 		checkPagesOfRows(t, visitInMemory(t, newConsole(t, nodes.Node(2), console.WithSharedTemplates())), values)
 	})

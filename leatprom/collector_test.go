@@ -19,11 +19,14 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leatprom"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // newLog returns a Log with topic a (two partitions, three records) and topic b (three partitions,
@@ -38,7 +41,7 @@ func newLog(t *testing.T) *leat.Log {
 // volumeBytes is the size of a cluster node's disk. A standalone Log is in memory.
 const volumeBytes = 4 << 30
 
-func openLog(t *testing.T, c *leat.ClusterConfig) *leat.Log {
+func openLog(t *testing.T, c *replication.Config) *leat.Log {
 	t.Helper()
 	if c != nil {
 		testenv.NeedsCluster(t)
@@ -48,7 +51,7 @@ func openLog(t *testing.T, c *leat.ClusterConfig) *leat.Log {
 		c.Seeds = map[uint64]string{c.NodeID: c.RaftAddr}
 		disk := faultdisk.New(1)
 		disk.SetCapacity(volumeBytes)
-		cfg.Machine.FS = disk.FS()
+		seam.Of(&cfg).FS = disk.FS()
 	}
 	l, err := leat.Open(t.Context(), cfg)
 	require.NoError(t, err)
@@ -87,7 +90,7 @@ func newKafkaLog(t *testing.T) *leat.Log {
 // newClusterLog is newKafkaLog as a single-node cluster.
 func newClusterLog(t *testing.T) *leat.Log {
 	t.Helper()
-	l := openLog(t, &leat.ClusterConfig{NodeID: 1, RaftAddr: addrtest.Free(t), ClientAddr: addrtest.Free(t)})
+	l := openLog(t, &replication.Config{NodeID: 1, RaftAddr: addrtest.Free(t), ClientAddr: addrtest.Free(t)})
 	fillLog(t, l)
 	joinGroup(t, l, "billing")
 	askKafka(t, l)
@@ -315,7 +318,7 @@ func TestQueueMetrics(t *testing.T) {
 
 func TestGroupMetricsOmitUnknownValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Groups.OffsetsPartitions = 1 }))
+		c := replicationtest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Groups.OffsetsPartitions = 1 }))
 		ctx, l := t.Context(), c.Node(1)
 		_, err := l.CreateTopic(ctx, "single", leat.TopicConfig{ReplicationFactor: 1})
 		require.NoError(t, err)
@@ -397,7 +400,7 @@ leat_cluster_proposal_errors_total{error="timeout"} 0
 // partitions.
 func TestClusterPartitionMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 2)
+		c := replicationtest.NewCluster(t, 2)
 		_, err := c.Node(1).CreateTopic(t.Context(), "a", leat.TopicConfig{Partitions: 4, ReplicationFactor: 1})
 		require.NoError(t, err)
 		onlyA := leatprom.WithTopics(func(topic string) bool { return topic == "a" })
@@ -419,7 +422,7 @@ func TestVolumeAndBuildMetrics(t *testing.T) {
 	disk := faultdisk.New(1)
 	disk.SetCapacity(volumeBytes)
 	cfg := leat.Config{}
-	cfg.Machine.FS = disk.FS()
+	seam.Of(&cfg).FS = disk.FS()
 	l, err := leat.Open(t.Context(), cfg)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, l.Close()) }()

@@ -27,6 +27,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -173,7 +174,7 @@ func newSite(t *testing.T) *site {
 
 func (s *site) open() {
 	var err error
-	s.cfg.Machine.FS = s.disk.FS()
+	seam.Of(&s.cfg).FS = s.disk.FS()
 	s.Log, err = leat.Open(s.t.Context(), s.cfg)
 	require.NoError(s.t, err)
 	ln, err := s.link.net.Node("site").Listen(siteAddr)

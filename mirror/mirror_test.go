@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/mirror"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestNewRejectsInvalidSettings(t *testing.T) {
@@ -157,7 +157,7 @@ func TestMirrorsOnClusterNodes(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				// Both topics are on the cluster, so that a node's failure hits the source and the target.
-				w, c := &world{t: t, exactlyOnce: exactlyOnce, logs: new(logBuffer)}, leattest.NewCluster(t, 3)
+				w, c := &world{t: t, exactlyOnce: exactlyOnce, logs: new(logBuffer)}, replicationtest.NewCluster(t, 3)
 				fixture.CreateTopic(t, c.Node(1), "in", leat.TopicConfig{Partitions: 3, Spread: true})
 				mirrors := make(map[int]*running)
 				start := func(id int) { mirrors[id] = run(t, mirror.Local(c.Node(id)), mirror.Local(c.Node(id)), w.config()) }
@@ -202,7 +202,7 @@ func TestMirrorsOnClusterNodes(t *testing.T) {
 // Every ping first waits for the silent broker, which must not pass for an outage of the whole target.
 func TestSilentTargetBrokerEndsTheRound(t *testing.T) {
 	inWorld(t, false, func(t *testing.T, w *world) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		fixture.CreateTopic(t, c.Node(1), "out", leat.TopicConfig{Partitions: 3, ReplicationFactor: 1, DedicatedShards: 3})
 		w.source.create("in", leat.TopicConfig{Partitions: 3})
 		reachable, cut := context.WithCancel(t.Context())
@@ -238,7 +238,7 @@ func TestSilentTargetBrokerEndsTheRound(t *testing.T) {
 
 func TestUnavailableTargetPartitionStopsNoOther(t *testing.T) {
 	inBothModes(t, func(t *testing.T, w *world) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		fixture.CreateTopic(t, c.Node(1), "out", leat.TopicConfig{Partitions: 3, ReplicationFactor: 1, DedicatedShards: 3})
 		w.source.create("in", leat.TopicConfig{Partitions: 3})
 		m := run(t, mirror.Local(w.source.Log), mirror.Remote(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial)), w.config())
@@ -273,7 +273,7 @@ func TestUnavailableTargetPartitionStopsNoOther(t *testing.T) {
 
 func TestMirrorLeavesSourceLeaderWhoseDiskHangs(t *testing.T) {
 	inWorld(t, true, func(t *testing.T, w *world) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		fixture.CreateTopic(t, c.Node(1), "in", leat.TopicConfig{})
 		fixture.Produce(t, c.Node(1), "in", 0, "0")
 		time.Sleep(10 * time.Second) // for the leaders to be balanced

@@ -11,8 +11,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/mirror"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // work finishes jobs of a queue one at a time, with an outcome for each, and returns their values.
@@ -130,7 +130,7 @@ func TestDeleteAfterTakesNoFailureForAnEmptyQueue(t *testing.T) {
 func TestDeleteAfterWaitsForJobsInCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, w := leattest.NewCluster(t, 3), &world{t: t, target: newSite(t), logs: new(logBuffer)}
+		c, w := replicationtest.NewCluster(t, 3), &world{t: t, target: newSite(t), logs: new(logBuffer)}
 		log := c.Node(1)
 		in := fixture.CreateTopic(t, log, "in", forever)
 		fixture.Produce(t, log, "in", 0, "0")

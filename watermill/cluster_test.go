@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 	leatwatermill "github.com/leatlog/leat/watermill"
 )
 
@@ -19,7 +20,7 @@ import (
 // invoice while one of the nodes goes down.
 func TestCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck()) // Watermill's router leaks goroutines
+		c := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck()) // Watermill's router leaks goroutines
 		for _, topic := range []string{"orders", "invoices"} {
 			_, err := c.Node(1).CreateTopic(t.Context(), topic, leat.TopicConfig{Partitions: 6})
 			require.NoError(t, err)
@@ -84,7 +85,7 @@ func TestCluster(t *testing.T) {
 // cluster.
 func TestGroupOnNodes(t *testing.T) {
 	testenv.SoakOnly(t, "Watermill's suite has subtests, so the cluster uses the real clock")
-	c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
+	c := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck())
 	universal(t, tests.Features{ConsumerGroups: true, ExactlyOnceDelivery: true, GuaranteedOrder: true, ForceShort: true},
 		leatwatermill.PublisherConfig{Key: byPayload}, leatwatermill.SubscriberConfig{Group: "test"}, c.Node(1), c.Node(2), c.Node(3))
 }

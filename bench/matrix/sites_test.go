@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 const (
@@ -93,8 +94,8 @@ func (e *env) dial(cfg leat.DialConfig) {
 }
 
 func (e *env) formCluster() {
-	c := leattest.NewCluster(e.t, 3, leattest.WithConfig(quiet))
-	c.SlowAll(leattest.Link{Latency: roundTrip / 2})
+	c := replicationtest.NewCluster(e.t, 3, leattest.WithConfig(quiet))
+	c.SlowAll(replicationtest.Link{Latency: roundTrip / 2})
 	for id := 1; id <= c.Len(); id++ {
 		c.SlowDisk(id, time.Millisecond)
 	}

@@ -27,6 +27,8 @@ import (
 	"github.com/leatlog/leat/internal/adminclient/accessadmin"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestServeResetsAdminPassword(t *testing.T) {
@@ -68,8 +70,8 @@ func TestResetAdminAppliesToAllNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		access := leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "lost"}}
-		c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{Kafka: []leat.KafkaOption{leat.WithKafkaAccess(access)}}
+		c := replicationtest.NewCluster(t, 3, replicationtest.WithNodeConfig(func(_ int, cfg *leat.Config) {
+			cfg.Cluster = &replication.Config{Kafka: []leat.KafkaOption{leat.WithKafkaAccess(access)}}
 		}))
 		connect := func(password string) *kgo.Client {
 			return kafkatest.Client(t, c.ClientAddrs()[0], kgo.Dialer(c.Dial), kgo.SASL(scram.Auth{User: "root", Pass: password}.AsSha256Mechanism()))
@@ -89,8 +91,8 @@ func TestSetOwnPasswordInACluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		access := leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "0"}, Mechanisms: []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"}}
-		c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{Kafka: []leat.KafkaOption{leat.WithKafkaAccess(access)}}
+		c := replicationtest.NewCluster(t, 3, replicationtest.WithNodeConfig(func(_ int, cfg *leat.Config) {
+			cfg.Cluster = &replication.Config{Kafka: []leat.KafkaOption{leat.WithKafkaAccess(access)}}
 		}))
 		var earlier *kgo.Client
 		for i, mechanism := range []sasl.Mechanism{

@@ -20,9 +20,11 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup/remote"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // tieredRecordBytes is the size of the values that produceTiered writes.
@@ -72,9 +74,9 @@ func TestCommandsReadSlowTieredStorage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := leattest.NewBucket()
 		var machines [4]leat.Config
-		nodes := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+		nodes := replicationtest.NewCluster(t, 3, replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
 			cfg.Remote, cfg.RetentionCheckInterval = &leat.RemoteConfig{Bucket: b}, 5*time.Second
-			machines[node].Machine.FS = cfg.Machine.FS
+			seam.Of(&machines[node]).FS = seam.Of(cfg).FS
 		}))
 		c := memoryCluster{nodes, t, nil, nodes.Dial}
 		c.must("", createTiered(1, "--replication-factor", "1")...)

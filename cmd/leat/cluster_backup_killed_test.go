@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 // observedConn reports the API of each request before it sends it.
@@ -41,7 +42,7 @@ func TestBackupSurvivesKilledBroker(t *testing.T) {
 		t.Run(key.Name(), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				c := newMemoryCluster(t, func(cfg *leat.Config) { cfg.Cluster.ReplicationFactor = 3 })
+				c := newMemoryCluster(t, func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).ReplicationFactor = 3 })
 				c.must("", "topic", "create", "t", "-p", "3")
 				for _, partition := range []string{"0", "1", "2"} {
 					c.must("a\n", "produce", "t", "--partition", partition)

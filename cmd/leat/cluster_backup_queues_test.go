@@ -30,6 +30,8 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // queueBackups backs up a Log in a bubble, by the command and by Checkpoint.
@@ -37,8 +39,8 @@ type queueBackups struct {
 	*testing.T
 	ctx   context.Context
 	l     *leat.Log
-	nodes *leattest.Cluster // nil for a standalone Log
-	fs    db.FS             // l's disk, which also holds the backups
+	nodes *replicationtest.Cluster // nil for a standalone Log
+	fs    db.FS                    // l's disk, which also holds the backups
 	addr  string
 	dial  func(ctx context.Context, network, addr string) (net.Conn, error)
 	dirs  int
@@ -64,12 +66,12 @@ func inQueueBackups(t *testing.T, heavy bool, fn func(x *queueBackups)) {
 					t.Cleanup(func() { require.NoError(t, x.l.Close()) })
 					x.addr, x.dial = leattest.ServeKafkaInMemory(t, x.l)
 				} else {
-					x.nodes = leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+					x.nodes = replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck(), replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
 						if !testenv.Soak() {
-							cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 1}
+							cfg.Cluster = &replication.Config{ShardsPerFactor: 1}
 						}
 						if cfg.Groups.OffsetsPartitions = 1; node == 1 {
-							x.fs = cfg.Machine.FS
+							x.fs = seam.Of(cfg).FS
 						}
 					}))
 					x.l, x.addr, x.dial = x.nodes.Node(1), x.nodes.ClientAddrs()[0], x.nodes.Dial
@@ -81,11 +83,11 @@ func inQueueBackups(t *testing.T, heavy bool, fn func(x *queueBackups)) {
 }
 
 func (x *queueBackups) open(dir string, asCluster bool) *leat.Log {
-	cfg := leat.Config{Dir: dir, Machine: seam.Machine{FS: x.fs}, Groups: leat.GroupsConfig{OffsetsPartitions: 1}, Logger: slog.New(slog.DiscardHandler)}
+	cfg := seam.With(leat.Config{Dir: dir, Groups: leat.GroupsConfig{OffsetsPartitions: 1}, Logger: slog.New(slog.DiscardHandler)}, seam.Machine{FS: x.fs})
 	if asCluster {
 		const seed = "node7:7001"
-		cfg.Machine.RaftFS, cfg.Machine.Network = raft.NewFS(x.fs), faultnet.New(1).Node("node7").Process()
-		cfg.Cluster = &leat.ClusterConfig{NodeID: 7, RaftAddr: seed, ClientAddr: "node7:9092", Insecure: true, Seeds: map[uint64]string{7: seed}}
+		seam.Of(&cfg).RaftFS, seam.Of(&cfg).Network = raft.NewFS(x.fs), faultnet.New(1).Node("node7").Process()
+		cfg.Cluster = &replication.Config{NodeID: 7, RaftAddr: seed, ClientAddr: "node7:9092", Insecure: true, Seeds: map[uint64]string{7: seed}}
 	}
 	l, err := leat.Open(x.ctx, cfg)
 	require.NoError(x, err)
@@ -231,7 +233,7 @@ func TestBackupDuringTransactionalAcks(t *testing.T) {
 			require.NoError(x, x.l.Update(x.ctx, func(tx *leat.Tx) error { return step(tx, []byte{chain}, 0) }))
 		}
 		if x.nodes != nil {
-			x.nodes.SlowAll(leattest.Link{Latency: 5 * time.Millisecond})
+			x.nodes.SlowAll(replicationtest.Link{Latency: 5 * time.Millisecond})
 		}
 		var acked [chains]atomic.Int64
 		ctx, stop := context.WithCancel(x.ctx)
@@ -349,7 +351,7 @@ func TestClusterBackupReportsHiddenQueues(t *testing.T) {
 	require.DirExists(t, dir)
 
 	var logged strings.Builder
-	l, err := leat.Open(t.Context(), leat.Config{Dir: "copy", Machine: seam.Machine{FS: fsys}, Logger: slog.New(slog.NewTextHandler(&logged, nil))})
+	l, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: "copy", Logger: slog.New(slog.NewTextHandler(&logged, nil))}, seam.Machine{FS: fsys}))
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(l.DeleteQueue(t.Context(), "q"), l.Close()))
 	require.Contains(t, logged.String(), "the backup lacks the queue's state")

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // TestClusterBackupRequiresACLs checks that only a user who sees all topics can back up, and that
@@ -188,7 +189,7 @@ func TestClusterBackupDuringOnePhaseCommits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newMemoryCluster(t, func(cfg *leat.Config) { cfg.TopicDefaults.Spread = false })
-		c.SlowAll(leattest.Link{Latency: time.Millisecond})
+		c.SlowAll(replicationtest.Link{Latency: time.Millisecond})
 		backUpDuringUpdates(t, c.Node(2), c.must)
 		require.Zero(t, c.Node(2).Metrics().Cluster.TwoPhaseCommits)
 	})

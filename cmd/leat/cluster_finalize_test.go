@@ -8,13 +8,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 func TestClusterFinalize(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newMemoryCluster(t, func(cfg *leat.Config) { cfg.Machine.LowestVersion = true })
+		c := newMemoryCluster(t, func(cfg *leat.Config) { seam.Of(cfg).LowestVersion = true })
 		version := func() int {
 			info, err := c.Node(2).ClusterInfo(t.Context())
 			require.NoError(t, err)

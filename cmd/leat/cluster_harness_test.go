@@ -12,12 +12,14 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // memoryCluster is three in-memory nodes, for commands that run in a testing/synctest bubble. Its
 // default replication factor is 2.
 type memoryCluster struct {
-	*leattest.Cluster
+	*replicationtest.Cluster
 	t      *testing.T
 	probes *serve.Probes // of node 1
 	dial   adminclient.DialFunc
@@ -26,13 +28,13 @@ type memoryCluster struct {
 func newMemoryCluster(t *testing.T, changes ...func(*leat.Config)) memoryCluster {
 	p := &serve.Probes{Serving: t.Context()}
 	p.Accepting.Store(true)
-	c := leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, ReplicationFactor: 2}
+	c := replicationtest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
+		cfg.Cluster = &replication.Config{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, ReplicationFactor: 2}
 		cfg.TopicDefaults.Spread = true // as in leat serve
 		for _, change := range changes {
 			change(cfg)
 		}
-	}), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+	}), replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
 		if node == 1 {
 			cfg.Health = &p.Health
 		}

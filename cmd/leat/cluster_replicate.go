@@ -19,8 +19,8 @@ import (
 // factorProperty is the replication factor of topics that do not specify one.
 const factorProperty = "default.replication.factor"
 
-// replication is the JSON output of cluster replicate.
-type replication struct {
+// factorChange is the JSON output of cluster replicate.
+type factorChange struct {
 	Before int `json:"before"`
 	After  int `json:"after"`
 }
@@ -87,7 +87,7 @@ func (a *app) checkLeatCluster(ctx context.Context, client *kgo.Client) error {
 }
 
 // setFactor sets the default replication factor. It returns once the reassignments have started.
-func (a *app) setFactor(ctx context.Context, adm *kadm.Client, factor string) (r replication, err error) {
+func (a *app) setFactor(ctx context.Context, adm *kadm.Client, factor string) (r factorChange, err error) {
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	described, err := adm.DescribeBrokerConfigs(ctx)

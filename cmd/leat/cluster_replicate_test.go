@@ -22,7 +22,7 @@ func TestClusterReplicate(t *testing.T) {
 			return n
 		}
 		require.Equal(t, 4*2, replicas())
-		require.Equal(t, replication{2, 3}, parse[replication](t, c.must("", "cluster", "replicate", "3", "--json")))
+		require.Equal(t, factorChange{2, 3}, parse[factorChange](t, c.must("", "cluster", "replicate", "3", "--json")))
 		require.Eventually(t, func() bool { return replicas() == 4*3 }, 20*time.Second, 10*time.Millisecond) // any broker may respond
 		require.Contains(t, c.fail("cluster", "replicate", "4"), "hint: each replica needs a broker that is up")
 		require.Equal(t, "the default replication factor is 3 (was 3)\n", c.must("", "cluster", "replicate", "3"))

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 func onDir(dir, line string) []string { return append(strings.Fields(line), "--dir", dir) }
@@ -146,10 +147,9 @@ func openNodes(t *testing.T, network *faultnet.Network) (dirs [3]string, nodes [
 		dirs[i] = t.TempDir()
 		id, host := uint64(i+1), fmt.Sprint("127.0.0.", i+1)
 		opening.Go(func() (err error) {
-			nodes[i], err = leat.Open(testContext(t), leat.Config{Dir: dirs[i], Socket: leat.UnixSocket(), WaitForLock: true, Logger: slog.New(slog.DiscardHandler),
-				Machine: seam.Machine{Network: network.Node(host).Process()},
-				Cluster: &leat.ClusterConfig{NodeID: id, RaftAddr: seeds[id], ClientAddr: host + ":9001", Seeds: seeds, Insecure: true,
-					Kafka: []leat.KafkaOption{leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "not a secret"}})}}})
+			nodes[i], err = leat.Open(testContext(t), seam.With(leat.Config{Dir: dirs[i], Socket: leat.UnixSocket(), WaitForLock: true, Logger: slog.New(slog.DiscardHandler),
+				Cluster: &replication.Config{NodeID: id, RaftAddr: seeds[id], ClientAddr: host + ":9001", Seeds: seeds, Insecure: true,
+					Kafka: []leat.KafkaOption{leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "not a secret"}})}}}, seam.Machine{Network: network.Node(host).Process()}))
 			if err == nil {
 				t.Cleanup(func() { assert.NoError(t, nodes[i].Close()) })
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/replication"
 )
 
 // withSilent returns c with nodes that accept the command's connections but never respond, as a starting
@@ -52,7 +53,7 @@ func TestDiagnosticsWithOfflinePartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newMemoryCluster(t, func(cfg *leat.Config) {
-			cfg.Cluster.ReplicationFactor, cfg.Cluster.DisableBalancing, cfg.Groups.OffsetsPartitions = 3, true, 1
+			replication.ConfigOf(cfg.Cluster).ReplicationFactor, replication.ConfigOf(cfg.Cluster).DisableBalancing, cfg.Groups.OffsetsPartitions = 3, true, 1
 		})
 		ctx, l := t.Context(), c.Node(1)
 		c.must("", "topic", "create", "t", "-p", "3", "-r", "1")
@@ -131,7 +132,9 @@ func TestClusterStatusWithStartingNodes(t *testing.T) {
 func TestGroupDescribeWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newMemoryCluster(t, func(cfg *leat.Config) { cfg.Cluster.ReplicationFactor, cfg.Groups.OffsetsPartitions = 3, 3 })
+		c := newMemoryCluster(t, func(cfg *leat.Config) {
+			replication.ConfigOf(cfg.Cluster).ReplicationFactor, cfg.Groups.OffsetsPartitions = 3, 3
+		})
 		c.must("a\n", "produce", "t", "--create")
 		groups := []string{"a", "b", "c"} // one in each partition of the offsets topic
 		for _, g := range groups {
@@ -151,7 +154,7 @@ func TestBackupWaitsForDeadBrokerToBeFenced(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newMemoryCluster(t, func(cfg *leat.Config) {
-			cfg.Cluster.ReplicationFactor, cfg.Cluster.HeartbeatInterval, cfg.Cluster.SessionTimeout = 3, 0, 0
+			replication.ConfigOf(cfg.Cluster).ReplicationFactor, replication.ConfigOf(cfg.Cluster).HeartbeatInterval, replication.ConfigOf(cfg.Cluster).SessionTimeout = 3, 0, 0
 		})
 		c.must("a\n", "produce", "t", "--create")
 		c.Kill(3)
@@ -165,7 +168,7 @@ func TestClusterStatusCountsHiddenPartitions(t *testing.T) {
 	monitor := []string{"cluster", "status", "--user", "monitor", root[2], root[3]}
 	synctest.Test(t, func(t *testing.T) {
 		c := newMemoryCluster(t, func(cfg *leat.Config) {
-			cfg.Cluster.Kafka = []leat.KafkaOption{leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "secret"}})}
+			replication.ConfigOf(cfg.Cluster).Kafka = []leat.KafkaOption{leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "secret"}})}
 		})
 		c.must("", append([]string{"topic", "create", "t", "-p", "3", "-r", "3"}, root...)...)
 		c.must("secret\n", append([]string{"user", "set", "monitor"}, root...)...)

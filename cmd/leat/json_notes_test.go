@@ -58,7 +58,7 @@ var jsonNotes = map[string]string{
 	"Report.several":                      "The partitions without a quorum that have several surviving replicas. They are not recovered",
 	"Report.first":                        "The node to start first; 0 while the report of another survivor is missing",
 	"Report.copy":                         "The path of the copy that was made before the directory was changed",
-	"replication.before":                  "The previous replication factor",
+	"factorChange.before":                 "The previous replication factor",
 	"clusterStatus.controller":            "-1 if there is none",
 	"clusterStatus.quorum":                "False if no responding broker knows a controller. The other fields then show the last known state",
 	"clusterStatus.metadata_voters":       "The brokers that vote on the metadata; null if unknown",

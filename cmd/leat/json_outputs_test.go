@@ -49,7 +49,7 @@ var jsonOutputs = map[string][]jsonOutput{
 	"cluster reassign":      {{[]reassignment{}, "for the partitions that move"}},
 	"cluster recover":       {{value: recovery.Report{}}},
 	"cluster remove":        {{value: removedNode{}}},
-	"cluster replicate":     {{value: replication{}}},
+	"cluster replicate":     {{value: factorChange{}}},
 	"cluster restore":       {{value: restoredDirectory{}}},
 	"cluster status":        {{value: clusterStatus{}}},
 	"console":               {{object("console"), "with the console's URL"}},

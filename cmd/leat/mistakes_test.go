@@ -31,6 +31,8 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // requireMessage checks that a message has each of the parts, and neither Kafka's generic text for an error code, nor a Go
@@ -152,13 +154,15 @@ func TestDrainWaitNamesCauseAndRemedy(t *testing.T) {
 			`start the nodes that are down \(O\)`},
 		"target goes down": {2, killOther, start, `waiting for node O, which is down or unreachable: start it`},
 		"target hangs":     {2, func(c memoryCluster, _, other int) { c.HangDisk(other) }, repair, `waiting for node O, (whose disk hangs|which is sick).*: repair`},
-		"copying": {2, func(c memoryCluster, _, _ int) { c.SlowAll(leattest.Link{Latency: 50 * time.Millisecond}) }, func(c memoryCluster, _, _ int) { c.Fast() },
+		"copying": {2, func(c memoryCluster, _, _ int) { c.SlowAll(replicationtest.Link{Latency: 50 * time.Millisecond}) }, func(c memoryCluster, _, _ int) { c.Fast() },
 			`being copied to other nodes \(shards left: \d+\)`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				c := newMemoryCluster(t, func(cfg *leat.Config) { cfg.Cluster.ReplicationFactor, cfg.Cluster.ShardsPerFactor = tc.factor, 3 })
+				c := newMemoryCluster(t, func(cfg *leat.Config) {
+					replication.ConfigOf(cfg.Cluster).ReplicationFactor, replication.ConfigOf(cfg.Cluster).ShardsPerFactor = tc.factor, 3
+				})
 				c.must("", "topic", "create", "t", "--partitions", "6")
 				c.must("a\n", "produce", "t")
 				node, other := 2, 3
@@ -199,7 +203,9 @@ func TestDeletedTopicDoesNotBlockADrain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				c := newMemoryCluster(t, func(cfg *leat.Config) { cfg.Cluster.ReplicationFactor, cfg.Cluster.ShardsPerFactor = 2, 3 })
+				c := newMemoryCluster(t, func(cfg *leat.Config) {
+					replication.ConfigOf(cfg.Cluster).ReplicationFactor, replication.ConfigOf(cfg.Cluster).ShardsPerFactor = 2, 3
+				})
 				c.must("", "topic", "create", "t", "--partitions", "3", "-r", tc.factor)
 				c.must("", "topic", "delete", "t")
 				require.Positive(t, c.nodeInfo(3).Replicas)
@@ -250,7 +256,9 @@ func awaitMessage(t *testing.T, want *regexp.Regexp, get func() string) string {
 func TestReplicateNamesTheNodeThatItWaitsFor(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newMemoryCluster(t, func(cfg *leat.Config) { cfg.Cluster.ReplicationFactor, cfg.Cluster.ShardsPerFactor = 1, 1 })
+		c := newMemoryCluster(t, func(cfg *leat.Config) {
+			replication.ConfigOf(cfg.Cluster).ReplicationFactor, replication.ConfigOf(cfg.Cluster).ShardsPerFactor = 1, 1
+		})
 		c.must("", "topic", "create", "t")
 		s := c.status()
 		target := 2
@@ -283,8 +291,8 @@ func (c memoryCluster) nodeInfo(node int) leat.NodeInfo {
 func TestDrainOfOnlyNodeInRack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{ReplicationFactor: 2, Rack: strconv.Itoa(node / 3)}
+		c := replicationtest.NewCluster(t, 3, replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
+			cfg.Cluster = &replication.Config{ReplicationFactor: 2, Rack: strconv.Itoa(node / 3)}
 		}))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 2})
 		require.NoError(t, err)
@@ -296,7 +304,7 @@ func TestDrainOfOnlyNodeInRack(t *testing.T) {
 func TestReplacedMachineAdviceHasNoCircle(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newMemoryCluster(t, func(cfg *leat.Config) { cfg.Cluster.ReplicationFactor = 3 })
+		c := newMemoryCluster(t, func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).ReplicationFactor = 3 })
 		c.must("", "topic", "create", "t")
 		c.must("a\n", "produce", "t")
 		c.Kill(3)
@@ -324,7 +332,7 @@ func TestReplacedMachineAdviceHasNoCircle(t *testing.T) {
 func TestRemovalOfOnlyNodeDoesNotAdviseADrain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		err := leattest.NewCluster(t, 1).Node(1).RemoveNode(t.Context(), 1)
+		err := replicationtest.NewCluster(t, 1).Node(1).RemoveNode(t.Context(), 1)
 		require.Error(t, err)
 		requireMessage(t, err.Error(), "node 1 is the only voter", "add another node")
 		require.NotContains(t, err.Error(), "drain")
@@ -353,7 +361,7 @@ func TestStartingNodeSaysWhatItWaitsFor(t *testing.T) {
 	p := &serve.Probes{Serving: ctx}
 	opened := make(chan error)
 	go func() {
-		_, err := leat.Open(ctx, leat.Config{InMemory: true, Health: &p.Health, Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: addrs[0], ClientAddr: addrs[1],
+		_, err := leat.Open(ctx, leat.Config{InMemory: true, Health: &p.Health, Cluster: &replication.Config{NodeID: 1, RaftAddr: addrs[0], ClientAddr: addrs[1],
 			Seeds: map[uint64]string{1: addrs[0], 2: addrs[2], 3: addrs[3]}}})
 		opened <- err
 	}()
@@ -415,7 +423,7 @@ func TestFailedDialNamesCauseAndRemedy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				c := leattest.NewCluster(t, 1)
+				c := replicationtest.NewCluster(t, 1)
 				_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 				require.NoError(t, err)
 				var stdout, stderr bytes.Buffer

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/term"
 
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
-	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
@@ -57,8 +56,6 @@ func brokerIDs(ids []int32) string {
 func errorText(err error) string {
 	var causes []error
 	switch e := err.(type) {
-	case *serve.FlagError:
-		return serve.NameFlags(errorText(e.Err), e.Dir)
 	case interface{ Unwrap() []error }:
 		causes = e.Unwrap()
 	case interface{ Unwrap() error }:

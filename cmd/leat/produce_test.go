@@ -406,7 +406,7 @@ func TestProduceNamesFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := faultdisk.New(1)
 	disk.SetCapacity(32 << 20)
-	l, err := leat.Open(t.Context(), leat.Config{Dir: "/volume", Machine: seam.Machine{FS: disk.FS()}})
+	l, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: "/volume"}, seam.Machine{FS: disk.FS()}))
 	require.NoError(t, err)
 	_, err = l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
 	require.NoError(t, err)

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // fillQueue creates a queue on partition 0 of a new topic "mails". One job is a dead letter, two are
@@ -161,7 +162,7 @@ func TestQueueAccess(t *testing.T) {
 func TestQueuesInCluster(t *testing.T) {
 	testenv.SoakOnly(t, "a cluster runs for up to a minute of virtual time")
 	synctest.Test(t, func(t *testing.T) {
-		nodes := leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Groups.OffsetsPartitions = 1 }))
+		nodes := replicationtest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Groups.OffsetsPartitions = 1 }))
 		c := memoryCluster{nodes, t, nil, nodes.Dial}
 		log := c.Node(1)
 		fillQueue(t, log, "mailer")

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store/salvage"
+	"github.com/leatlog/leat/replication"
 )
 
 // errLossNotAccepted ends a dry run that has found a loss, so that a script can tell it from one that has not.
@@ -65,6 +66,7 @@ func (a *app) salvage(ctx context.Context, d *directory, what leat.SalvageConfig
 		return err
 	}
 	cfg := leat.Config{Dir: d.path, Encryption: keys, Logger: slog.New(slog.NewTextHandler(cli.EscapingWriter{W: a.Stderr}, nil))}
+	cfg.Cluster = new(replication.Config) // in case the directory is that of a node
 	if d.bucket != "" {
 		b, release, err := serve.OpenBucket("--dir-bucket", d.bucket, settings.KeyFile(d.keyFile))
 		if err != nil {

@@ -13,13 +13,14 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/plaintext"
+	"github.com/leatlog/leat/internal/sim/seam"
 )
 
 // damagedDir returns a closed Log whose topic "orders" has three batches. The files that match a pattern have a flipped
 // bit in the second.
 func damagedDir(t *testing.T, apartBytes int, pattern string) (dir string) {
 	cfg := leat.Config{Dir: t.TempDir(), AutoCreateTopics: true}
-	cfg.Machine.ApartBytes = apartBytes
+	seam.Of(&cfg).ApartBytes = apartBytes
 	log, err := leat.Open(testContext(t), cfg)
 	require.NoError(t, err)
 	p, err := log.NewProducer()

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
 )
 
 // scenario is a command line for the tests that cover every command.
@@ -199,7 +200,7 @@ func withAccess(t *testing.T) target {
 func oneNode(t *testing.T) target {
 	addrs := addrtest.FreeN(t, 2)
 	log, err := leat.Open(testContext(t), leat.Config{InMemory: true,
-		Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: addrs[0], ClientAddr: addrs[1], Seeds: map[uint64]string{1: addrs[0]}, ShardsPerFactor: 1}})
+		Cluster: &replication.Config{NodeID: 1, RaftAddr: addrs[0], ClientAddr: addrs[1], Seeds: map[uint64]string{1: addrs[0]}, ShardsPerFactor: 1}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, log.Close()) })
 	g := target{addr: addrs[1]}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"reflect"
 	"strings"
 	"testing"
@@ -10,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -55,11 +53,6 @@ func TestServeErrorsNameFlags(t *testing.T) {
 		require.Contains(t, stderr, want, args)
 		require.NotRegexp(t, `[a-z]{2}[A-Z]|\w\.[A-Z]`, stderr, "a Go name")
 	}
-}
-
-func TestJoinedFlagErrorText(t *testing.T) {
-	joined := new(serve.Config).WithFlagNames(errors.Join(errors.New("set Join (--join)"), errors.New("close failed")))
-	require.Equal(t, "set --join\nclose failed", errorText(joined))
 }
 
 func TestSettingsNameExistingFields(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 // unitSetting returns the words of a setting of the systemd unit.
@@ -49,7 +50,7 @@ func TestUnitRestartsAfterCrash(t *testing.T) {
 func TestServeExitStatusOfClusterSettings(t *testing.T) {
 	t.Parallel()
 	addrs, dir := addrtest.FreeN(t, 4), t.TempDir()
-	log, err := leat.Open(testContext(t), leat.Config{Dir: dir, Cluster: &leat.ClusterConfig{
+	log, err := leat.Open(testContext(t), leat.Config{Dir: dir, Cluster: &replication.Config{
 		NodeID: 1, RaftAddr: addrs[0], ClientAddr: addrs[1], Seeds: map[uint64]string{1: addrs[0]}}})
 	require.NoError(t, err)
 	defer log.Close()

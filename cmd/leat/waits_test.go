@@ -80,7 +80,7 @@ func healthyBroker(t *testing.T) (string, adminclient.DialFunc) {
 func fullBroker(t *testing.T) (string, adminclient.DialFunc) {
 	disk := faultdisk.New(1)
 	disk.SetCapacity(32 << 20)
-	l, err := leat.Open(t.Context(), leat.Config{Dir: "/volume", Machine: seam.Machine{FS: disk.FS()}})
+	l, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: "/volume"}, seam.Machine{FS: disk.FS()}))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, l.Close()) })
 	withTopicAndTable(t, l)

@@ -26,6 +26,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/leatprom"
+	"github.com/leatlog/leat/replication"
 )
 
 // startNodes starts the scrape targets, keeps them under load until the test ends, and returns
@@ -210,7 +211,7 @@ func startCluster(t *testing.T) (metrics []string) {
 	logs := make([]*leat.Log, len(seeds))
 	opening, ctx := errgroup.WithContext(t.Context())
 	for n, addr := range seeds {
-		cfg := leat.Config{Dir: t.TempDir(), AutoCreateTopics: true, Cluster: &leat.ClusterConfig{NodeID: n, RaftAddr: addr, ClientAddr: addrtest.Free(t), Seeds: seeds}}
+		cfg := leat.Config{Dir: t.TempDir(), AutoCreateTopics: true, Cluster: &replication.Config{NodeID: n, RaftAddr: addr, ClientAddr: addrtest.Free(t), Seeds: seeds}}
 		opening.Go(func() (err error) {
 			logs[n-1], err = leat.Open(ctx, cfg)
 			return err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/replication"
 )
 
 // NodeConfig is the startup configuration of a service process.
@@ -44,7 +45,7 @@ func open(ctx context.Context, cfg *NodeConfig) (*service, error) {
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})).With("node", cfg.Node),
 	}
 	if !cfg.Alone { // a formerly standalone directory becomes the first node and keeps its data
-		config.Cluster = &leat.ClusterConfig{
+		config.Cluster = &replication.Config{
 			NodeID:     cfg.Node,
 			RaftAddr:   cfg.Raft,
 			ClientAddr: cfg.Client,

@@ -9,13 +9,14 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // A cluster has a lower limit on batches than a standalone Log.
 func TestRecoveryIntoCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
-		restored, live := leattest.New(t), leattest.NewCluster(t, 3).Node(1)
+		restored, live := leattest.New(t), replicationtest.NewCluster(t, 3).Node(1)
 		for log, value := range map[*leat.Log]string{restored: "old", live: "newer"} {
 			_, err := log.CreateTopic(ctx, "orders", leat.TopicConfig{})
 			require.NoError(t, err)

@@ -169,7 +169,7 @@ func (d *disk) records(t testing.TB) map[string][]string {
 	d.looks++
 	dir := fmt.Sprint("look", d.looks)
 	require.NoError(t, db.LinkDir(d.FS, "copy", dir))
-	l, err := leat.Open(t.Context(), leat.Config{Dir: dir, Machine: seam.Machine{FS: d.FS}})
+	l, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: dir}, seam.Machine{FS: d.FS}))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, l.Close()) }()
 	topics, err := l.Topics(t.Context())
@@ -280,7 +280,7 @@ func TestRunIncremental(t *testing.T) {
 	var once sync.Once
 	c.before = func(string) error {
 		once.Do(func() {
-			l, err := leat.Open(t.Context(), leat.Config{Dir: "copy", Machine: seam.Machine{FS: d.FS}})
+			l, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: "copy"}, seam.Machine{FS: d.FS}))
 			require.NoError(t, err)
 			require.NoError(t, l.Close())
 		})

@@ -99,7 +99,7 @@ func TestRunPreservesOpenedBackup(t *testing.T) {
 	c.add("t", 1).logs[0].grow(t)
 	d.mustRun(t, c)
 	require.NoError(t, db.LinkDir(d.FS, "copy", "other"))
-	l, err := leat.Open(t.Context(), leat.Config{Dir: "copy", Machine: seam.Machine{FS: d.FS}})
+	l, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: "copy"}, seam.Machine{FS: d.FS}))
 	require.NoError(t, err)
 	machine.Crash(0)
 	_ = l.Close() // may fail: the disk is gone

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
 )
 
 const day = 24 * time.Hour
@@ -30,11 +31,11 @@ func logConfig(t *testing.T, fsys db.FS, dir string, node bool) leat.Config {
 	if node {
 		testenv.NeedsCluster(t)
 	}
-	cfg := leat.Config{Dir: dir, Machine: seam.Machine{FS: fsys}}
+	cfg := seam.With(leat.Config{Dir: dir}, seam.Machine{FS: fsys})
 	if node {
 		const seed = "127.0.0.1:7001"
-		cfg.Machine.Network = faultnet.New(1).Node("127.0.0.1")
-		cfg.Cluster = &leat.ClusterConfig{NodeID: 1, RaftAddr: seed, ClientAddr: "127.0.0.1:9092", Seeds: map[uint64]string{1: seed}, ShardsPerFactor: 1}
+		seam.Of(&cfg).Network = faultnet.New(1).Node("127.0.0.1")
+		cfg.Cluster = &replication.Config{NodeID: 1, RaftAddr: seed, ClientAddr: "127.0.0.1:9092", Seeds: map[uint64]string{1: seed}, ShardsPerFactor: 1}
 	}
 	return cfg
 }

@@ -87,7 +87,7 @@ func (c *queueSource) step(fn func(q *queue.Queue)) {
 
 // jobs opens the backup, and returns the values of the queue's jobs.
 func (d *disk) jobs(t *testing.T) (values []string) {
-	l, err := leat.Open(t.Context(), leat.Config{Dir: "copy", Machine: seam.Machine{FS: d.FS}, Groups: leat.GroupsConfig{OffsetsPartitions: 1}})
+	l, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: "copy", Groups: leat.GroupsConfig{OffsetsPartitions: 1}}, seam.Machine{FS: d.FS}))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, l.Close()) }()
 	w, err := l.NewWorker(t.Context(), "q", []string{"t"})

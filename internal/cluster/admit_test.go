@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
 )
 
 // A request to a remote coordinator may repeat a partition. An invalid one is not reported as transient.
@@ -21,7 +22,7 @@ func TestAdmitAtRemoteCoordinator(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, leattest.WithConfig(func(cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 1, ReplicationFactor: 1, DisableBalancing: true}
+			cfg.Cluster = &replication.Config{ShardsPerFactor: 1, ReplicationFactor: 1, DisableBalancing: true}
 		}))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
 )
 
 // One Append sends a batch to a node with a stalled disk and another to a healthy node. The second
@@ -21,7 +22,7 @@ func TestAppendDoesNotWaitForStalledLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
+			cfg.Cluster = &replication.Config{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
 		}))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6, ReplicationFactor: 1})
 		require.NoError(t, err)

@@ -19,7 +19,8 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // usable opens and closes a directory as a standalone Log or a single-node cluster.
@@ -38,19 +39,19 @@ func TestJoinRejectsMisconfiguredNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var s outsiders
-		c := leattest.NewCluster(t, 3, s.option())
+		c := replicationtest.NewCluster(t, 3, s.option())
 		s.discover(t, c.Node(1))
 		clients := c.ClientAddrs()
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
 		steady := produceSteadily(t, c.Node(1), "t")
 		intruder := func(change func(cfg *leat.Config)) leat.Config {
-			cfg := s.node(func(cfg *leat.ClusterConfig) { cfg.Insecure = true })
+			cfg := s.node(func(cfg *replication.Config) { cfg.Insecure = true })
 			change(&cfg)
 			return cfg
 		}
 		own := func(id uint64) leat.Config { // a single-node cluster
-			return s.node(func(cfg *leat.ClusterConfig) {
+			return s.node(func(cfg *replication.Config) {
 				cfg.NodeID, cfg.Join, cfg.Insecure, cfg.Seeds = id, false, true, map[uint64]string{id: cfg.RaftAddr}
 			})
 		}
@@ -63,13 +64,13 @@ func TestJoinRejectsMisconfiguredNodes(t *testing.T) {
 				after func(t *testing.T, cfg leat.Config)
 			}{
 				{name: "another cluster id", has: []string{"Cluster.ClusterID", "other"}, cfg: func(*testing.T) leat.Config {
-					return intruder(func(cfg *leat.Config) { cfg.Cluster.ClusterID = "other" })
+					return intruder(func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).ClusterID = "other" })
 				}},
 				{name: "a directory of another cluster, by its id", is: leat.ErrForeignDirectory, has: []string{`"mine"`, `"other"`}, cfg: func(t *testing.T) leat.Config {
 					first := own(9)
-					first.Cluster.ClusterID = "mine"
+					replication.ConfigOf(first.Cluster).ClusterID = "mine"
 					usable(t, first)
-					first.Cluster.ClusterID = "other"
+					replication.ConfigOf(first.Cluster).ClusterID = "other"
 					return first
 				}},
 				{name: "a directory of another node", is: leat.ErrForeignDirectory, has: []string{"node 8", "node 9"}, cfg: func(t *testing.T) leat.Config {
@@ -79,31 +80,31 @@ func TestJoinRejectsMisconfiguredNodes(t *testing.T) {
 				}},
 				{name: "a directory without a cluster", is: leat.ErrForeignDirectory, has: []string{"standalone Log", "Join"}, cfg: func(t *testing.T) leat.Config {
 					return intruder(func(cfg *leat.Config) {
-						l, err := leat.Open(t.Context(), leat.Config{Dir: cfg.Dir, Machine: cfg.Machine})
+						l, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: cfg.Dir}, *seam.Of(cfg)))
 						require.NoError(t, err)
 						_, err = l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
 						require.NoError(t, err)
 						require.NoError(t, l.Close())
 					})
-				}, after: func(t *testing.T, cfg leat.Config) { usable(t, leat.Config{Dir: cfg.Dir, Machine: cfg.Machine}) }},
+				}, after: func(t *testing.T, cfg leat.Config) { usable(t, seam.With(leat.Config{Dir: cfg.Dir}, *seam.Of(&cfg))) }},
 				{name: "a node's directory without its cluster", is: leat.ErrForeignDirectory, has: []string{"Config.Cluster"}, cfg: func(t *testing.T) leat.Config {
 					first := own(9)
 					usable(t, first)
-					return leat.Config{Dir: first.Dir, Machine: first.Machine}
+					return seam.With(leat.Config{Dir: first.Dir}, *seam.Of(&first))
 				}},
 				{name: "the directory of a running node", is: leat.ErrLocked, cfg: func(*testing.T) leat.Config {
 					return intruder(func(cfg *leat.Config) { cfg.Dir = s.dir })
 				}},
 				{name: "the node id of a running node", has: []string{"node 2", s.seeds[2]}, cfg: func(*testing.T) leat.Config {
 					return intruder(func(cfg *leat.Config) {
-						cfg.Cluster.NodeID, cfg.Cluster.Seeds = 2, map[uint64]string{1: s.seeds[1], 3: s.seeds[3]}
+						replication.ConfigOf(cfg.Cluster).NodeID, replication.ConfigOf(cfg.Cluster).Seeds = 2, map[uint64]string{1: s.seeds[1], 3: s.seeds[3]}
 					})
 				}},
 				{name: "the Raft address of another", has: []string{"node 9", s.seeds[1], "in use"}, cfg: func(*testing.T) leat.Config {
-					return intruder(func(cfg *leat.Config) { cfg.Cluster.RaftAddr = s.seeds[1] })
+					return intruder(func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).RaftAddr = s.seeds[1] })
 				}},
 				{name: "the client address of another", has: []string{"node 9", clients[0], "in use"}, cfg: func(*testing.T) leat.Config {
-					return intruder(func(cfg *leat.Config) { cfg.Cluster.ClientAddr = clients[0] })
+					return intruder(func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).ClientAddr = clients[0] })
 				}, after: func(t *testing.T, _ leat.Config) {
 					info, err := c.Node(1).ClusterInfo(t.Context())
 					require.NoError(t, err)
@@ -111,18 +112,18 @@ func TestJoinRejectsMisconfiguredNodes(t *testing.T) {
 				}},
 				{name: "an advertised client address of another", has: []string{"node 9", clients[1], "node 2"}, cfg: func(*testing.T) leat.Config {
 					return intruder(func(cfg *leat.Config) {
-						cfg.Cluster.ClientAddr, cfg.Cluster.ClientListen = clients[1], cfg.Cluster.ClientAddr
+						replication.ConfigOf(cfg.Cluster).ClientAddr, replication.ConfigOf(cfg.Cluster).ClientListen = clients[1], replication.ConfigOf(cfg.Cluster).ClientAddr
 					})
 				}},
 				{name: "a seed's address that is another's", has: []string{"Seeds[1]", "node 2"}, cfg: func(*testing.T) leat.Config {
-					return intruder(func(cfg *leat.Config) { cfg.Cluster.Seeds = map[uint64]string{1: s.seeds[2]} })
+					return intruder(func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).Seeds = map[uint64]string{1: s.seeds[2]} })
 				}},
 				{name: "plain text to others", has: []string{"RaftAddr", "node1:", "Insecure"}, cfg: func(*testing.T) leat.Config {
-					return intruder(func(cfg *leat.Config) { cfg.Cluster.Insecure = false })
+					return intruder(func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).Insecure = false })
 				}},
 				{name: "plain text to clients", has: []string{"ClientListen", "0.0.0.0", "Insecure"}, cfg: func(*testing.T) leat.Config {
 					return intruder(func(cfg *leat.Config) {
-						cfg.Cluster.Insecure, cfg.Cluster.RaftAddr, cfg.Cluster.ClientListen = false, "127.0.0.1:7001", "0.0.0.0:9092"
+						replication.ConfigOf(cfg.Cluster).Insecure, replication.ConfigOf(cfg.Cluster).RaftAddr, replication.ConfigOf(cfg.Cluster).ClientListen = false, "127.0.0.1:7001", "0.0.0.0:9092"
 					})
 				}},
 			} {
@@ -166,9 +167,8 @@ func founders(network *faultnet.Network, n, seeds int) []leat.Config {
 	var cfgs []leat.Config
 	for id := uint64(1); id <= uint64(n); id++ {
 		fs := faultdisk.New(id).FS()
-		cfgs = append(cfgs, leat.Config{Dir: "/leat",
-			Machine: seam.Machine{FS: fs, RaftFS: multiraft.NewFS(fs), Network: network.Node(fmt.Sprintf("node%d", id))},
-			Cluster: &leat.ClusterConfig{NodeID: id, RaftAddr: all[id], ClientAddr: fmt.Sprintf("node%d:9092", id), Seeds: all, Insecure: true}})
+		cfgs = append(cfgs, seam.With(leat.Config{Dir: "/leat",
+			Cluster: &replication.Config{NodeID: id, RaftAddr: all[id], ClientAddr: fmt.Sprintf("node%d:9092", id), Seeds: all, Insecure: true}}, seam.Machine{FS: fs, RaftFS: multiraft.NewFS(fs), Network: network.Node(fmt.Sprintf("node%d", id))}))
 	}
 	return cfgs
 }
@@ -178,9 +178,9 @@ func TestBootstrapWithDifferentSeeds(t *testing.T) {
 	t.Parallel()
 	cfgs := founders(faultnet.New(1), 3, 3)
 	a, b, x := cfgs[0], cfgs[1], cfgs[2]
-	seeds := map[uint64]string{1: a.Cluster.RaftAddr, 2: b.Cluster.RaftAddr}
-	a.Cluster.Seeds, b.Cluster.Seeds = seeds, seeds
-	x.Cluster.Seeds = map[uint64]string{1: a.Cluster.RaftAddr, 3: x.Cluster.RaftAddr}
+	seeds := map[uint64]string{1: replication.ConfigOf(a.Cluster).RaftAddr, 2: replication.ConfigOf(b.Cluster).RaftAddr}
+	replication.ConfigOf(a.Cluster).Seeds, replication.ConfigOf(b.Cluster).Seeds = seeds, seeds
+	replication.ConfigOf(x.Cluster).Seeds = map[uint64]string{1: replication.ConfigOf(a.Cluster).RaftAddr, 3: replication.ConfigOf(x.Cluster).RaftAddr}
 	opened := make(chan error, 2)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -251,7 +251,7 @@ func TestOpenCancelled(t *testing.T) {
 func TestListenersSurviveMalformedInput(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
 		lead := c.Leader("t", 0)

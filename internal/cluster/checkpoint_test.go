@@ -18,6 +18,8 @@ import (
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // filesOf returns the sizes of the files that contain records, by name.
@@ -47,11 +49,11 @@ func TestCheckpointOfACluster(t *testing.T) {
 		defer cancel()
 		var retry retried
 		var fs db.FS
-		c := newCluster(t, 2, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+		c := newCluster(t, 2, leattest.WithoutLeakCheck(), replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
 			if node != 1 || fs != nil {
 				return
 			}
-			fs = cfg.Machine.FS
+			fs = seam.Of(cfg).FS
 			alone := *cfg
 			alone.Cluster = nil
 			l, err := leat.Open(ctx, alone)
@@ -134,7 +136,7 @@ func TestCheckpointOfACluster(t *testing.T) {
 		require.NoError(t, err)
 		require.ElementsMatch(t, []string{"one", "one.lock"}, names)
 
-		alone := leat.Config{Dir: "copies/one", Machine: seam.Machine{FS: fs}}
+		alone := seam.With(leat.Config{Dir: "copies/one"}, seam.Machine{FS: fs})
 		l, err = leat.Open(ctx, alone)
 		require.NoError(t, err)
 		require.Equal(t, before, quiet(l))
@@ -157,8 +159,8 @@ func TestCheckpointOfACluster(t *testing.T) {
 		require.ErrorContains(t, used, "opened as a Log")
 
 		const seed = "node7:7001"
-		l, err = leat.Open(ctx, leat.Config{Dir: "copies/one", Machine: seam.Machine{FS: fs, RaftFS: multiraft.NewFS(fs), Network: faultnet.New(1).Node("node7").Process()},
-			Cluster: &leat.ClusterConfig{NodeID: 7, RaftAddr: seed, ClientAddr: "node7:9092", Insecure: true, Seeds: map[uint64]string{7: seed}}})
+		l, err = leat.Open(ctx, seam.With(leat.Config{Dir: "copies/one",
+			Cluster: &replication.Config{NodeID: 7, RaftAddr: seed, ClientAddr: "node7:9092", Insecure: true, Seeds: map[uint64]string{7: seed}}}, seam.Machine{FS: fs, RaftFS: multiraft.NewFS(fs), Network: faultnet.New(1).Node("node7").Process()}))
 		require.NoError(t, err)
 		require.Equal(t, before, contentsOf(ctx, t, l))
 		require.NoError(t, l.Close())

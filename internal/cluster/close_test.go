@@ -12,16 +12,16 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/listen"
-	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // All nodes close concurrently while group members have marked records. The marks are committed.
 func TestConcurrentCloseCommitsMarks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6})
 		require.NoError(t, err)
 		p, err := c.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
@@ -74,22 +74,15 @@ func TestConcurrentCloseCommitsMarks(t *testing.T) {
 	})
 }
 
-// logHost is an engine.Host that serves clients from a Log, but begins only once it is told to stop.
-type logHost struct {
-	engine.Host
-	log *leat.Log
-}
-
-func (h logHost) ServeKafka(ctx context.Context, _ string, ln net.Listener) error {
-	<-ctx.Done()
-	return h.log.ServeKafka(ctx, ln)
-}
-
 // Closing a node before its listener starts serving returns no error.
 func TestCloseBeforeServing(t *testing.T) {
 	t.Parallel()
-	ls := listen.NewListeners(core.New(logHost{log: leattest.New(t)}, local.Machine{}, core.Config{ClientListen: "127.0.0.1:0"}))
+	ls := listen.NewListeners(core.New(nil, local.Machine{}, core.Config{ClientListen: "127.0.0.1:0"}))
 	require.NoError(t, ls.Bind())
-	ls.Serve()
+	log := leattest.New(t)
+	ls.Serve(func(ctx context.Context, _ string, ln net.Listener) error {
+		<-ctx.Done() // serving begins only once it is told to stop
+		return log.ServeKafka(ctx, ln)
+	})
 	require.NoError(t, ls.Close())
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
 )
 
 // All replicas of a topic are compacted, even through a node without a replica.
@@ -20,7 +21,7 @@ func TestCompactsAllReplicas(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{ReplicationFactor: 2, HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second}
+			cfg.Cluster = &replication.Config{ReplicationFactor: 2, HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second}
 		}))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1, CleanupPolicy: leat.Compact, DedicatedShards: 1})
 		require.NoError(t, err)

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // One update closes a stream, with an event and a row. Another appends unless it finds the row, and runs
@@ -51,7 +51,7 @@ func TestExpectPartitionHoldsUntilAllWritesAreStored(t *testing.T) {
 		time.Sleep(time.Second) // for the markers
 		before := end()
 
-		x.cluster.Slow(closer, rows, leattest.Link{Latency: 200 * time.Millisecond})
+		x.cluster.Slow(closer, rows, replicationtest.Link{Latency: 200 * time.Millisecond})
 		closed := make(chan error, 1)
 		go func() {
 			closed <- x.logs[closer-1].Update(ctx, func(tx *leat.Tx) error {
@@ -76,7 +76,7 @@ func TestExpectPartitionAcrossPartitions(t *testing.T) {
 		_, err := x.logs[0].CreateTopic(ctx, "other", leat.TopicConfig{Partitions: 1})
 		require.NoError(x, err)
 		if x.cluster != nil {
-			x.cluster.SlowAll(leattest.Link{Latency: 5 * time.Millisecond})
+			x.cluster.SlowAll(replicationtest.Link{Latency: 5 * time.Millisecond})
 		}
 		appendToBoth := func(node int, expected leat.Offset, ran func()) ([]leat.RecordMetadata, error) {
 			return x.logs[node].UpdateWithMetadata(ctx, func(tx *leat.Tx) error {

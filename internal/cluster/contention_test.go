@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // addTo adds n to a counter, and returns its new value.
@@ -47,7 +48,7 @@ func newContendedCluster(t *testing.T, partitions int, options ...leattest.Optio
 		require.NoError(t, c.increment(t.Context(), id, "warm"))
 	}
 	c.leader = c.Leader("t", 0)
-	c.SlowAll(leattest.Link{Latency: 5 * time.Millisecond})
+	c.SlowAll(replicationtest.Link{Latency: 5 * time.Millisecond})
 	return c
 }
 
@@ -134,7 +135,7 @@ func TestHotRowStaysOnNodeForSeveralCommits(t *testing.T) {
 	t.Parallel()
 	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
 		c := newContendedCluster(t, 1, path)
-		c.SlowAll(leattest.Link{Latency: time.Millisecond})
+		c.SlowAll(replicationtest.Link{Latency: time.Millisecond})
 		for _, callers := range []int{3, 6} {
 			var mu sync.Mutex
 			var nodes []int // of the commits, in order

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/replication"
 )
 
 // rotting is a cluster of three nodes with the topic "t", whose partitions each have a shard.
@@ -40,9 +41,9 @@ func newRotting(t *testing.T, topic leat.TopicConfig, records int, scrubDelay ti
 	t.Cleanup(cancel)
 	c := &rotting{t: t, ctx: ctx}
 	c.Cluster = simcluster.New(t, 3, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(node int, cfg *leat.Config) {
-		cfg.Machine.StoreOpened = func(s *store.Store) { c.stores.Store(node, s) }
-		cfg.Machine.Opened = func(n seam.Node) { c.nodes.Store(node, n) }
-		cfg.Machine.ScrubDelay, cfg.Cluster = scrubDelay, &leat.ClusterConfig{DisableBalancing: true}
+		seam.Of(cfg).StoreOpened = func(s *store.Store) { c.stores.Store(node, s) }
+		seam.Of(cfg).Opened = func(n seam.Node) { c.nodes.Store(node, n) }
+		seam.Of(cfg).ScrubDelay, cfg.Cluster = scrubDelay, &replication.Config{DisableBalancing: true}
 		cfg.Logger = cmp.Or(c.logger, cfg.Logger)
 		cfg.MemTableBytes = 64 << 20 // a disk is full with 512 MiB free
 	}}})

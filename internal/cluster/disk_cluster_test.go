@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
+	"github.com/leatlog/leat/replication"
 )
 
 // diskCluster is a cluster whose disks a test can modify while the nodes are stopped.
@@ -68,10 +69,10 @@ func (i *diskCluster) config(id int) leat.Config {
 		i.disks[id] = faultdisk.New(uint64(id))
 	}
 	fs := i.disks[id].FS()
-	cfg := leat.Config{Dir: diskClusterDir, Machine: seam.Machine{FS: fs, RaftFS: multiraft.NewFS(fs), Network: i.net.Node(fmt.Sprintf("node%d", id)).Process()},
-		Cluster: &leat.ClusterConfig{NodeID: uint64(id), RaftAddr: fmt.Sprintf("node%d:7001", id), ClientAddr: fmt.Sprintf("node%d:9092", id), Insecure: true,
-			Seeds: i.seeds, Join: i.seeds[uint64(id)] == "", HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 2 * time.Second}}
-	cfg.Machine.Opened = func(n seam.Node) { i.nodes.Store(id, n) }
+	cfg := seam.With(leat.Config{Dir: diskClusterDir,
+		Cluster: &replication.Config{NodeID: uint64(id), RaftAddr: fmt.Sprintf("node%d:7001", id), ClientAddr: fmt.Sprintf("node%d:9092", id), Insecure: true,
+			Seeds: i.seeds, Join: i.seeds[uint64(id)] == "", HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 2 * time.Second}}, seam.Machine{FS: fs, RaftFS: multiraft.NewFS(fs), Network: i.net.Node(fmt.Sprintf("node%d", id)).Process()})
+	seam.Of(&cfg).Opened = func(n seam.Node) { i.nodes.Store(id, n) }
 	if os.Getenv("LEAT_TEST_LOG") != "" {
 		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
@@ -144,7 +145,7 @@ func (i *diskCluster) appliedEqual(s leat.ShardInfo) bool {
 
 // recover runs recovery.Recover on a stopped node's directory.
 func (i *diskCluster) recover(id int, lost []uint64, execute bool, others ...*recovery.Report) (*recovery.Report, error) {
-	m := i.config(id).Machine
+	m := *seam.Of(new(i.config(id)))
 	cfg := recovery.Config{Dir: diskClusterDir, Lost: lost, Execute: execute, FS: m.FS, RaftFS: multiraft.NewFS(m.FS), Network: m.Network}
 	for _, o := range others {
 		cfg.Others = append(cfg.Others, o.Remains)

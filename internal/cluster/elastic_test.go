@@ -13,7 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // settled waits until every shard has a leader and none is being reassigned.
@@ -43,7 +44,7 @@ func TestJoinDrainRemove(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var again outsiders
-		c := leattest.NewCluster(t, 3, again.option())
+		c := replicationtest.NewCluster(t, 3, again.option())
 		again.discover(t, c.Node(1))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6})
 		require.NoError(t, err)
@@ -76,7 +77,7 @@ func TestJoinDrainRemove(t *testing.T) {
 		}
 
 		// A removed node is rejected permanently.
-		one := again.node(func(cfg *leat.ClusterConfig) {
+		one := again.node(func(cfg *replication.Config) {
 			cfg.NodeID, cfg.Join, cfg.Insecure = 1, false, true
 			cfg.RaftAddr, cfg.ClientAddr = cfg.Seeds[1], c.ClientAddrs()[0]
 		})
@@ -84,7 +85,7 @@ func TestJoinDrainRemove(t *testing.T) {
 		require.ErrorIs(t, openRefused(t, one), leat.ErrNodeRemoved)
 		// So is its id, with an empty directory.
 		delete(again.seeds, 1)
-		require.ErrorContains(t, openRefused(t, again.node(func(cfg *leat.ClusterConfig) { cfg.NodeID, cfg.Insecure = 1, true })), "node 1 was removed")
+		require.ErrorContains(t, openRefused(t, again.node(func(cfg *replication.Config) { cfg.NodeID, cfg.Insecure = 1, true })), "node 1 was removed")
 	})
 }
 
@@ -116,7 +117,7 @@ func TestReplacesAWipedNode(t *testing.T) {
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 3})
 		require.NoError(t, err)
 		c.SlowAll(loadLink)
@@ -161,7 +162,7 @@ func TestRollingRestart(t *testing.T) {
 func TestClusterOfFour(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 4)
+		c := replicationtest.NewCluster(t, 4)
 		for id := 1; id <= c.Len(); id++ {
 			_, err := c.Node(id).CreateTopic(t.Context(), fmt.Sprint("t", id), leat.TopicConfig{Partitions: 12})
 			require.NoError(t, err)

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
+	"github.com/leatlog/leat/replication"
 )
 
 // logWatcher closes seen when a log line contains a text.
@@ -77,7 +78,7 @@ func TestUnregisteredFounderGetsNewReplica(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	first := c.config(3) // responds to its peers, but cannot dial them
-	first.Machine.Network = listenOnly{first.Machine.Network}
+	seam.Of(&first).Network = listenOnly{seam.Of(&first).Network}
 	life, kill := context.WithCancel(ctx)
 	gone := make(chan error, 1)
 	go func() { _, err := leat.Open(life, first); gone <- err }()
@@ -113,10 +114,9 @@ func TestWrongSeedCannotClaimNodeID(t *testing.T) {
 		c.fill(1, "t", 1, 100)
 		c.stop(1)
 		fs := faultdisk.New(9).FS()
-		err := openRefused(t, leat.Config{Dir: diskClusterDir,
-			Machine: seam.Machine{FS: fs, RaftFS: multiraft.NewFS(fs), Network: c.net.Node("other1")},
-			Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: "other1:7001", ClientAddr: "other1:9092", Insecure: true,
-				Seeds: map[uint64]string{1: "other1:7001", 2: "other2:7001", 3: c.seeds[3]}}})
+		err := openRefused(t, seam.With(leat.Config{Dir: diskClusterDir,
+			Cluster: &replication.Config{NodeID: 1, RaftAddr: "other1:7001", ClientAddr: "other1:9092", Insecure: true,
+				Seeds: map[uint64]string{1: "other1:7001", 2: "other2:7001", 3: c.seeds[3]}}}, seam.Machine{FS: fs, RaftFS: multiraft.NewFS(fs), Network: c.net.Node("other1")}))
 		require.ErrorContains(t, err, "seeds belong to another cluster: in this cluster node 2 is at node2:7001, not other2:7001")
 
 		require.NoError(t, c.start(1))

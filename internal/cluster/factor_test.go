@@ -17,6 +17,8 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // awaitFactor waits until every shard has exactly factor replicas, all voters.
@@ -38,7 +40,7 @@ func awaitFactor(t testing.TB, ctx context.Context, l *leat.Log, factor int) {
 func TestClusterGrowsFromSingleNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck())
+		c := replicationtest.NewCluster(t, 1, leattest.WithoutLeakCheck())
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		one := c.Node(1)
@@ -109,13 +111,13 @@ func TestClusterGrowsFromSingleNode(t *testing.T) {
 func TestChosenFactorStaysWhenNodesJoin(t *testing.T) {
 	t.Parallel()
 	for name, choose := range map[string]func(*leat.Config){
-		"cluster":        func(cfg *leat.Config) { cfg.Cluster = &leat.ClusterConfig{ReplicationFactor: 1} },
+		"cluster":        func(cfg *leat.Config) { cfg.Cluster = &replication.Config{ReplicationFactor: 1} },
 		"topic defaults": func(cfg *leat.Config) { cfg.TopicDefaults.ReplicationFactor = 1 },
 		"call":           func(*leat.Config) {},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(choose))
+				c := replicationtest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(choose))
 				_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 				require.NoError(t, err)
 				if name == "call" {
@@ -139,7 +141,7 @@ func TestClusterOfTwoSeedsWarnsOfItsFactor(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		warning := &logWaiter{message: "default replication factor is low for the cluster size", logged: make(chan struct{})}
-		leattest.NewCluster(t, 2, leattest.WithoutLeakCheck(), leattest.WithConfig(warning.listen)).AddNode()
+		replicationtest.NewCluster(t, 2, leattest.WithoutLeakCheck(), leattest.WithConfig(warning.listen)).AddNode()
 		require.Eventually(t, warning.wasLogged, 2*time.Minute, time.Second)
 	})
 }

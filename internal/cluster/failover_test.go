@@ -16,6 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // The controller fails while it also leads partitions. With four nodes, each shard has a node
@@ -35,8 +37,8 @@ func TestFailoverPause(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				const nodes, partitions = 4, 4
-				c := leattest.NewCluster(t, nodes, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
-					cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 2 * time.Second, SessionTimeout: 9 * time.Second}
+				c := replicationtest.NewCluster(t, nodes, leattest.WithoutLeakCheck(), replicationtest.WithNodeConfig(func(_ int, cfg *leat.Config) {
+					cfg.Cluster = &replication.Config{HeartbeatInterval: 2 * time.Second, SessionTimeout: 9 * time.Second}
 				}))
 				ctx := kafkatest.Context(t)
 				_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: partitions, ReplicationFactor: 3})

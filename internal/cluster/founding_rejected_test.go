@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/replication"
 )
 
 // standaloneDir returns the directory of a standalone Log with one record in topic t.
@@ -44,7 +45,7 @@ func nodeConfig(t testing.TB, id uint64, dir string, seeds map[uint64]string) le
 	if addr == "" {
 		addr = addrtest.Free(t)
 	}
-	return leat.Config{Dir: dir, Cluster: &leat.ClusterConfig{NodeID: id, RaftAddr: addr, ClientAddr: addrtest.Free(t), Seeds: seeds}}
+	return leat.Config{Dir: dir, Cluster: &replication.Config{NodeID: id, RaftAddr: addr, ClientAddr: addrtest.Free(t), Seeds: seeds}}
 }
 
 // If a standalone directory cannot be converted, the error gives advice and the directory is
@@ -64,7 +65,7 @@ func TestFoundingRejectsUnconvertibleDirectory(t *testing.T) {
 
 	dir := standaloneDir(t, leat.TopicConfig{})
 	cfg := nodeConfig(t, 2, dir, map[uint64]string{1: addrtest.Free(t)})
-	cfg.Cluster.Join = true
+	replication.ConfigOf(cfg.Cluster).Join = true
 	_, err := leat.Open(t.Context(), cfg)
 	require.ErrorContains(t, err, "Join requires an empty directory: open an empty directory instead")
 	requireStandalone(t, dir)

@@ -23,6 +23,8 @@ import (
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // logContents is a Log's state as applications see it.
@@ -174,7 +176,7 @@ func TestStandaloneLogBecomesCluster(t *testing.T) {
 		var before logContents
 		var retry retried
 		filled := false
-		c := newCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+		c := newCluster(t, 3, leattest.WithoutLeakCheck(), replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
 			if node != 1 || filled {
 				return
 			}
@@ -257,7 +259,7 @@ func TestClientsSurviveStandaloneConversion(t *testing.T) {
 	ctx := kafkatest.Context(t)
 	seeds := map[uint64]string{1: addrtest.Free(t)}
 	cfg := nodeConfig(t, 1, t.TempDir(), seeds)
-	addr := cfg.Cluster.ClientAddr
+	addr := replication.ConfigOf(cfg.Cluster).ClientAddr
 	l, err := leat.Open(ctx, leat.Config{Dir: cfg.Dir})
 	require.NoError(t, err)
 	_, err = l.CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 3})

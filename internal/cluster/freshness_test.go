@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/kafkatest"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // firstRecord returns the first element of a sequence; ok is false if it is empty.
@@ -118,7 +118,7 @@ func TestReadsOnStaleReplica(t *testing.T) {
 
 		leader := c.Leader("t", 0)
 		follower := 1 + leader%3
-		c.Slow(leader, follower, leattest.Link{Latency: 20 * time.Millisecond})
+		c.Slow(leader, follower, replicationtest.Link{Latency: 20 * time.Millisecond})
 		readAll("lagging", follower, write(leader), false)
 		c.Fast()
 

@@ -13,6 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // Marked offsets of a deleted topic are dropped, wherever the coordinator is, and the member
@@ -69,8 +71,8 @@ func TestMarksOfADeletedTopic(t *testing.T) {
 func TestGroupsWithDeadNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
+		c := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
+			cfg.Cluster = &replication.Config{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
 		}))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)

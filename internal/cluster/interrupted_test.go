@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // The caller leaves after its batches have locked their rows, and before the coordinator has the commit.
@@ -45,7 +45,7 @@ func TestUpdateErrorAfterDeadline(t *testing.T) {
 		_, follower := s.roles()
 		l := s.Node(follower)
 		require.NoError(t, increment(t.Context(), l, "k", "far"))
-		s.SlowAll(leattest.Link{Latency: 5 * time.Millisecond})
+		s.SlowAll(replicationtest.Link{Latency: 5 * time.Millisecond})
 		// sweep extends the deadline until an Update succeeds, and reports whether an outcome was unknown.
 		sweep := func(topic string) (unknown bool) {
 			for limit := time.Millisecond; limit < 150*time.Millisecond; limit += 6 * time.Millisecond {

@@ -115,8 +115,8 @@ func (n *Node) activate(ctx context.Context) error {
 
 // ServeClients starts serving the client addresses, until the node closes. The Log must use n as its
 // engine by then, because the coordinators need both.
-func (n *Node) ServeClients() error {
-	n.Parts.Listeners.Serve()
+func (n *Node) ServeClients(serve listen.ServeFunc) error {
+	n.Parts.Listeners.Serve(serve)
 	n.Core.SetServing(true)
 	n.Parts.Transactions.Start()
 	for _, sh := range n.Core.Shards.All() {

@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/sim/seam"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // A node with a stale leader table lists a partition's groups on the former leader. The response
@@ -22,8 +22,8 @@ func TestListGroupsRetriesAfterLeadershipTransfer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var nodes [4]*cluster.Node // by id
-		c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(id int, cfg *leat.Config) {
-			cfg.Machine.Opened = func(n seam.Node) { nodes[id] = n.(*cluster.Node) }
+		c := replicationtest.NewCluster(t, 3, replicationtest.WithNodeConfig(func(id int, cfg *leat.Config) {
+			seam.Of(cfg).Opened = func(n seam.Node) { nodes[id] = n.(*cluster.Node) }
 		}))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)

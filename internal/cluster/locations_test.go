@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 // movingCluster is a diskCluster whose nodes can start on other hosts.
@@ -34,15 +35,15 @@ type movingCluster struct {
 
 func newMovingCluster(t *testing.T) *movingCluster {
 	c := &movingCluster{diskCluster: newDiskCluster(t, 3, nil), hosts: map[int]string{1: "node1", 2: "node2", 3: "node3"}}
-	c.tune = func(cfg *leat.Config) { c.place(cfg, c.hosts[int(cfg.Cluster.NodeID)]) }
+	c.tune = func(cfg *leat.Config) { c.place(cfg, c.hosts[int(replication.ConfigOf(cfg.Cluster).NodeID)]) }
 	c.write(1)
 	return c
 }
 
 // place configures a node for a host.
 func (c *movingCluster) place(cfg *leat.Config, host string) {
-	n := cfg.Cluster
-	cfg.Machine.Network = c.net.Node(host).Process()
+	n := replication.ConfigOf(cfg.Cluster)
+	seam.Of(cfg).Network = c.net.Node(host).Process()
 	n.RaftAddr, n.ClientAddr, n.Seeds = host+":7001", host+":9092", maps.Clone(n.Seeds)
 	if from := c.stopped[int(n.NodeID)]; from != "" {
 		n.MovedFrom = from + ":7001"
@@ -107,7 +108,7 @@ func (c *movingCluster) blocked(id int, host string, disk *faultdisk.Disk, chang
 
 func (c *movingCluster) openWithin(timeout time.Duration, id int, host string, disk *faultdisk.Disk, change func(*leat.Config)) (*leat.Log, error) {
 	cfg := c.config(id)
-	cfg.Machine = seam.Machine{FS: disk.FS(), RaftFS: multiraft.NewFS(disk.FS())}
+	*seam.Of(&cfg) = seam.Machine{FS: disk.FS(), RaftFS: multiraft.NewFS(disk.FS())}
 	c.place(&cfg, host)
 	if change != nil {
 		change(&cfg)
@@ -128,7 +129,7 @@ func TestAllNodesChangeAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newMovingCluster(t)
 		c.stop(1, 2, 3)
-		other, err := c.open(3, "node3", faultdisk.New(9), func(cfg *leat.Config) { cfg.Cluster.Seeds = map[uint64]string{3: "node3:7001"} })
+		other, err := c.open(3, "node3", faultdisk.New(9), func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).Seeds = map[uint64]string{3: "node3:7001"} })
 		require.NoError(t, err, "another cluster, at a former address")
 		c.move("a", "b", "c")
 		c.stopped = map[int]string{1: "node1", 2: "node2"}
@@ -171,7 +172,7 @@ func TestOneNodeChangesAddress(t *testing.T) {
 		err := c.blocked(3, "c", c.disks[3], nil)
 		require.ErrorContains(t, err, "no response from node 2 at node2:7001 (")
 		require.ErrorContains(t, err, "make sure that node 3 is stopped at node3:7001")
-		err = c.blocked(3, "c", c.disks[3], func(cfg *leat.Config) { cfg.Cluster.Seeds[2] = "b:7001" })
+		err = c.blocked(3, "c", c.disks[3], func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).Seeds[2] = "b:7001" })
 		require.Regexp(t, `no response from node 2 at b:7001 \(.*\); check that the seeds`, err.Error())
 		c.stopped[3] = "node3"
 		require.NoError(t, c.start(3))
@@ -308,7 +309,7 @@ func TestInterruptedMoveStartsOver(t *testing.T) {
 		c := newMovingCluster(t)
 		c.stop(1)
 		for range 2 { // node 3 responds, but only node 2 accepts
-			err := c.blocked(1, "a", c.disks[1], func(cfg *leat.Config) { cfg.Machine.Network = withoutLocate{cfg.Machine.Network, "node3:7001"} })
+			err := c.blocked(1, "a", c.disks[1], func(cfg *leat.Config) { seam.Of(cfg).Network = withoutLocate{seam.Of(cfg).Network, "node3:7001"} })
 			require.ErrorContains(t, err, "no response from node 3")
 		}
 		require.NoError(t, c.start(1), "at the former address")
@@ -351,7 +352,7 @@ func TestClientAddressOfRunningNode(t *testing.T) {
 		c.stop(taker)
 		addr := c.hosts[owner] + ":9092"
 		mistake := func(cfg *leat.Config) {
-			cfg.Cluster.ClientAddr, cfg.Cluster.ClientListen = addr, cfg.Cluster.ClientAddr
+			replication.ConfigOf(cfg.Cluster).ClientAddr, replication.ConfigOf(cfg.Cluster).ClientListen = addr, replication.ConfigOf(cfg.Cluster).ClientAddr
 		}
 		c.net.Cut(c.hosts[taker], c.hosts[owner])
 		require.ErrorIs(t, c.blocked(taker, c.hosts[taker], c.disks[taker], mistake), context.DeadlineExceeded)
@@ -393,15 +394,15 @@ func TestNameGetsAnotherIPAddress(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var names sync.Map
-		c := newDiskCluster(t, 3, func(cfg *leat.Config) { cfg.Machine.Network = resolving{cfg.Machine.Network, &names} })
+		c := newDiskCluster(t, 3, func(cfg *leat.Config) { seam.Of(cfg).Network = resolving{seam.Of(cfg).Network, &names} })
 		c.fill(1, "before", 3, 6)
 		c.net.Isolate("node3")
 		c.disks[3].Crash(0)
 		c.stop(3)
 		names.Store("node3", "pod")
 		c.tune = func(cfg *leat.Config) {
-			cfg.Machine.Network = resolving{c.net.Node("pod").Process(), &names}
-			cfg.Cluster.RaftListen, cfg.Cluster.ClientListen = ":7001", ":9092"
+			seam.Of(cfg).Network = resolving{c.net.Node("pod").Process(), &names}
+			replication.ConfigOf(cfg.Cluster).RaftListen, replication.ConfigOf(cfg.Cluster).ClientListen = ":7001", ":9092"
 		}
 		began := time.Now()
 		require.NoError(t, c.start(3))

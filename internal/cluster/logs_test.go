@@ -14,12 +14,14 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // stopAfter returns an option that gives producers d to flush when their Log closes.
 func stopAfter(d time.Duration) leattest.Option {
 	return leattest.WithConfig(func(cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, CloseTimeout: d}
+		cfg.Cluster = &replication.Config{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, CloseTimeout: d}
 	})
 }
 
@@ -44,7 +46,7 @@ func readAll(t testing.TB, l *leat.Log, topic string, n int) []leat.Record {
 }
 
 // onAll calls do concurrently for every node's Log, and returns the errors.
-func onAll(c *leattest.Cluster, do func(i int, l *leat.Log) error) []error {
+func onAll(c *replicationtest.Cluster, do func(i int, l *leat.Log) error) []error {
 	errs := make([]error, c.Len())
 	var all sync.WaitGroup
 	for i := range errs {
@@ -74,9 +76,9 @@ type outsiders struct {
 
 // option returns the leattest option for a cluster that will have outsiders.
 func (s *outsiders) option() leattest.Option {
-	return leattest.WithNodeConfig(func(id int, cfg *leat.Config) {
+	return replicationtest.WithNodeConfig(func(id int, cfg *leat.Config) {
 		if id == 1 {
-			s.machine, s.dir = cfg.Machine, cfg.Dir
+			s.machine, s.dir = *seam.Of(cfg), cfg.Dir
 		}
 	})
 }
@@ -92,13 +94,13 @@ func (s *outsiders) discover(t testing.TB, l *leat.Log) {
 }
 
 // node returns the config of a joining node 9, with its own directory and ports.
-func (s *outsiders) node(changes ...func(*leat.ClusterConfig)) leat.Config {
+func (s *outsiders) node(changes ...func(*replication.Config)) leat.Config {
 	n := s.made.Add(1)
-	cfg := leat.Config{Dir: fmt.Sprintf("/stranger%d", n), Machine: s.machine, Cluster: &leat.ClusterConfig{NodeID: 9, Join: true, Seeds: s.seeds,
+	cfg := seam.With(leat.Config{Dir: fmt.Sprintf("/stranger%d", n), Cluster: &replication.Config{NodeID: 9, Join: true, Seeds: s.seeds,
 		RaftAddr: fmt.Sprintf("node1:%d", 20000+n), ClientAddr: fmt.Sprintf("node1:%d", 30000+n),
-		HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second}}
+		HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second}}, s.machine)
 	for _, change := range changes {
-		change(cfg.Cluster)
+		change(replication.ConfigOf(cfg.Cluster))
 	}
 	return cfg
 }

@@ -15,13 +15,14 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // A node is drained and removed over Kafka's protocol, through any node and while it is down.
 func TestKafkaDrainRemove(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
+		c := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck())
 		require.Equal(t, 4, c.AddNode())
 		ctx := kafkatest.Context(t)
 		require.Eventually(t, func() bool { // node 1 places the topic

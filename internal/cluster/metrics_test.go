@@ -12,13 +12,13 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/kafkatest"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestMetrics(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		topic, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6, MinInSyncReplicas: 3})
 		require.NoError(t, err)
 		p, err := c.Node(1).NewProducer()

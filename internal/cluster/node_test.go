@@ -11,12 +11,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestClusterBootstraps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		for id := 1; id <= c.Len(); id++ {
 			info, err := c.Node(id).ClusterInfo(t.Context())
 			require.NoError(t, err)
@@ -28,7 +28,7 @@ func TestClusterBootstraps(t *testing.T) {
 func TestProducesAndConsumesOnEveryNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6})
 		require.NoError(t, err)
 		const each = 300
@@ -55,7 +55,7 @@ func TestProducesAndConsumesOnEveryNode(t *testing.T) {
 func TestFailsOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
 		first := c.Leader("t", 0)
@@ -85,7 +85,7 @@ func TestFailsOver(t *testing.T) {
 func TestGroupOnEveryNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 4})
 		require.NoError(t, err)
 		const n = 200

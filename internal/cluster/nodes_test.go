@@ -10,11 +10,12 @@ import (
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // testCluster is a cluster of Logs, with access to their cluster.Nodes.
 type testCluster struct {
-	*leattest.Cluster
+	*replicationtest.Cluster
 	mu    sync.Mutex
 	nodes map[int]*cluster.Node
 }
@@ -23,14 +24,14 @@ type testCluster struct {
 func newCluster(t testing.TB, n int, options ...leattest.Option) *testCluster {
 	t.Helper()
 	c := &testCluster{nodes: make(map[int]*cluster.Node)}
-	keep := leattest.WithNodeConfig(func(id int, cfg *leat.Config) {
-		cfg.Machine.Opened = func(n seam.Node) {
+	keep := replicationtest.WithNodeConfig(func(id int, cfg *leat.Config) {
+		seam.Of(cfg).Opened = func(n seam.Node) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.nodes[id] = n.(*cluster.Node)
 		}
 	})
-	c.Cluster = leattest.NewCluster(t, n, append(options, keep)...)
+	c.Cluster = replicationtest.NewCluster(t, n, append(options, keep)...)
 	return c
 }
 
@@ -47,7 +48,7 @@ func (c *testCluster) partition(id int, topic string, number int32) *nodePartiti
 }
 
 // lowestVersion makes a cluster start like one that an earlier release has formed, so every Update is a Kafka transaction.
-var lowestVersion = leattest.WithConfig(func(cfg *leat.Config) { cfg.Machine.LowestVersion = true })
+var lowestVersion = leattest.WithConfig(func(cfg *leat.Config) { seam.Of(cfg).LowestVersion = true })
 
 // onBothCommitPaths runs a test in two bubbles. With path, an Update within one shard commits in one phase in
 // the first, and as a Kafka transaction in the second.
@@ -61,7 +62,7 @@ func onBothCommitPaths(t *testing.T, test func(t *testing.T, path leattest.Optio
 }
 
 // loadLink is the network of tests with a load loop. Without latency the loop would stop the virtual clock.
-var loadLink = leattest.Link{Latency: 5 * time.Millisecond}
+var loadLink = replicationtest.Link{Latency: 5 * time.Millisecond}
 
 // runCase replaces t.Run for cases that share a cluster, because a testing/synctest bubble cannot
 // have subtests.

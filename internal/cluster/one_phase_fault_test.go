@@ -16,8 +16,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // mixedCall is an Update that increments some rows, and produces a mail with the values that it read.
@@ -36,8 +37,8 @@ func TestMixedCommitPathsUnderFaults(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		seed := testenv.Seed()
-		s := newShop(t, leattest.WithSeed(seed), leattest.WithNodeConfig(func(_ int, c *leat.Config) { c.Machine.RaftLogEntries = 64 }))
-		link := leattest.Link{Latency: 4 * time.Millisecond, Jitter: 6 * time.Millisecond}
+		s := newShop(t, replicationtest.WithSeed(seed), replicationtest.WithNodeConfig(func(_ int, c *leat.Config) { seam.Of(c).RaftLogEntries = 64 }))
+		link := replicationtest.Link{Latency: 4 * time.Millisecond, Jitter: 6 * time.Millisecond}
 		s.SlowAll(link)
 		var mu sync.Mutex
 		var calls []*mixedCall

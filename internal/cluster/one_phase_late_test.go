@@ -13,7 +13,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // put writes the row "k" without reading it, and a record to each of the topics.
@@ -78,7 +78,7 @@ func TestAbandonedCommitPrecedesLaterCalls(t *testing.T) {
 // There are two, because the next commit replaces the one whose slot it reuses.
 func (s shop) abandon(node, leader int) {
 	twice := func(latency, timeout time.Duration, value string, want error) {
-		s.Slow(node, leader, leattest.Link{Latency: latency})
+		s.Slow(node, leader, replicationtest.Link{Latency: latency})
 		time.AfterFunc(time.Microsecond, s.Fast)
 		var calls sync.WaitGroup
 		for range 2 {
@@ -112,7 +112,7 @@ func TestLeaderChecksTimestampsOfAllWrites(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var clocks [4]fakeclock.Shifted
-		s := newShop(t, leattest.WithNodeConfig(func(node int, cfg *leat.Config) { cfg.Clock = &clocks[node] }))
+		s := newShop(t, replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) { cfg.Clock = &clocks[node] }))
 		_, err := s.Node(1).CreateTopic(t.Context(), "recent", leat.TopicConfig{MessageTimestampBeforeMax: time.Hour})
 		require.NoError(t, err)
 		_, follower := s.roles()

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // shop is a cluster of three with the table "rows" and the topics "mails" and "jobs" in one shard, and the topic
@@ -123,7 +124,7 @@ func TestUpdateEntriesAndRoundTrips(t *testing.T) {
 			p, err := l.NewProducer()
 			require.NoError(t, err)
 			w, jobs := s.takeJobs(node, calls+1)
-			s.SlowAll(leattest.Link{Latency: roundTrip / 2})
+			s.SlowAll(replicationtest.Link{Latency: roundTrip / 2})
 			for _, tt := range []struct {
 				name                string
 				entries, roundTrips int // on the leader
@@ -219,7 +220,7 @@ func TestResentCommitIsStoredOnce(t *testing.T) {
 			l := s.Node(follower)
 			w, jobs := s.takeJobs(follower, 1)
 			require.NoError(t, increment(ctx, l, "k"))
-			s.Slow(leader, follower, leattest.Link{Latency: 50 * time.Millisecond})
+			s.Slow(leader, follower, replicationtest.Link{Latency: 50 * time.Millisecond})
 			var runs int
 			var call sync.WaitGroup
 			call.Go(func() {
@@ -273,7 +274,7 @@ func TestUpdateDoesNotWaitForDeletedTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShop(t)
 		leader, follower := s.roles()
-		s.SlowAll(leattest.Link{Latency: 10 * time.Millisecond})
+		s.SlowAll(replicationtest.Link{Latency: 10 * time.Millisecond})
 		for round := range 15 {
 			topic := fmt.Sprint("deleted", round)
 			_, err := s.Node(leader).CreateTopic(t.Context(), topic, leat.TopicConfig{})
@@ -305,7 +306,7 @@ func TestCanceledCommitReportsItsOutcome(t *testing.T) {
 		s := newShop(t)
 		_, follower := s.roles()
 		require.NoError(t, increment(t.Context(), s.Node(follower), "k"))
-		s.SlowAll(leattest.Link{Latency: 10 * time.Millisecond})
+		s.SlowAll(replicationtest.Link{Latency: 10 * time.Millisecond})
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(15*time.Millisecond, cancel)
 		require.NoError(t, increment(ctx, s.Node(follower), "k"))
@@ -349,7 +350,7 @@ func TestLogAppendTimeOfCommitsNeverDecreases(t *testing.T) {
 		_, err := s.Node(1).CreateTopic(ctx, "stamped", leat.TopicConfig{TimestampType: leat.LogAppendTime})
 		require.NoError(t, err)
 		leader, follower := s.roles()
-		s.Slow(leader, follower, leattest.Link{Latency: 20 * time.Millisecond})
+		s.Slow(leader, follower, replicationtest.Link{Latency: 20 * time.Millisecond})
 		var mu sync.Mutex
 		reported := make(map[leat.Offset]time.Time)
 		var callers sync.WaitGroup
@@ -415,7 +416,7 @@ func TestCheckpointKeepsOnePhaseCommitsWhole(t *testing.T) {
 		working.Wait()
 		require.NoError(t, w.Close())
 
-		restored, err := leat.Open(t.Context(), leat.Config{Dir: "/copy", Machine: disk, Logger: slog.New(slog.DiscardHandler)})
+		restored, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: "/copy", Logger: slog.New(slog.DiscardHandler)}, disk))
 		require.NoError(t, err)
 		defer restored.Close()
 		done := rowNumber(t, restored, "done")

@@ -12,13 +12,14 @@ import (
 	"github.com/leatlog/leat/internal/cluster/clustertest"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // Every node reports a partition's leader and replicas, before and after the leader is lost.
 func TestPartitionInfo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
 		awaitPreferred(t, c)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
 )
 
 // While a replica is built on a new node, ClusterInfo, the metrics and Kafka's protocol report
@@ -21,7 +22,7 @@ func TestMoveShowsProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit, size = 2 << 20, 5 << 20
 		c := newCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, SnapshotBytesPerSecond: limit}
+			cfg.Cluster = &replication.Config{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, SnapshotBytesPerSecond: limit}
 		}))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1, DedicatedShards: 1})
 		require.NoError(t, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestQueueRecipesMatchDocs(t *testing.T) {
@@ -47,7 +48,7 @@ func createReports(ctx context.Context, t *testing.T, l *leat.Log) {
 func TestQueueRecipesUnderFaults(t *testing.T) {
 	inQueueBubble(t, func(ctx context.Context, t *testing.T) {
 		const period = 2 * time.Second
-		c := newCluster(t, 3, leattest.WithConfig(fewShards(2)), leattest.WithSeed(testenv.Seed()))
+		c := newCluster(t, 3, leattest.WithConfig(fewShards(2)), replicationtest.WithSeed(testenv.Seed()))
 		c.createTable(t, "pending", 2)
 		createReports(ctx, t, c.Node(1))
 		_, err := c.Node(1).CreateTopic(ctx, "cron", leat.TopicConfig{})

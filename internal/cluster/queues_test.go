@@ -21,6 +21,8 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 const testLockDuration = 3 * time.Second
@@ -29,9 +31,9 @@ const testLockDuration = 3 * time.Second
 func fewShards(n int) func(*leat.Config) {
 	return func(cfg *leat.Config) {
 		if cfg.Cluster == nil {
-			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second}
+			cfg.Cluster = &replication.Config{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second}
 		}
-		cfg.Cluster.ShardsPerFactor, cfg.Groups.OffsetsPartitions = n, 1
+		replication.ConfigOf(cfg.Cluster).ShardsPerFactor, cfg.Groups.OffsetsPartitions = n, 1
 	}
 }
 
@@ -197,7 +199,7 @@ func TestQueueEffectsHappenOnceAcrossCrashes(t *testing.T) {
 	inQueueBubble(t, func(ctx context.Context, t *testing.T) {
 		crashes := testenv.Size(1, 9)
 		n := 20 * (crashes + 1)
-		c := newCluster(t, 3, leattest.WithConfig(fewShards(2)), leattest.WithSeed(testenv.Seed()))
+		c := newCluster(t, 3, leattest.WithConfig(fewShards(2)), replicationtest.WithSeed(testenv.Seed()))
 		createQueue(ctx, t, c.Node(1), leat.TopicConfig{Partitions: 2})
 		_, err := c.Node(1).CreateTopic(ctx, "out", leat.TopicConfig{})
 		require.NoError(t, err)

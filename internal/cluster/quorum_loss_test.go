@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // With two of three nodes down, sends time out promptly, and the records are stored once when the
@@ -21,7 +21,7 @@ import (
 func TestProduceWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		l := c.Node(1)
 		topic, err := l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
@@ -78,7 +78,7 @@ func TestProduceWithoutQuorum(t *testing.T) {
 func TestCloseWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, stopAfter(time.Second))
+		c := replicationtest.NewCluster(t, 3, stopAfter(time.Second))
 		l := c.Node(1)
 		_, err := l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
@@ -142,7 +142,7 @@ func (c *callContext) Done() <-chan struct{} {
 func TestCloseDuringCommitWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, stopAfter(time.Second))
+		c := replicationtest.NewCluster(t, 3, stopAfter(time.Second))
 		l := c.Node(1)
 		_, err := l.CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1})
 		require.NoError(t, err)

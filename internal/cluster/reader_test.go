@@ -10,7 +10,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/kafkatest"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // A Raft snapshot replaces the replica that a Consumer is reading. The Consumer waits, then
@@ -64,7 +64,7 @@ func TestConsumerContinuesAfterReplicaIsReplaced(t *testing.T) {
 func TestConsumersFollowTheirTopic(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		ctx := kafkatest.Context(t)
 		_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 1, ReplicationFactor: 1})
 		require.NoError(t, err)

@@ -15,6 +15,8 @@ import (
 	"github.com/leatlog/leat"
 
 	"github.com/leatlog/leat/internal/cluster/recovery"
+	"github.com/leatlog/leat/internal/sim/seam"
+	"github.com/leatlog/leat/replication"
 )
 
 // fillTopic creates a topic and produces to all its partitions.
@@ -86,7 +88,7 @@ func TestRecoverSurvivorThatJoinedLate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				c := newDiskCluster(t, 1, func(cfg *leat.Config) { cfg.Machine.RaftLogEntries = entries })
+				c := newDiskCluster(t, 1, func(cfg *leat.Config) { seam.Of(cfg).RaftLogEntries = entries })
 				c.fill(1, "t", 3, 200)
 				require.NoError(t, c.start(2))
 				require.NoError(t, c.start(3))
@@ -275,11 +277,13 @@ func TestRecoverStopsReturningLostNodes(t *testing.T) {
 func TestRecoverThroughLibraryAPI(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newDiskCluster(t, 4, func(cfg *leat.Config) { cfg.Dir, cfg.Cluster.ReplicationFactor = diskClusterDir+"/", 4 })
+		c := newDiskCluster(t, 4, func(cfg *leat.Config) {
+			cfg.Dir, replication.ConfigOf(cfg.Cluster).ReplicationFactor = diskClusterDir+"/", 4
+		})
 		c.fill(1, "t", 1, 100)
 		c.stop(4, 3, 2, 1)
-		what := leat.RecoverConfig{Lost: []uint64{3, 4}}
-		one, err := leat.Recover(t.Context(), c.config(1), what)
+		what := replication.RecoverConfig{Lost: []uint64{3, 4}}
+		one, err := replication.Recover(t.Context(), c.config(1), what)
 		require.NoError(t, err)
 		require.Equal(t, []uint64{2}, one.OtherSurvivors)
 		require.Zero(t, one.First)
@@ -287,21 +291,21 @@ func TestRecoverThroughLibraryAPI(t *testing.T) {
 		require.Equal(t, leat.TopicPartition{Topic: "t"}, one.Partitions[0].TopicPartition)
 		require.EqualValues(t, 100, one.Partitions[0].Records)
 		require.WithinDuration(t, time.Now(), one.Partitions[0].Newest, time.Hour)
-		two, err := leat.Recover(t.Context(), c.config(2), what)
+		two, err := replication.Recover(t.Context(), c.config(2), what)
 		require.NoError(t, err)
 
 		what.Execute = true
-		_, err = leat.Recover(t.Context(), c.config(1), what)
+		_, err = replication.Recover(t.Context(), c.config(1), what)
 		require.ErrorContains(t, err, "node 2 may have more")
 		what.Others = [][]byte{[]byte("{}")}
-		_, err = leat.Recover(t.Context(), c.config(1), what)
+		_, err = replication.Recover(t.Context(), c.config(1), what)
 		require.ErrorAs(t, err, new(*leat.ConfigError))
-		_, err = leat.Recover(t.Context(), leat.Config{Dir: t.TempDir()}, leat.RecoverConfig{})
+		_, err = replication.Recover(t.Context(), leat.Config{Dir: t.TempDir()}, replication.RecoverConfig{})
 		require.ErrorAs(t, err, new(*leat.DirectoryError))
 
 		what.Others = [][]byte{one.Report, two.Report}
 		for _, id := range []int{2, 1} {
-			one, err = leat.Recover(t.Context(), c.config(id), what)
+			one, err = replication.Recover(t.Context(), c.config(id), what)
 			require.NoError(t, err)
 			require.Contains(t, one.Copy, diskClusterDir+"-before-recover-", "beside the directory")
 		}
@@ -315,7 +319,7 @@ func TestRecoverThroughLibraryAPI(t *testing.T) {
 func TestRecoverSurvivorWithoutVote(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newDiskCluster(t, 3, func(cfg *leat.Config) { cfg.Cluster.ReplaceAfter = 2500 * time.Millisecond })
+		c := newDiskCluster(t, 3, func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).ReplaceAfter = 2500 * time.Millisecond })
 		c.fill(1, "t", 1, 50)
 		require.NoError(t, c.start(4))
 		c.stop(2)

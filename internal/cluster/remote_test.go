@@ -15,11 +15,13 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // nodesOf returns the nodes with replicas of a partition, in metadata order, and one node without a
 // replica.
-func nodesOf(t *testing.T, c *leattest.Cluster, topic string, partition int32) (has []int, without int) {
+func nodesOf(t *testing.T, c *replicationtest.Cluster, topic string, partition int32) (has []int, without int) {
 	t.Helper()
 	at, err := c.Node(1).Topic(t.Context(), topic)
 	require.NoError(t, err)
@@ -46,7 +48,7 @@ func nodesOf(t *testing.T, c *leattest.Cluster, topic string, partition int32) (
 func TestRemotePollEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck())
+		c := replicationtest.NewCluster(t, 4, leattest.WithoutLeakCheck())
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
 		p, err := c.Node(1).NewProducer()
@@ -99,9 +101,9 @@ func TestRemotePollEndsWithItsContext(t *testing.T) {
 func TestRemoteReaderConfirmsOutOfRangeWithLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
+		c := replicationtest.NewCluster(t, 4, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
 			// Reads go to the partition's first replica, and no node is fenced during the test.
-			cfg.Cluster = &leat.ClusterConfig{Rack: "r", HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
+			cfg.Cluster = &replication.Config{Rack: "r", HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
 		}))
 		const partitions = 12
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: partitions})
@@ -166,7 +168,7 @@ func TestRemoteReaderConfirmsOutOfRangeWithLeader(t *testing.T) {
 func TestRemoteOffsetForTimeDuringAppends(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck())
+		c := replicationtest.NewCluster(t, 4, leattest.WithoutLeakCheck())
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
 		has, reader := nodesOf(t, c, "t", 0)
@@ -215,8 +217,8 @@ func TestReadsFromTheFollowerInItsRack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		racks := []string{"a", "b", "c", "a"} // each rack has a replica
-		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{Rack: racks[node-1], HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
+		c := replicationtest.NewCluster(t, 4, leattest.WithoutLeakCheck(), replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
+			cfg.Cluster = &replication.Config{Rack: racks[node-1], HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
 		}))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -287,8 +289,8 @@ func TestReadsFromTheFollowerInItsRack(t *testing.T) {
 func TestLaggingFollowerIsNotPreferredReadReplica(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{Rack: fmt.Sprint(node), HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
+		c := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck(), replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
+			cfg.Cluster = &replication.Config{Rack: fmt.Sprint(node), HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute}
 		}))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -340,8 +342,8 @@ func TestLaggingFollowerIsNotPreferredReadReplica(t *testing.T) {
 func TestRemoteReadersShareFetches(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 2, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute, ShardsPerFactor: 2}
+		c := replicationtest.NewCluster(t, 2, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
+			cfg.Cluster = &replication.Config{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: time.Minute, ShardsPerFactor: 2}
 		}))
 		const partitions = 300
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: partitions, ReplicationFactor: 1})
@@ -396,7 +398,7 @@ func TestRemoteReadersShareFetches(t *testing.T) {
 func TestAppendTimes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck())
+		c := replicationtest.NewCluster(t, 4, leattest.WithoutLeakCheck())
 		_, err := c.Node(1).CreateTopic(t.Context(), "dated", leat.TopicConfig{TimestampType: leat.LogAppendTime})
 		require.NoError(t, err)
 		_, err = c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})

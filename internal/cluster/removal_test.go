@@ -17,6 +17,8 @@ import (
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // The removed node of two loses power while Raft still needs its vote.
@@ -47,7 +49,7 @@ func TestRecoverFromAnInterruptedRemoval(t *testing.T) {
 		require.NoError(t, <-removed)
 		c.Stop(1)
 
-		_, err = leat.Recover(ctx, c.PowerOn(1), leat.RecoverConfig{Lost: []uint64{2}, Execute: true})
+		_, err = replication.Recover(ctx, c.PowerOn(1), replication.RecoverConfig{Lost: []uint64{2}, Execute: true})
 		require.NoError(t, err)
 		c.Start(1)
 		require.Len(t, readAll(t, c.Node(1), "t", 1), 1)
@@ -66,7 +68,7 @@ func drainTwoOfThree(t *testing.T) *drainedCluster {
 	c, ctx := &drainedCluster{}, t.Context()
 	c.Cluster = simcluster.New(t, 1, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(id int, cfg *leat.Config) {
 		if id == 1 {
-			cfg.Machine.Opened = func(n seam.Node) { c.first = n.(*cluster.Node) }
+			seam.Of(cfg).Opened = func(n seam.Node) { c.first = n.(*cluster.Node) }
 		}
 	}}})
 	c.Start(1)
@@ -106,7 +108,7 @@ func TestRecoverRefusesARemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := drainTwoOfThree(t)
 		interruptTwoRemovals(t, c)
-		_, err := leat.Recover(t.Context(), c.PowerOn(3), leat.RecoverConfig{Lost: []uint64{2}, Execute: true})
+		_, err := replication.Recover(t.Context(), c.PowerOn(3), replication.RecoverConfig{Lost: []uint64{2}, Execute: true})
 		require.ErrorContains(t, err, "quorum", "node 1 is running, and is not listed as lost")
 	})
 }
@@ -116,7 +118,7 @@ func TestRecoverFromTwoInterruptedRemovals(t *testing.T) {
 		c := drainTwoOfThree(t)
 		interruptTwoRemovals(t, c)
 		c.Stop(1)
-		_, err := leat.Recover(t.Context(), c.PowerOn(1), leat.RecoverConfig{Lost: []uint64{2, 3}, Execute: true})
+		_, err := replication.Recover(t.Context(), c.PowerOn(1), replication.RecoverConfig{Lost: []uint64{2, 3}, Execute: true})
 		require.NoError(t, err)
 		c.Start(1)
 	})
@@ -136,18 +138,18 @@ func TestRecoverTwoSurvivorsOfInterruptedRemovals(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		interruptTwoRemovals(t, c)
 		c.Stop(1)
-		cfg := leat.RecoverConfig{Lost: []uint64{2, 3}, Execute: true}
-		_, err = leat.Recover(ctx, c.PowerOn(1), cfg)
+		cfg := replication.RecoverConfig{Lost: []uint64{2, 3}, Execute: true}
+		_, err = replication.Recover(ctx, c.PowerOn(1), cfg)
 		require.ErrorContains(t, err, "node 4 may have more recent data")
 
 		c.Stop(4)
 		for _, node := range []int{1, 4} {
-			found, err := leat.Recover(ctx, c.PowerOn(node), leat.RecoverConfig{Lost: cfg.Lost})
+			found, err := replication.Recover(ctx, c.PowerOn(node), replication.RecoverConfig{Lost: cfg.Lost})
 			require.NoError(t, err)
 			cfg.Others = append(cfg.Others, found.Report)
 		}
 		for _, node := range []int{1, 4} {
-			_, err := leat.Recover(ctx, c.PowerOn(node), cfg)
+			_, err := replication.Recover(ctx, c.PowerOn(node), cfg)
 			require.NoError(t, err)
 		}
 		c.Start(1, 4)
@@ -165,7 +167,7 @@ func TestRecoverCountsTheVoteOfARemovedNode(t *testing.T) {
 		require.NoError(t, removeUnchecked(ctx, c.first, 2))
 		c.Stop(1)
 		recoverWithout := func(lost ...uint64) error {
-			_, err := leat.Recover(ctx, c.PowerOn(1), leat.RecoverConfig{Lost: lost, Execute: true})
+			_, err := replication.Recover(ctx, c.PowerOn(1), replication.RecoverConfig{Lost: lost, Execute: true})
 			return err
 		}
 		err := recoverWithout(3)
@@ -206,7 +208,7 @@ func TestRemovalsKeepTheVoterWhoseDiskWorks(t *testing.T) {
 				l := c.Node(1)
 				require.NoError(t, l.DrainNode(ctx, 2))
 				require.NoError(t, l.DrainNode(ctx, 3))
-				c.SlowAll(leattest.Link{Latency: 10 * time.Millisecond})
+				c.SlowAll(replicationtest.Link{Latency: 10 * time.Millisecond})
 				switch name {
 				case "failed":
 					c.FailDisk(3)
@@ -324,7 +326,7 @@ func TestConcurrentRemovalsAreCheckedInTurn(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, ctx := newCluster(t, 4), t.Context()
-				c.SlowAll(leattest.Link{Latency: time.Millisecond})
+				c.SlowAll(replicationtest.Link{Latency: time.Millisecond})
 				l := c.Node(1)
 				require.NoError(t, l.SetDefaultReplicationFactor(ctx, 1))
 				require.NoError(t, l.DrainNode(ctx, 2))
@@ -362,7 +364,7 @@ func TestRemovalSeesChangesDuringItsProbes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, ctx := newCluster(t, 4), t.Context()
-				c.SlowAll(leattest.Link{Latency: time.Millisecond})
+				c.SlowAll(replicationtest.Link{Latency: time.Millisecond})
 				var others []int
 				lead := int(c.at(1).Core.Leaders.Get(raftmeta.MetadataShard).Node)
 				for id := 1; id <= 4; id++ {

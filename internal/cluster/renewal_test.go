@@ -9,9 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/replication"
 )
 
-func renewNodeID(cfg *leat.Config) { cfg.Cluster.RenewNodeID, cfg.Cluster.ShardsPerFactor = true, 1 }
+func renewNodeID(cfg *leat.Config) {
+	replication.ConfigOf(cfg.Cluster).RenewNodeID, replication.ConfigOf(cfg.Cluster).ShardsPerFactor = true, 1
+}
 
 // requireIDs checks the ids of the hosts, from host 1 on, and that the cluster has no other nodes.
 func (i *diskCluster) requireIDs(want ...uint64) {
@@ -56,8 +59,8 @@ func TestRenewNodeIDAfterRecovery(t *testing.T) {
 		c.stop(1, 2, 3)
 		c.tune = func(cfg *leat.Config) {
 			renewNodeID(cfg)
-			cfg.Cluster.Seeds = map[uint64]string{1: "node1:7002", 2: "node2:7002", 3: "node3:7002"}
-			cfg.Cluster.RaftAddr = fmt.Sprintf("node%d:7002", cfg.Cluster.NodeID)
+			replication.ConfigOf(cfg.Cluster).Seeds = map[uint64]string{1: "node1:7002", 2: "node2:7002", 3: "node3:7002"}
+			replication.ConfigOf(cfg.Cluster).RaftAddr = fmt.Sprintf("node%d:7002", replication.ConfigOf(cfg.Cluster).NodeID)
 		}
 		require.NoError(t, c.start(1, 2, 3))
 		c.requireIDs(1, 1002, 1003)

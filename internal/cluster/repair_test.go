@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/multiraft"
 	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/db"
@@ -26,7 +27,7 @@ import (
 func TestCorruptOnlyReplicaRaisesAnAlert(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := simcluster.New(t, 1, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(_ int, cfg *leat.Config) {
-			cfg.Machine.ApartBytes, cfg.Machine.ScrubDelay = 2000, 10*time.Second
+			seam.Of(cfg).ApartBytes, seam.Of(cfg).ScrubDelay = 2000, 10*time.Second
 		}}})
 		c.Start(1)
 		l, ctx := c.Node(1), t.Context()
@@ -185,7 +186,7 @@ func TestLostReplicaIsNoSurvivor(t *testing.T) {
 		c.startSalvaging(2)
 		c.Stop(1)
 		c.Stop(2)
-		m := c.PowerOn(2).Machine
+		m := *seam.Of(new(c.PowerOn(2)))
 		report, err := recovery.Recover(c.ctx, recovery.Config{Dir: simcluster.Dir, Lost: []uint64{1, 3}, FS: m.FS, RaftFS: multiraft.NewFS(m.FS), Network: m.Network})
 		require.NoError(t, err)
 		require.Equal(t, []base.ShardID{raftmeta.MetadataShard}, report.Goes)

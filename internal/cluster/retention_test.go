@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
 )
 
 // Retention is requested from one node, which leads some partitions and has no replica of the
@@ -17,7 +18,7 @@ func TestAppliesRetentionEverywhere(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{ReplicationFactor: 1, HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second}
+			cfg.Cluster = &replication.Config{ReplicationFactor: 1, HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second}
 		}))
 		const partitions = 6
 		topic, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: partitions, RetentionBytes: 1})

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/replication"
 )
 
 const misleadingSeeds = "the seeds would mislead this node"
@@ -77,9 +78,9 @@ func (c *movingCluster) adopt(id int) func(*leat.Log, error) error {
 
 // newSmallCluster returns three nodes that have few shards.
 func newSmallCluster(t *testing.T, shards int) *movingCluster {
-	c := &movingCluster{diskCluster: newDiskCluster(t, 3, func(cfg *leat.Config) { cfg.Cluster.ShardsPerFactor = shards }),
+	c := &movingCluster{diskCluster: newDiskCluster(t, 3, func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).ShardsPerFactor = shards }),
 		hosts: map[int]string{1: "node1", 2: "node2", 3: "node3", 4: "node4"}}
-	c.alsoTune(func(cfg *leat.Config) { c.place(cfg, c.hosts[int(cfg.Cluster.NodeID)]) })
+	c.alsoTune(func(cfg *leat.Config) { c.place(cfg, c.hosts[int(replication.ConfigOf(cfg.Cluster).NodeID)]) })
 	c.write(1)
 	return c
 }
@@ -142,7 +143,7 @@ func TestStartWithOutdatedSeeds(t *testing.T) {
 				require.NoError(t, err)
 				seed := func(seeds map[uint64]string, join bool) func(*leat.Config) {
 					return func(cfg *leat.Config) {
-						n := cfg.Cluster
+						n := replication.ConfigOf(cfg.Cluster)
 						n.Seeds, n.Join = make(map[uint64]string), join
 						maps.Copy(n.Seeds, seeds)
 						if seeds != nil && !join {
@@ -185,7 +186,7 @@ func TestStartWithOutdatedSeeds(t *testing.T) {
 				if tc.empty != "" {
 					_, err := c.openWithin(2*time.Second, 3, "node3", c.disks[3], func(cfg *leat.Config) {
 						outdated(cfg)
-						cfg.Cluster.ClusterID = info.ID
+						replication.ConfigOf(cfg.Cluster).ClusterID = info.ID
 					})
 					require.ErrorContains(t, err, tc.empty)
 				}
@@ -223,7 +224,7 @@ func TestMemberStartsWithUnusableSeeds(t *testing.T) {
 			"must match the address of node 3": {1: "a:7001", 3: "c:7001"},
 		} {
 			change := func(cfg *leat.Config) {
-				cfg.Cluster.Seeds = seeds
+				replication.ConfigOf(cfg.Cluster).Seeds = seeds
 				require.ErrorContains(t, cfg.Validate(), rule)
 			}
 			c.stop(3)
@@ -233,7 +234,7 @@ func TestMemberStartsWithUnusableSeeds(t *testing.T) {
 			require.Regexp(t, misleadingSeeds+".*"+rule, logged.take())
 		}
 		c.stop(3)
-		_, err := c.open(3, "typo", c.disks[3], func(cfg *leat.Config) { cfg.Cluster.Seeds = c.seeds })
+		_, err := c.open(3, "typo", c.disks[3], func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).Seeds = c.seeds })
 		require.ErrorContains(t, err, "must match the address of node 3", "a member does not move against its seeds")
 	})
 }
@@ -255,10 +256,12 @@ func TestForeignDirectoryStaysInItsCluster(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, disk := newSmallCluster(t, 1), faultdisk.New(9)
 				seeds := map[uint64]string{4: tc.host + ":7001"}
-				l, err := c.open(4, tc.host, disk, func(cfg *leat.Config) { cfg.Cluster.Join, cfg.Cluster.Seeds = false, seeds })
+				l, err := c.open(4, tc.host, disk, func(cfg *leat.Config) {
+					replication.ConfigOf(cfg.Cluster).Join, replication.ConfigOf(cfg.Cluster).Seeds = false, seeds
+				})
 				require.NoError(t, err)
 				if tc.waits != "" {
-					peer, err := c.open(5, "old5", faultdisk.New(8), func(cfg *leat.Config) { cfg.Cluster.Seeds = seeds })
+					peer, err := c.open(5, "old5", faultdisk.New(8), func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).Seeds = seeds })
 					require.NoError(t, err)
 					time.Sleep(time.Second) // node 5 gets a vote
 					require.NoError(t, peer.Close())
@@ -313,7 +316,7 @@ func TestLoneSeedRejoinsRunningCluster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				c := &movingCluster{diskCluster: newDiskCluster(t, 1, func(cfg *leat.Config) { cfg.Cluster.ShardsPerFactor = 1 })}
+				c := &movingCluster{diskCluster: newDiskCluster(t, 1, func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).ShardsPerFactor = 1 })}
 				require.NoError(t, c.start(2, 3))
 				time.Sleep(10 * time.Second) // the metadata gets three voters
 				c.write(1)
@@ -321,7 +324,7 @@ func TestLoneSeedRejoinsRunningCluster(t *testing.T) {
 				c.stop(1)
 				time.Sleep(down)
 
-				other, err := c.open(1, "node1", faultdisk.New(8), func(cfg *leat.Config) { cfg.Cluster.ClusterID = "another" })
+				other, err := c.open(1, "node1", faultdisk.New(8), func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).ClusterID = "another" })
 				require.NoError(t, err, "a ClusterID asks for a new cluster")
 				time.Sleep(5 * time.Second) // the members call
 				require.Empty(t, other.Alerts())
@@ -339,13 +342,15 @@ func TestLoneSeedRejoinsRunningCluster(t *testing.T) {
 func TestLoneSeedWithMovedFromFormsNoCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := &movingCluster{diskCluster: newDiskCluster(t, 1, func(cfg *leat.Config) { cfg.Cluster.ShardsPerFactor = 1 })}
+		c := &movingCluster{diskCluster: newDiskCluster(t, 1, func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).ShardsPerFactor = 1 })}
 		require.NoError(t, c.start(2, 3))
 		time.Sleep(10 * time.Second) // the metadata gets three voters
 		c.stop(1)
 
 		empty, seeds := faultdisk.New(8), map[uint64]string{1: "other:7001"}
-		moved := func(cfg *leat.Config) { cfg.Cluster.Seeds, cfg.Cluster.MovedFrom = seeds, "node1:7001" }
+		moved := func(cfg *leat.Config) {
+			replication.ConfigOf(cfg.Cluster).Seeds, replication.ConfigOf(cfg.Cluster).MovedFrom = seeds, "node1:7001"
+		}
 		l, err := c.open(1, "other", empty, moved)
 		if err == nil {
 			require.NoError(t, l.Close())
@@ -365,7 +370,7 @@ func TestLoneSeedReportsSecondCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const warning = `level=WARN msg="this node may have formed a second cluster"`
-		c := &movingCluster{diskCluster: newDiskCluster(t, 1, func(cfg *leat.Config) { cfg.Cluster.ShardsPerFactor = 1 })}
+		c := &movingCluster{diskCluster: newDiskCluster(t, 1, func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).ShardsPerFactor = 1 })}
 		require.NoError(t, c.start(2, 3))
 		time.Sleep(10 * time.Second) // the metadata gets three voters
 		c.stop(1, 2, 3)
@@ -393,7 +398,7 @@ func TestLoneSeedStartsBesideOtherSeeds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newDiskCluster(t, 0, func(cfg *leat.Config) {
-			cfg.Cluster.Join, cfg.Cluster.Seeds = false, map[uint64]string{1: "node1:7001", cfg.Cluster.NodeID: cfg.Cluster.RaftAddr}
+			replication.ConfigOf(cfg.Cluster).Join, replication.ConfigOf(cfg.Cluster).Seeds = false, map[uint64]string{1: "node1:7001", replication.ConfigOf(cfg.Cluster).NodeID: replication.ConfigOf(cfg.Cluster).RaftAddr}
 		})
 		require.NoError(t, c.start(1, 2))
 	})
@@ -428,14 +433,18 @@ func TestEmptyDirectoryTakesIDOnlyOnRequest(t *testing.T) {
 				c.stop(1, 2, 3)
 				require.NoError(t, c.start(1, 2))
 				empty := faultdisk.New(9)
-				l, err := c.open(3, "other", empty, func(cfg *leat.Config) { cfg.Cluster.Join, cfg.Cluster.MovedFrom = tc.join, tc.movedFrom })
+				l, err := c.open(3, "other", empty, func(cfg *leat.Config) {
+					replication.ConfigOf(cfg.Cluster).Join, replication.ConfigOf(cfg.Cluster).MovedFrom = tc.join, tc.movedFrom
+				})
 				if !tc.accepted {
 					require.ErrorContains(t, err, "node 3 is at node3:7001, not other:7001")
 					require.ErrorContains(t, err, "set MovedFrom to node3:7001")
 					require.NoError(t, c.start(3))
 					require.NotContains(t, logged.take(), "stale data directory")
 					c.stop(3)
-					l, err = c.open(3, "other", empty, func(cfg *leat.Config) { cfg.Cluster.Join, cfg.Cluster.MovedFrom = tc.join, "node3:7001" })
+					l, err = c.open(3, "other", empty, func(cfg *leat.Config) {
+						replication.ConfigOf(cfg.Cluster).Join, replication.ConfigOf(cfg.Cluster).MovedFrom = tc.join, "node3:7001"
+					})
 				}
 				require.NoError(t, c.adopt(3)(l, err))
 				require.Contains(t, logged.take(), "node replaced by an empty directory at another address")
@@ -454,15 +463,15 @@ func TestStartNamesCauseAndRemedy(t *testing.T) {
 	type start struct {
 		id     int
 		host   string
-		change func(*leat.ClusterConfig)
+		change func(*replication.Config)
 	}
-	mistyped := func(n *leat.ClusterConfig) { n.RaftListen, n.RaftAddr, n.Seeds = n.RaftAddr, "typo:7001", nil }
-	mistypedJoin := func(n *leat.ClusterConfig) {
+	mistyped := func(n *replication.Config) { n.RaftListen, n.RaftAddr, n.Seeds = n.RaftAddr, "typo:7001", nil }
+	mistypedJoin := func(n *replication.Config) {
 		seeds := n.Seeds
 		mistyped(n)
 		n.Seeds = seeds
 	}
-	withoutSeeds := func(n *leat.ClusterConfig) { n.Seeds = nil }
+	withoutSeeds := func(n *replication.Config) { n.Seeds = nil }
 	stopThird := func(c *movingCluster) *faultdisk.Disk { c.stop(3); return c.disks[3] }
 	for name, tc := range map[string]struct {
 		prepare func(*movingCluster) *faultdisk.Disk // returns the directory; nil is an empty one
@@ -485,7 +494,7 @@ func TestStartNamesCauseAndRemedy(t *testing.T) {
 			repair: func(c *movingCluster) { c.net.Heal() }, remedy: start{id: 4, host: "node4"}},
 		"member moves to a mistyped address": {prepare: stopThird, mistake: start{3, "node3", mistyped},
 			says: []string{"the other nodes cannot reach this node at typo:7001"}, remedy: start{id: 3, host: "node3"}},
-		"joiner has the id of a running node": {mistake: start{3, "node4", func(n *leat.ClusterConfig) { n.Join, n.Seeds = true, map[uint64]string{1: "node1:7001"} }},
+		"joiner has the id of a running node": {mistake: start{3, "node4", func(n *replication.Config) { n.Join, n.Seeds = true, map[uint64]string{1: "node1:7001"} }},
 			says: []string{"node id 3 is in use", "unused NodeID"}, remedy: start{id: 4, host: "node4"}},
 		"joiner has the id of a stopped node": {prepare: func(c *movingCluster) *faultdisk.Disk { c.stop(3); return nil }, mistake: start{id: 3, host: "node4"},
 			says: []string{"node 3 is at node3:7001", "unused NodeID"}, remedy: start{id: 4, host: "node4"}},
@@ -503,7 +512,7 @@ func TestStartNamesCauseAndRemedy(t *testing.T) {
 				return nil
 			},
 			says: []string{"was removed", "a new id"}, remedy: start{id: 5, host: "node4"}},
-		"joiner has another cluster id": {mistake: start{4, "node4", func(n *leat.ClusterConfig) { n.ClusterID = "other" }},
+		"joiner has another cluster id": {mistake: start{4, "node4", func(n *replication.Config) { n.ClusterID = "other" }},
 			says: []string{"the seeds belong to cluster", "correct ClusterID"}, remedy: start{id: 4, host: "node4"}},
 		"joiner finds no quorum": {prepare: func(c *movingCluster) *faultdisk.Disk { c.stop(2, 3); return nil }, mistake: start{id: 4, host: "node4"},
 			says:   []string{"a quorum of cluster", "unreachable: node 2 at node2:7001", "start those nodes"},
@@ -513,7 +522,7 @@ func TestStartNamesCauseAndRemedy(t *testing.T) {
 			repair: func(c *movingCluster) { require.NoError(c.t, c.start(1, 2)) }, remedy: start{id: 3, host: "node3"}},
 		"member has another id": {prepare: stopThird, mistake: start{id: 4, host: "node3"},
 			says: []string{"belongs to node 3", "correct NodeID"}, remedy: start{id: 3, host: "node3"}},
-		"member has another cluster id": {prepare: stopThird, mistake: start{3, "node3", func(n *leat.ClusterConfig) { n.ClusterID = "other" }},
+		"member has another cluster id": {prepare: stopThird, mistake: start{3, "node3", func(n *replication.Config) { n.ClusterID = "other" }},
 			says: []string{`not to "other"`, "correct ClusterID"}, remedy: start{id: 3, host: "node3"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -531,7 +540,7 @@ func TestStartNamesCauseAndRemedy(t *testing.T) {
 					c.hosts[s.id] = s.host
 					return c.openWithin(timeout, s.id, s.host, disk, func(cfg *leat.Config) {
 						if s.change != nil {
-							s.change(cfg.Cluster)
+							s.change(replication.ConfigOf(cfg.Cluster))
 						}
 					})
 				}
@@ -553,7 +562,7 @@ func TestStartNamesCauseAndRemedy(t *testing.T) {
 func TestReplacementNamesWaitForFencing(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := &movingCluster{diskCluster: newDiskCluster(t, 3, func(cfg *leat.Config) { cfg.Cluster.SessionTimeout = 9 * time.Second })}
+		c := &movingCluster{diskCluster: newDiskCluster(t, 3, func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).SessionTimeout = 9 * time.Second })}
 		id := int(c.metadata(1).Leader)%3 + 1
 		c.stopped = map[int]string{id: fmt.Sprint("node", id)}
 		c.net.Isolate(c.stopped[id]) // so that it cannot announce its shutdown
@@ -570,9 +579,9 @@ func TestReplacementNamesWaitForFencing(t *testing.T) {
 
 func TestBootstrapNamesCauseAndRemedy(t *testing.T) {
 	t.Parallel()
-	for says, mistake := range map[string]func(second *leat.ClusterConfig, first *leat.ClusterConfig){
-		"start the first nodes of a new cluster without Join": func(second, first *leat.ClusterConfig) { first.Join, second.Join = true, true },
-		"node 2 has 1=node1:7001,2=node2:7001,3=node3:7001": func(second, _ *leat.ClusterConfig) {
+	for says, mistake := range map[string]func(second *replication.Config, first *replication.Config){
+		"start the first nodes of a new cluster without Join": func(second, first *replication.Config) { first.Join, second.Join = true, true },
+		"node 2 has 1=node1:7001,2=node2:7001,3=node3:7001": func(second, _ *replication.Config) {
 			second.Seeds = map[uint64]string{1: "node1:7001", 2: "node2:7001", 3: "node3:7001"}
 		},
 	} {
@@ -594,8 +603,8 @@ func TestBootstrapNamesCauseAndRemedy(t *testing.T) {
 				}
 				return errs[0]
 			}
-			first, second := *cfgs[0].Cluster, *cfgs[1].Cluster
-			mistake(cfgs[1].Cluster, cfgs[0].Cluster)
+			first, second := *replication.ConfigOf(cfgs[0].Cluster), *replication.ConfigOf(cfgs[1].Cluster)
+			mistake(replication.ConfigOf(cfgs[1].Cluster), replication.ConfigOf(cfgs[0].Cluster))
 			require.ErrorContains(t, open(), says)
 			cfgs[0].Cluster, cfgs[1].Cluster = &first, &second
 			require.NoError(t, open())

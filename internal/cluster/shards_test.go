@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // dedicatedShards waits until there are want dedicated shards, each with the given number of
@@ -53,7 +54,7 @@ func dedicatedShards(t *testing.T, l *leat.Log, want, replicas int) (shards []le
 func TestDedicatedShards(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck())
+		c := replicationtest.NewCluster(t, 4, leattest.WithoutLeakCheck())
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		_, err := c.Node(1).CreateTopic(ctx, "own", leat.TopicConfig{Partitions: 4, ReplicationFactor: 2, DedicatedShards: 2})
@@ -136,7 +137,7 @@ func TestDedicatedShards(t *testing.T) {
 func TestKafkaReassignSome(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck())
+		c := replicationtest.NewCluster(t, 4, leattest.WithoutLeakCheck())
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
@@ -202,7 +203,7 @@ func TestKafkaReassignSome(t *testing.T) {
 func TestKafkaDedicatedShards(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 4, leattest.WithoutLeakCheck())
+		c := replicationtest.NewCluster(t, 4, leattest.WithoutLeakCheck())
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))

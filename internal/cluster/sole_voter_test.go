@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // The new replica loses power while it removes the old one.
@@ -34,7 +35,7 @@ func TestOnlyReplicaSurvivesACrashDuringItsMove(t *testing.T) {
 				require.NoError(t, err)
 				_, err = p.ProduceSync(ctx, leat.Record{Topic: "t"})
 				require.NoError(t, err)
-				c.SlowAll(leattest.Link{Latency: time.Millisecond})
+				c.SlowAll(replicationtest.Link{Latency: time.Millisecond})
 				for node := 1; node <= 3; node++ {
 					c.SlowDisk(node, 4*time.Millisecond)
 					defer c.RepairDisk(node)
@@ -84,7 +85,7 @@ func TestLearnerFollowsASoleVoterThatCrashed(t *testing.T) {
 			return err
 		}
 		require.NoError(t, produce())
-		c.SlowAll(leattest.Link{Latency: time.Millisecond})
+		c.SlowAll(replicationtest.Link{Latency: time.Millisecond})
 		require.NoError(t, c.at(from).SetReplicationFactor(ctx, "t", 2))
 		shard := c.at(from).Core.Shards.Get(c.at(from).Core.Machine.Image().Topic("t").Partitions[0].Shard)
 		for learners := 0; learners == 0; time.Sleep(time.Millisecond) {
@@ -116,7 +117,7 @@ func TestOneOfTwoNodesRemovesItselfAndStops(t *testing.T) {
 		defer cancel()
 		l := c.Node(c.AddNode())
 		time.Sleep(5 * time.Second) // it becomes a voter
-		c.SlowAll(leattest.Link{Latency: time.Millisecond})
+		c.SlowAll(replicationtest.Link{Latency: time.Millisecond})
 		require.NoError(t, l.DrainNode(ctx, 2))
 		require.NoError(t, l.RemoveNode(ctx, 2))
 		c.Stop(2)

@@ -216,7 +216,7 @@ func TestProducerIDsDifferAfterRollbacks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var node *cluster.Node
-		c := newDiskCluster(t, 1, func(cfg *leat.Config) { cfg.Machine.Opened = func(n seam.Node) { node = n.(*cluster.Node) } })
+		c := newDiskCluster(t, 1, func(cfg *leat.Config) { seam.Of(cfg).Opened = func(n seam.Node) { node = n.(*cluster.Node) } })
 		c.stop(1)
 		snapshot, firsts := c.disks[1].Save(), make(map[int64]bool)
 		for range 4 {

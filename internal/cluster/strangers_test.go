@@ -13,14 +13,15 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/replication"
 )
 
 // reuseAddress starts another cluster, whose only node has the given id, at a host.
 func (c *movingCluster) reuseAddress(id int, host string) {
 	c.t.Helper()
 	other, err := c.open(id, host, faultdisk.New(9), func(cfg *leat.Config) {
-		cfg.Cluster.Join, cfg.Cluster.Seeds = false, map[uint64]string{uint64(id): cfg.Cluster.RaftAddr}
-		cfg.Cluster.ClusterID = "other-at-" + host // or else the node would join the cluster that calls this address
+		replication.ConfigOf(cfg.Cluster).Join, replication.ConfigOf(cfg.Cluster).Seeds = false, map[uint64]string{uint64(id): replication.ConfigOf(cfg.Cluster).RaftAddr}
+		replication.ConfigOf(cfg.Cluster).ClusterID = "other-at-" + host // or else the node would join the cluster that calls this address
 	})
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() { require.NoError(c.t, other.Close()) })
@@ -59,7 +60,7 @@ func TestStoppedClusterStartsWhileAnotherHasAddressOfMember(t *testing.T) {
 func TestRestartWhileAnotherClusterHasAddressOfRemovedFounder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := &movingCluster{diskCluster: newDiskCluster(t, 2, func(cfg *leat.Config) { cfg.Cluster.ReplicationFactor = 1 })}
+		c := &movingCluster{diskCluster: newDiskCluster(t, 2, func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).ReplicationFactor = 1 })}
 		require.NoError(t, c.logs[1].DrainNode(t.Context(), 2))
 		require.NoError(t, c.logs[1].RemoveNode(t.Context(), 2))
 		require.Eventually(t, func() bool { return len(c.metadata(1).Replicas) == 1 }, time.Minute, 20*time.Millisecond)
@@ -96,7 +97,7 @@ func TestDirectoryOfLargerClusterWaits(t *testing.T) {
 func TestNonMemberWithSameClusterIDDoesNotStopNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := &movingCluster{diskCluster: newDiskCluster(t, 1, func(cfg *leat.Config) { cfg.Cluster.ClusterID = "same" })}
+		c := &movingCluster{diskCluster: newDiskCluster(t, 1, func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).ClusterID = "same" })}
 		c.stop(1)
 		c.seeds = map[uint64]string{1: "node1:7001", 2: "b:7001"}
 		require.NoError(t, c.start(1))
@@ -104,7 +105,7 @@ func TestNonMemberWithSameClusterIDDoesNotStopNode(t *testing.T) {
 		other := &movingCluster{diskCluster: &diskCluster{t: t, net: c.net, disks: make(map[int]*faultdisk.Disk), logs: make(map[int]*leat.Log)}, hosts: make(map[int]string)}
 		other.tune = func(cfg *leat.Config) {
 			c.tune(cfg)
-			other.place(cfg, other.hosts[int(cfg.Cluster.NodeID)])
+			other.place(cfg, other.hosts[int(replication.ConfigOf(cfg.Cluster).NodeID)])
 		}
 		other.move("a", "b")
 		require.NoError(t, other.start(1, 2))
@@ -138,7 +139,7 @@ func TestReplacedNodeStops(t *testing.T) {
 				c.tune = place
 
 				c.net.Isolate(host)
-				successor, err := c.open(id, "other", faultdisk.New(9), func(cfg *leat.Config) { cfg.Cluster.Join = true })
+				successor, err := c.open(id, "other", faultdisk.New(9), func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).Join = true })
 				require.NoError(t, err)
 				defer func() { require.NoError(t, successor.Close()) }()
 				c.net.Heal()
@@ -163,7 +164,7 @@ func TestReplacedNodeDoesNotWaitForItsID(t *testing.T) {
 			c.net.Cut(host, "node3")
 			c.net.Cut(host, "node4")
 		}
-		successor, err := c.open(4, "other", faultdisk.New(9), func(cfg *leat.Config) { cfg.Cluster.MovedFrom = "node4:7001" })
+		successor, err := c.open(4, "other", faultdisk.New(9), func(cfg *leat.Config) { replication.ConfigOf(cfg.Cluster).MovedFrom = "node4:7001" })
 		require.NoError(t, err)
 		defer func() { require.NoError(t, successor.Close()) }()
 		time.AfterFunc(5*time.Second, c.net.Heal)

@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // Replicas still apply a misplaced key that a leader of an earlier version proposes. Every node, with or
@@ -70,7 +70,7 @@ func TestMisplacedRowsOverNodes(t *testing.T) {
 func TestTablePolicyOverNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+		c := newCluster(t, 2, replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
 			if node == 1 {
 				cfg.TopicDefaults.CleanupPolicy = leat.Compact
 			}

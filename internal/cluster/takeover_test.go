@@ -20,11 +20,12 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // awaitPreferred waits until all nodes see every shard led by its preferred leader. Before that,
 // leadership may move on its own.
-func awaitPreferred(t *testing.T, c *leattest.Cluster) (shards []leat.ShardInfo) {
+func awaitPreferred(t *testing.T, c *replicationtest.Cluster) (shards []leat.ShardInfo) {
 	t.Helper()
 	require.Eventually(t, func() bool {
 		for id := 1; id <= c.Len(); id++ {
@@ -46,7 +47,7 @@ func awaitPreferred(t *testing.T, c *leattest.Cluster) (shards []leat.ShardInfo)
 func TestLeadershipReturnsToRestartedNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
+		c := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck())
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 12}) // creates all shards
 		require.NoError(t, err)
 		before := awaitPreferred(t, c)
@@ -79,9 +80,9 @@ func TestLeadershipReturnsToRestartedNode(t *testing.T) {
 
 // groupMember consumes in a group until ctx ends, and sends each value once it is committed. The
 // test fails if the member is evicted.
-type groupMember func(ctx context.Context, t *testing.T, c *leattest.Cluster, node int, group string, got chan<- string)
+type groupMember func(ctx context.Context, t *testing.T, c *replicationtest.Cluster, node int, group string, got chan<- string)
 
-func ownMember(ctx context.Context, t *testing.T, c *leattest.Cluster, node int, group string, got chan<- string) {
+func ownMember(ctx context.Context, t *testing.T, c *replicationtest.Cluster, node int, group string, got chan<- string) {
 	g, err := c.Node(node).JoinGroup(ctx, group, []string{"t"}, leat.WithAutoCommit(0),
 		leat.OnLost(func(_ context.Context, tps []leat.TopicPartition) {
 			t.Errorf("the member on node %d has lost %v", node, tps)
@@ -107,7 +108,7 @@ func ownMember(ctx context.Context, t *testing.T, c *leattest.Cluster, node int,
 	}
 }
 
-func classicMember(ctx context.Context, t *testing.T, c *leattest.Cluster, node int, group string, got chan<- string) {
+func classicMember(ctx context.Context, t *testing.T, c *replicationtest.Cluster, node int, group string, got chan<- string) {
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if c.Node(slices.Index(c.ClientAddrs(), addr)+1) == nil {
 			// A timeout, without the wait. franz-go does not retry a FindCoordinator request whose
@@ -194,7 +195,7 @@ func TestCoordinatorFailover(t *testing.T) {
 
 func testTakeover(t *testing.T, member groupMember) {
 	const group, partitions = "g", 4
-	c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
+	c := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
 		cfg.Groups = leat.GroupsConfig{OffsetsPartitions: 2, HeartbeatInterval: 100 * time.Millisecond, InitialRebalanceDelay: -1}
 	}))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

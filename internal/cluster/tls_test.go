@@ -18,9 +18,11 @@ import (
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
-// named makes a certificate valid for the nodes of a leattest.Cluster.
+// named makes a certificate valid for the nodes of a replicationtest.Cluster.
 func named(c *x509.Certificate) { c.DNSNames = []string{"node1", "node2", "node3"} }
 
 // anyClient lets a node start with TLS alone.
@@ -37,8 +39,8 @@ func TestTLS(t *testing.T) {
 		for i := range now {
 			now[i].Store(first.Config(t, named))
 		}
-		c := leattest.NewCluster(t, len(now), leattest.WithNodeConfig(func(id int, cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second,
+		c := replicationtest.NewCluster(t, len(now), replicationtest.WithNodeConfig(func(id int, cfg *leat.Config) {
+			cfg.Cluster = &replication.Config{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second,
 				TLS: func() (*tls.Config, error) { return now[id-1].Load(), nil }, Kafka: anyClient}
 		}))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6})
@@ -88,10 +90,10 @@ func TestTLSRejectsUntrustedNodes(t *testing.T) {
 		both := ours.Pool.Clone()
 		require.True(t, both.AppendCertsFromPEM(theirs.PEM))
 		var intruders outsiders
-		c := leattest.NewCluster(t, 3, intruders.option(), leattest.WithConfig(func(cfg *leat.Config) {
+		c := replicationtest.NewCluster(t, 3, intruders.option(), leattest.WithConfig(func(cfg *leat.Config) {
 			own := ours.Config(t, named)
 			own.ClientAuth, own.ClientCAs = tls.RequireAndVerifyClientCert, both
-			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, TLS: source(own)}
+			cfg.Cluster = &replication.Config{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, TLS: source(own)}
 		}))
 		intruders.discover(t, c.Node(1))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
@@ -121,10 +123,10 @@ func TestTLSRejectsUntrustedNodes(t *testing.T) {
 				"skips verification":         {source(&tls.Config{Certificates: untrusted.Certificates, RootCAs: ours.Pool, InsecureSkipVerify: true}), []string{"TLS", "InsecureSkipVerify"}},
 				"a source that fails":        {func() (*tls.Config, error) { return nil, errors.New("no such file") }, []string{"TLS", "no such file"}},
 				"a source that returns nil":  {source(nil), []string{"TLS"}},
-				"missing files":              {leat.ClusterTLSFiles("/no/cert.pem", "/no/key.pem", "/no/ca.pem"), []string{"TLS", "/no/cert.pem"}},
+				"missing files":              {replication.TLSFiles("/no/cert.pem", "/no/key.pem", "/no/ca.pem"), []string{"TLS", "/no/cert.pem"}},
 			} {
 				runCase(t, name, func(t *testing.T) {
-					err := openRefused(t, intruders.node(func(cfg *leat.ClusterConfig) { cfg.TLS, cfg.Insecure, cfg.Kafka = tc.tls, tc.tls == nil, anyClient }))
+					err := openRefused(t, intruders.node(func(cfg *replication.Config) { cfg.TLS, cfg.Insecure, cfg.Kafka = tc.tls, tc.tls == nil, anyClient }))
 					t.Log(err)
 					for _, s := range tc.has {
 						require.ErrorContains(t, err, s)
@@ -133,7 +135,7 @@ func TestTLSRejectsUntrustedNodes(t *testing.T) {
 			}
 		})
 		runCase(t, "options for clients", func(t *testing.T) {
-			err := openRefused(t, intruders.node(func(cfg *leat.ClusterConfig) {
+			err := openRefused(t, intruders.node(func(cfg *replication.Config) {
 				cfg.TLS, cfg.Kafka = source(ours.Config(t, named)), []leat.KafkaOption{leat.WithKafkaTLS(ours.Config(t, named))}
 			}))
 			require.ErrorIs(t, err, leat.ErrInvalidConfig)
@@ -155,7 +157,7 @@ func TestTLSAuthorizes(t *testing.T) {
 	conf.ClientCAs = nodes.Pool.Clone()
 	require.True(t, conf.ClientCAs.AppendCertsFromPEM(clients.PEM))
 	addr := addrtest.Free(t)
-	cfg := leat.Config{Dir: t.TempDir(), Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: addr, ClientAddr: addrtest.Free(t), Seeds: map[uint64]string{1: addr}, TLS: source(conf)}}
+	cfg := leat.Config{Dir: t.TempDir(), Cluster: &replication.Config{NodeID: 1, RaftAddr: addr, ClientAddr: addrtest.Free(t), Seeds: map[uint64]string{1: addr}, TLS: source(conf)}}
 	l, err := leat.Open(t.Context(), cfg)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, l.Close()) }()
@@ -177,7 +179,7 @@ func TestTLSAuthorizes(t *testing.T) {
 		"an untrusted certificate": {shows(signed(untrustedCA)), "unknown authority"},
 		"an expired certificate":   {shows(signed(clients, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })), "expired"},
 	} {
-		client, err := kgo.NewClient(kgo.SeedBrokers(cfg.Cluster.ClientAddr), kgo.DialTLSConfig(tt.client))
+		client, err := kgo.NewClient(kgo.SeedBrokers(replication.ConfigOf(cfg.Cluster).ClientAddr), kgo.DialTLSConfig(tt.client))
 		require.NoError(t, err)
 		defer client.Close()
 		require.NoError(t, client.Ping(t.Context()), name)

@@ -10,14 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // All nodes change topics concurrently.
 func TestTopicsFromAllNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		ctx := t.Context()
 		for round := range 3 {
 			// One node creates the topic; the others learn that it exists and can use it.
@@ -89,7 +89,7 @@ func TestTopicsFromAllNodes(t *testing.T) {
 func TestMetadataChangeIsVisibleOnAllNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		for id := 1; id <= c.Len(); id++ {
 			l, name := c.Node(id), fmt.Sprintf("t%d", id)
 			seen := func(what string, ok func(*leat.Topic) bool) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // One topic loses its only replica. A producer continues with another topic, and the first gets its
@@ -18,7 +19,7 @@ import (
 func TestProduceContinuesDespiteUnavailablePartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
+		c := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck())
 		_, err := c.Node(1).CreateTopic(t.Context(), "single", leat.TopicConfig{Partitions: 1, ReplicationFactor: 1})
 		require.NoError(t, err)
 		_, err = c.Node(1).CreateTopic(t.Context(), "replicated", leat.TopicConfig{Partitions: 1, ReplicationFactor: 3})

@@ -10,6 +10,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // Node 1 has four shards, of which the last two hold all the data. Balancing by count would move the
@@ -18,7 +20,7 @@ func TestAddedNodeReceivesItsShareOfBytes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const partitions, bytes = 4, 3 << 20
-		c := leattest.NewCluster(t, 1, leattest.WithConfig(func(cfg *leat.Config) { cfg.Cluster = &leat.ClusterConfig{ReplicationFactor: 1} }))
+		c := replicationtest.NewCluster(t, 1, leattest.WithConfig(func(cfg *leat.Config) { cfg.Cluster = &replication.Config{ReplicationFactor: 1} }))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: partitions})
 		require.NoError(t, err)
 		p, err := c.Node(1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))

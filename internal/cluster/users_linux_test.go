@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 // Nodes forward requests to each other's Kafka listener, also if they run as different users.
@@ -23,7 +24,7 @@ func TestLoopbackListenerAdmitsNodeOfOtherUser(t *testing.T) {
 	dial, addrs := addrtest.DialAsOtherUser(t), addrtest.FreeN(t, 2)
 	ours, theirs := certtest.New(t), certtest.New(t)
 	own := ours.Config(t)
-	l, err := leat.Open(t.Context(), leat.Config{InMemory: true, Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: addrs[0], ClientAddr: addrs[1],
+	l, err := leat.Open(t.Context(), leat.Config{InMemory: true, Cluster: &replication.Config{NodeID: 1, RaftAddr: addrs[0], ClientAddr: addrs[1],
 		Seeds: map[uint64]string{1: addrs[0]}, ShardsPerFactor: 1, TLS: func() (*tls.Config, error) { return own, nil }}})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, l.Close()) }()

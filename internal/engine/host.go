@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"net"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
@@ -53,9 +52,6 @@ type Host interface {
 	// Transactions returns the local transaction coordinator, or nil if there are no transactions
 	// yet and create is false.
 	Transactions(ctx context.Context, create bool) (*txn.Coordinator, error)
-
-	// ServeKafka serves one of the node's client addresses. The main listener has no name.
-	ServeKafka(ctx context.Context, listener string, ln net.Listener) error
 }
 
 // SettingsHost is the part of a Host that interprets topic settings.

@@ -108,8 +108,8 @@ func (c *conn) run() {
 // a late request that the backend dropped.
 var (
 	errPanic    = errors.New("kafka: request handler panicked")
-	errNoMemory = errors.New("not enough memory (Limits.RequestTimeout, Limits.MemoryBytes, Limits.MemoryBytesPerAddr)")
-	errIdle     = errors.New("connection idle for too long (Limits.IdleTimeout)")
+	errNoMemory = errors.New("not enough memory (Limits.RequestTimeout, MemoryBytes and MemoryBytesPerAddr; --request-timeout, --max-memory-bytes)")
+	errIdle     = errors.New("connection idle for too long (Limits.IdleTimeout, --idle-timeout)")
 	errLate     = errors.New("late request: a newer request may already have been served")
 )
 

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"time"
+
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // Limits corresponds to leat.KafkaLimits, which documents the fields.
@@ -42,7 +44,12 @@ func (l Limits) withDefaults() Limits {
 type LimitError struct{ Field, Rule string }
 
 // Error returns a message with the field and the rule.
-func (e *LimitError) Error() string { return fmt.Sprintf("kafka: Limits.%s %s", e.Field, e.Rule) }
+func (e *LimitError) Error() string {
+	if flag := properties.FlagOf("KafkaLimits." + e.Field); flag != "" {
+		return fmt.Sprintf("kafka: Limits.%s (%s) %s", e.Field, flag, e.Rule)
+	}
+	return fmt.Sprintf("kafka: Limits.%s %s", e.Field, e.Rule)
+}
 
 // validate checks limits to which the defaults have been applied.
 func (l Limits) validate() error {
@@ -58,7 +65,7 @@ func (l Limits) validate() error {
 	case l.InFlight < 1 || l.InFlight > 10_000:
 		return &LimitError{"InFlight", "must be from 1 to 10,000"}
 	case l.MemoryBytes < int64(max(l.RequestBytes, l.FetchBytes)):
-		return &LimitError{"MemoryBytes", "must be at least RequestBytes and FetchBytes"}
+		return &LimitError{"MemoryBytes", "must be at least RequestBytes (--max-request-bytes) and FetchBytes (--max-fetch-bytes)"}
 	case l.MemoryBytesPerAddr < int64(max(l.RequestBytes, l.FetchBytes)) || l.MemoryBytesPerAddr > l.MemoryBytes:
 		return &LimitError{"MemoryBytesPerAddr", "must be at least RequestBytes and FetchBytes, and at most MemoryBytes"}
 	case l.FetchSessions < 1 || l.FetchSessions > 1_000_000:

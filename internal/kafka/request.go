@@ -181,7 +181,7 @@ func (c *conn) readFrame(wait time.Duration) (f frame, err error) {
 	}
 	n := int64(int32(binary.BigEndian.Uint32(size[:])))
 	if smallest, largest := c.frameSizes(); n < smallest || n > largest {
-		return f, fmt.Errorf("%w: frame size %d is outside the range %d to %d (Limits.RequestBytes; lower before authentication)", errMalformed, n, smallest, largest)
+		return f, fmt.Errorf("%w: frame size %d is outside the range %d to %d (Limits.RequestBytes, --max-request-bytes; lower before authentication)", errMalformed, n, smallest, largest)
 	}
 	t := c.newTransfer(n, frameChunkTime, c.requests)
 	t.strict = c.needsSASL()

@@ -59,6 +59,16 @@ type Options struct {
 	Dial kafkatype.DialServer
 }
 
+// Apply returns o with a list of leat.KafkaOption applied. It skips those that are nil.
+func Apply[Option ~func(*Options)](o Options, opts []Option) Options {
+	for _, opt := range opts {
+		if opt != nil {
+			opt(&o)
+		}
+	}
+	return o
+}
+
 // Security returns the options that decide who may connect.
 func (o *Options) Security() clientauth.Security {
 	return clientauth.Security{TLS: o.TLS, Access: o.Access, NoAuthentication: o.NoAuthentication, Insecure: o.Insecure}
@@ -211,7 +221,7 @@ func (s *Server) fitOpenFiles() {
 	if s.limits.Connections <= most {
 		return
 	}
-	s.opts.Logger.Warn("kafka: connection limit lowered below Limits.Connections to fit the open file limit (ulimit -n)",
+	s.opts.Logger.Warn("kafka: connection limit lowered below Limits.Connections (--max-connections) to fit the open file limit (ulimit -n)",
 		"connections", most, "limits_connections", s.limits.Connections, "open_files", limit, "left_to_storage", s.reservedFiles)
 	s.limits.Connections = most
 	s.limits.ConnectionsPerAddr = min(s.limits.ConnectionsPerAddr, max(most/2, 1))
@@ -374,9 +384,9 @@ func (s *Server) start(nc net.Conn) {
 	case !inTime:
 		full = "connection_creation_rate quota"
 	case len(s.conns) >= s.limits.Connections:
-		full = "Limits.Connections"
+		full = "Limits.Connections (--max-connections)"
 	case a != nil && a.conns >= s.limits.ConnectionsPerAddr:
-		full = "Limits.ConnectionsPerAddr"
+		full = "Limits.ConnectionsPerAddr (--max-connections-per-address)"
 	default:
 		if a == nil {
 			a = &addrState{requests: newBudget(s.limits.MemoryBytesPerAddr), responses: newBudget(s.limits.MemoryBytesPerAddr)}

@@ -115,7 +115,7 @@ func (ss *shareSessions) take(c *conn, key shareKey, epoch int32) (*sessionUse, 
 		} else if s != nil {
 			delete(s.owner.shareSessions, s)
 		} else if len(ss.byKey) >= ss.limits.ShareSessions {
-			return nil, kafkatype.Errorf(kafkatype.ShareSessionLimitReached, "the listener has %d share sessions (Limits.ShareSessions)", len(ss.byKey))
+			return nil, kafkatype.Errorf(kafkatype.ShareSessionLimitReached, "the listener has %d share sessions (Limits.ShareSessions, --max-share-sessions)", len(ss.byKey))
 		} else {
 			s = &shareSession{key: key, member: queue.Member{ID: key.member + "/" + strconv.FormatUint(rand.Uint64(), 36)},
 				wake: make(chan struct{}, 1), parts: make(map[sharePlace]*sharePartition)}

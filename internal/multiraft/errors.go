@@ -31,7 +31,7 @@ var (
 	// ErrTooLarge is matched by a *TooLargeError.
 	ErrTooLarge = errors.New("too large")
 	// ErrInsecure is returned for a non-loopback address if neither TLS nor Insecure is set.
-	ErrInsecure = errors.New("plaintext is allowed only on loopback addresses: set TLS, or set Insecure to allow it")
+	ErrInsecure = errors.New("plaintext is allowed only on loopback addresses: set TLS, or set Insecure (--insecure) to allow it")
 	// ErrRefused is matched by a *RefusedError.
 	ErrRefused = errors.New("peer refused the connection")
 	// ErrBadFrame is returned when a peer sends bytes that violate the protocol.

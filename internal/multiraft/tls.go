@@ -56,7 +56,7 @@ func peerTLS(source TLSSource) (*tls.Config, error) {
 		return nil, fmt.Errorf("TLS configuration: %w", err)
 	}
 	if c == nil || c.RootCAs == nil {
-		return nil, errors.New("TLS configuration: RootCAs is not set: peers cannot be verified")
+		return nil, errors.New("TLS configuration: RootCAs (--raft-tls-ca) is not set: peers cannot be verified")
 	}
 	if c.InsecureSkipVerify {
 		return nil, errors.New("TLS configuration: InsecureSkipVerify is set: peers must be verified")

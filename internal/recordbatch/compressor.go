@@ -3,6 +3,7 @@ package recordbatch
 import (
 	"bytes"
 	"fmt"
+	"io"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/s2"
@@ -16,11 +17,30 @@ type Compressor struct {
 	out       bytes.Buffer // refers to a caller's buffer only during compress
 	gzip      *gzip.Writer
 	gzipLevel int
-	lz4       *lz4.Writer
+	lz4       lz4Writer
 	lz4Level  int
-	zstd      *zstd.Encoder
+	zstd      zstdEncoder
 	zstdLevel int
 }
+
+// The fields of Compressor and Decompressor have these interfaces instead of the libraries' types, whose generic code
+// every package that names a batch would compile again; see package store/kv.
+type (
+	lz4Writer interface {
+		io.WriteCloser
+		Reset(io.Writer)
+	}
+	lz4Reader interface {
+		io.Reader
+		Reset(io.Reader)
+	}
+	zstdEncoder interface {
+		EncodeAll(src, dst []byte) []byte
+	}
+	zstdDecoder interface {
+		DecodeAll(src, dst []byte) ([]byte, error)
+	}
+)
 
 // compress appends the compressed form of src to dst. It fails if the codec does not support the
 // level.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/s2"
-	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 )
 
@@ -25,8 +24,8 @@ type Decompressor struct {
 	buf   []byte
 	in    bytes.Reader
 	gzip  *gzip.Reader
-	lz4   *lz4.Reader
-	zstd  *zstd.Decoder
+	lz4   lz4Reader
+	zstd  zstdDecoder
 }
 
 // NewDecompressor returns a Decompressor whose output is limited to maxBytes. A limit of 0 or less

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/bench/footprint/load"
+	"github.com/leatlog/leat/replication"
 )
 
 const topicName = "t"
@@ -111,7 +112,7 @@ func cluster(ctx context.Context, dirs, addrs []string) error {
 	var nodes errgroup.Group
 	for i, dir := range dirs {
 		nodes.Go(func() error {
-			l, err := leat.Open(ctx, leat.Config{Dir: dir, Cluster: &leat.ClusterConfig{NodeID: uint64(i + 1), RaftAddr: addrs[i], ClientAddr: addrs[len(dirs)+i], Seeds: seeds}})
+			l, err := leat.Open(ctx, leat.Config{Dir: dir, Cluster: &replication.Config{NodeID: uint64(i + 1), RaftAddr: addrs[i], ClientAddr: addrs[len(dirs)+i], Seeds: seeds}})
 			if err == nil {
 				_, err = openTopic(ctx, l, leat.TopicConfig{Partitions: load.Partitions})
 			}

@@ -28,7 +28,7 @@ func CredentialOf(own []*access.Policy) Credential {
 
 // ErrNoCredential is matched by the refusals of CheckCredential.
 var ErrNoCredential = errors.New("the cluster requires authentication; " +
-	"give this node the name and current password of a superuser with KafkaAccess.Admin, or use mTLS between the nodes")
+	"give this node the name and current password of a superuser with KafkaAccess.Admin (--admin), or use mTLS between the nodes")
 
 // CheckCredential returns ErrNoCredential if a cluster has an access policy, and c is not the credential of a superuser in that
 // policy or in one of a member's own. Other errors are worth a retry.

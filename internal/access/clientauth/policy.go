@@ -58,7 +58,7 @@ func inheritedPolicy(required access.Authentication) (*access.Policy, error) {
 	in.DisallowUnknownFields() // an unknown field is a restriction from a newer version
 	if required.Mode != access.AuthAccess || in.Decode(&s) != nil {
 		return &access.Policy{Users: map[string]access.UserKeys{}, Rules: access.NewRules(nil), RequireSASL: true},
-			fmt.Errorf("%w, and this listener cannot inherit the settings of %s: give it the same WithKafkaAccess, or WithKafkaNoAuthentication",
+			fmt.Errorf("%w, and this listener cannot inherit the settings of %s: give it the same WithKafkaAccess (authentication flags), or WithKafkaNoAuthentication (--no-authentication)",
 				engine.ErrAuthenticationRequired, source(required))
 	}
 	return &access.Policy{SuperUsers: s.SuperUsers, Anonymous: s.Anonymous, AllowWithoutRule: s.AllowWithoutRule,
@@ -68,7 +68,7 @@ func inheritedPolicy(required access.Authentication) (*access.Policy, error) {
 // checkInheritance returns why a node without a policy cannot enforce what the cluster requires.
 func checkInheritance(own, required access.Authentication) error {
 	if required.Mode == access.AuthCertificate && own.Mode == access.AuthNone {
-		return fmt.Errorf("%w: %s requires client certificates, and the TLS configuration of this listener does not; require them, or set WithKafkaNoAuthentication",
+		return fmt.Errorf("%w: %s requires client certificates, and the TLS configuration of this listener does not; require them, or set WithKafkaNoAuthentication (--no-authentication)",
 			engine.ErrAuthenticationRequired, source(required))
 	}
 	_, err := inheritedPolicy(required)
@@ -84,7 +84,7 @@ func source(required access.Authentication) string {
 }
 
 // TLSAloneRule completes the error for a listener on a network address for which HasTLSAlone is true.
-const TLSAloneRule = "with TLS alone, anyone who can connect has full access; set WithKafkaAccess, require client certificates, or set WithKafkaNoAuthentication"
+const TLSAloneRule = "with TLS alone, anyone who can connect has full access; set WithKafkaAccess (authentication flags), require client certificates, or set WithKafkaNoAuthentication (--no-authentication)"
 
 // HasTLSAlone reports whether a listener has TLS, but neither authenticates clients nor waives that.
 func HasTLSAlone(o Security) bool {

@@ -283,7 +283,7 @@ func (o *Options) admit(st *state, place string, head *header) (known bool, err 
 	case head.Seal == "" && head.Name != o.Name:
 		return false, fenced(head, fmt.Sprintf("it has not closed, so it may still be running, and this is %q", o.Name), kept+unclosedAdvice)
 	case head.Seal == "" && o.NameIsDefault:
-		return false, fenced(head, "it has not closed, so it may still be running, and only a chosen RemoteConfig.Name takes over from such a writer",
+		return false, fenced(head, "it has not closed, so it may still be running, and only a chosen RemoteConfig.Name (--bucket-name) takes over from such a writer",
 			kept+unclosedAdvice)
 	}
 	return current, nil

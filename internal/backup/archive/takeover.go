@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
 )
@@ -233,7 +235,7 @@ func (s *successor) await(ctx context.Context, v *view) error {
 }
 
 func (o *Options) logWait(head *header, silence time.Duration) {
-	o.Logger.Info("waiting for the bucket's writer to close or stay silent", "writer", head.Name, "silence", silence)
+	statelog.Waiting(o.Logger, slog.LevelInfo, "waiting for the bucket's writer to close or stay silent", "writer", head.Name, "silence", silence)
 }
 
 // interrupted returns the error for a wait whose context has ended.

@@ -68,7 +68,7 @@ func (c *Config) Validate(clustered bool) error {
 	case len(c.Name) > archive.NameBytesMax:
 		return bad("Name", c.Name, fmt.Sprintf("must have at most %d bytes", archive.NameBytesMax))
 	case c.ReadOnly && c.TakeOver:
-		return bad("TakeOver", true, "must not be combined with ReadOnly")
+		return bad("TakeOver", true, "must not be combined with ReadOnly (--bucket-read-only)")
 	case c.ReadOnly && clustered:
 		return bad("ReadOnly", true, "must be false in a cluster")
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/statelog"
 )
 
 const (
@@ -194,7 +195,7 @@ func (w *Waiter) noteShortage(name string, err error) bool {
 	defer w.mu.Unlock()
 	if !w.short.Swap(true) {
 		w.since, w.giveUp = time.Now(), time.Time{}
-		w.logger.Warn("storage cannot open a file; using reserved file descriptors, then waiting",
+		statelog.Waiting(w.logger, slog.LevelWarn, "storage cannot open a file; using reserved file descriptors, then waiting",
 			"file", name, "err", err.Error(), "limit", Limit(), "reserve", len(w.spares), "waits_at_most", MaxWait)
 	}
 	return w.releaseSpareLocked()

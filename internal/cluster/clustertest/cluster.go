@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net"
 	"os"
 	"sync"
 	"testing"
@@ -131,7 +132,7 @@ func (c *Cluster) Start(i int) error {
 			c.Stop(i)
 		}
 	})
-	return h.node.ServeClients()
+	return h.node.ServeClients(func(_ context.Context, _ string, ln net.Listener) error { return ln.Close() })
 }
 
 // Stop closes a node in the same order as Log.Close.

@@ -3,7 +3,6 @@ package clustertest
 import (
 	"context"
 	"errors"
-	"net"
 	"slices"
 	"sync"
 
@@ -59,8 +58,6 @@ func (h *Host) CallTopicHooks(string, int, bool) {}
 func (h *Host) CallRepairHooks(engine.Repair) {}
 
 func (h *Host) Rules(*engine.Topic) engine.Rules { return engine.Rules{} }
-
-func (h *Host) ServeKafka(_ context.Context, _ string, ln net.Listener) error { return ln.Close() }
 
 func (h *Host) Retain(context.Context, engine.TopicID, []int32) (engine.Retained, error) {
 	return engine.Retained{}, nil

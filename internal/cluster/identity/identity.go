@@ -105,10 +105,10 @@ func Load(s *store.Store, dir string, cfg Config) (id Identity, err error) {
 			case cfg.Renew && Renews(id.NodeID, cfg.NodeID):
 				return &RenewedError{id.NodeID}
 			case id.NodeID != cfg.NodeID:
-				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("directory belongs to node %d, not to node %d; correct NodeID, or use another directory",
+				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("directory belongs to node %d, not to node %d; correct NodeID (--node-id), or use another directory",
 					id.NodeID, cfg.NodeID)}
 			case cfg.ClusterID != "" && id.ClusterID != "" && id.ClusterID != cfg.ClusterID:
-				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("directory belongs to cluster %q, not to %q; correct ClusterID, or use another directory",
+				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("directory belongs to cluster %q, not to %q; correct ClusterID (--cluster-id), or use another directory",
 					id.ClusterID, cfg.ClusterID)}
 			}
 			if member {
@@ -144,7 +144,7 @@ func Refuse(s *store.Store, dir string, readOnly bool) error {
 		return &engine.DirectoryError{Dir: dir, Rule: "directory belongs to a cluster node, whose data may be partial or stale; read a running node or a backup of the cluster"}
 	}
 	if ok {
-		return &engine.DirectoryError{Dir: dir, Rule: "directory belongs to a cluster node and cannot be opened without Config.Cluster"}
+		return &engine.DirectoryError{Dir: dir, Rule: "directory belongs to a cluster node and cannot be opened without Config.Cluster (--node-id)"}
 	}
 	return err
 }

@@ -196,7 +196,7 @@ func checkTakeover(img *raftmeta.Image, req Request, former string) error {
 		return nil
 	}
 	return fmt.Errorf("the directory is empty, and in cluster %q node %d is at %s, not %s%s. To replace that node, stop it permanently "+
-		"and set MovedFrom to %s. Otherwise give this node an unused NodeID, or correct its RaftAddr or Seeds", img.ClusterID(), node, former, req.Broker.RaftAddr, loss, former)
+		"and set MovedFrom (--moved-from) to %s. Otherwise give this node an unused NodeID (--node-id), or correct its RaftAddr (--raft-advertise) or Seeds (--seeds)", img.ClusterID(), node, former, req.Broker.RaftAddr, loss, former)
 }
 
 // checkSeeds returns an error if a new node that was started without Join appears to be meant for
@@ -216,7 +216,7 @@ func checkSeeds(members map[base.NodeID]string, seeds map[uint64]string) error {
 	if len(conflicts) == 0 || 2*agree > len(seeds) {
 		return nil
 	}
-	return fmt.Errorf("the node's seeds belong to another cluster: in this cluster %s. Correct the seeds, or set Join "+
+	return fmt.Errorf("the node's seeds belong to another cluster: in this cluster %s. Correct the seeds, or set Join (--join) "+
 		"(--join) if the node is meant for this cluster", strings.Join(conflicts, ", "))
 }
 
@@ -224,10 +224,10 @@ func checkSeeds(members map[base.NodeID]string, seeds map[uint64]string) error {
 func withRemedy(err error) error {
 	switch {
 	case errors.Is(err, raftmeta.NodeIDInUse):
-		return fmt.Errorf("%w; stop one of the two processes, or start this one with an unused NodeID and an empty directory", err)
+		return fmt.Errorf("%w; stop one of the two processes, or start this one with an unused NodeID (--node-id) and an empty directory", err)
 	case errors.Is(err, raftmeta.AddressInUse):
 		return fmt.Errorf("%w; give each node its own addresses; if that node is permanently gone, "+
-			"give this node its NodeID to replace it, or drain and remove it first", err)
+			"give this node its NodeID (--node-id) to replace it, or drain and remove it first", err)
 	case errors.Is(err, raftmeta.UnsupportedVersion):
 		return fmt.Errorf("%w; run the same version of leat on all nodes", err)
 	}

@@ -87,7 +87,7 @@ func (b *bootstrapPlanner) decide(peers []helloResult) (bootstrapPlan, error) {
 	for _, g := range peers {
 		switch {
 		case rpc.IsWrongPeer(g.err):
-			misconfigured = cmp.Or[error](misconfigured, &base.SettingError{Err: fmt.Errorf("%w; give this node an unused NodeID, or correct Seeds", g.err)})
+			misconfigured = cmp.Or[error](misconfigured, &base.SettingError{Err: fmt.Errorf("%w; give this node an unused NodeID (--node-id), or correct Seeds (--seeds)", g.err)})
 		case isRefusedUser(g.err):
 			misconfigured = cmp.Or[error](misconfigured, &base.SettingError{Err: g.err})
 		case rpc.IsPermanentRejection(g.err):
@@ -111,7 +111,7 @@ func (b *bootstrapPlanner) decide(peers []helloResult) (bootstrapPlan, error) {
 		for _, g := range silent {
 			errs = append(errs, fmt.Errorf("%v: %w", &g, g.err))
 		}
-		return bootstrapPlan{}, fmt.Errorf("leat: node %d: handshake failed with every seed; check Config.Cluster.TLS and Seeds: %w", b.self.Node, errors.Join(errs...))
+		return bootstrapPlan{}, fmt.Errorf("leat: node %d: handshake failed with every seed; check Config.Cluster.TLS (--tls-cert, --tls-key, --raft-tls-ca) and Seeds (--seeds): %w", b.self.Node, errors.Join(errs...))
 	}
 	if b.hasTopics {
 		if err := b.checkFounding(formed, fresh); err != nil {
@@ -127,14 +127,14 @@ func (b *bootstrapPlanner) decide(peers []helloResult) (bootstrapPlan, error) {
 			list = append(list, fmt.Sprintf("%v (%s)", &g, causeOf(g.err)))
 		}
 		return waitFor("%s to respond, because the directory is empty and no seed has responded as a member of a cluster; "+
-			"start those nodes, or correct Seeds", strings.Join(list, ", ")), nil
+			"start those nodes, or correct Seeds (--seeds)", strings.Join(list, ", ")), nil
 	case b.join:
 		return waitFor("the seeds to form a cluster, because their directories are empty too; start the first nodes of a new " +
-			"cluster without Join, or correct Seeds"), nil
+			"cluster without Join (--join), or correct Seeds (--seeds)"), nil
 	case b.moved && len(peers) == 0: // the members would call the former address
 		return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.Seeds", Value: formatSeeds(b.seeds),
-			Rule: "must name current members of the node's cluster, because MovedFrom is set and the directory belongs to no cluster; " +
-				"to form a new cluster instead, remove MovedFrom"}
+			Rule: "must name current members of the node's cluster, because MovedFrom (--moved-from) is set and the directory belongs to no cluster; " +
+				"to form a new cluster instead, remove MovedFrom (--moved-from)"}
 	}
 	return b.formCluster(fresh)
 }
@@ -185,13 +185,13 @@ func (b *bootstrapPlanner) enterCluster(formed, fresh []helloResult) (bootstrapP
 	switch {
 	case len(members) == 0 && b.clusterID != "":
 		return bootstrapPlan{}, &engine.ConfigError{Property: "Cluster.ClusterID", Value: b.clusterID,
-			Rule: fmt.Sprintf("the seeds belong to cluster %q; correct ClusterID or Seeds", formed[0].reply.ClusterID)}
+			Rule: fmt.Sprintf("the seeds belong to cluster %q; correct ClusterID (--cluster-id) or Seeds (--seeds)", formed[0].reply.ClusterID)}
 	case len(members) == 0:
 		var list []string
 		for _, g := range formed {
 			list = append(list, fmt.Sprintf("%v belongs to cluster %q", &g, g.reply.ClusterID))
 		}
-		return waitFor("a majority of the seeds to belong to one cluster: %s; check Seeds, or set ClusterID", strings.Join(list, ", ")), nil
+		return waitFor("a majority of the seeds to belong to one cluster: %s; check Seeds (--seeds), or set ClusterID (--cluster-id)", strings.Join(list, ", ")), nil
 	}
 	first := &members[0].reply
 	if own := b.lineage; own.Generation > first.Generation || own.Generation == first.Generation && own != first.Lineage {

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"path/filepath"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine/storetype"
@@ -68,7 +70,7 @@ func (j *Joiner) replaceCorrupt(ctx context.Context, there startupCheck, corrupt
 		}
 		waiting := j.joinWait(j.identity.ClusterID, "corrupt", j.describe(there.absent, there.responses), err)
 		if log.due(waiting) {
-			j.core.Logger.Info("waiting to join the cluster", "for", waiting)
+			statelog.Waiting(j.core.Logger, slog.LevelInfo, "waiting to join the cluster", "for", waiting)
 		}
 		if err := pause.Wait(ctx, nil); err != nil {
 			return fmt.Errorf("leat: node %d could not replace its corrupt metadata replica; was waiting for %s: %w", j.core.Self, waiting, err)

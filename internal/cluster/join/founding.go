@@ -44,7 +44,7 @@ func (j *Joiner) newFounding(h *engine.StandaloneState) (*founding, error) {
 		return &engine.DirectoryError{Dir: j.core.Dir, Rule: "directory has the topics of a standalone Log, " + fmt.Sprintf(format, args...)}
 	}
 	if j.core.Config.Join {
-		return nil, reject("but Join requires an empty directory: %s", moveTopics)
+		return nil, reject("but Join (--join) requires an empty directory: %s", moveTopics)
 	}
 	f := &founding{held: h}
 	f.command = &raftmeta.Found{
@@ -61,7 +61,7 @@ func (j *Joiner) newFounding(h *engine.StandaloneState) (*founding, error) {
 	for _, t := range h.Topics {
 		if n, err := strconv.Atoi(t.Properties["max.message.bytes"]); err == nil && n > core.MaxBatchBytes {
 			return nil, reject("and max.message.bytes of topic %q is %d, above the cluster limit of %d: open the directory without "+
-				"Config.Cluster and lower the value", t.Name, n, core.MaxBatchBytes)
+				"Config.Cluster (--node-id) and lower the value", t.Name, n, core.MaxBatchBytes)
 		}
 		topic := &raftmeta.Topic{Name: t.Name, ID: t.ID, Internal: t.Name == engine.OffsetsTopic || t.Name == engine.TransactionsTopic,
 			Configs: core.StoredProperties(t.Properties), CreatedMs: t.Created.UnixMilli()}
@@ -187,7 +187,7 @@ func (f *founding) explain(err error) error {
 		for i, id := range t.PartitionIDs {
 			if id == e.Partition {
 				return fmt.Errorf("leat: cannot convert topic %q partition %d for a cluster; the directory is unchanged, and the other "+
-					"partitions are usable without Config.Cluster: %w", t.Name, i, e.Err)
+					"partitions are usable without Config.Cluster (--node-id): %w", t.Name, i, e.Err)
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access/clientauth"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/recovery"
@@ -210,7 +212,7 @@ func (j *Joiner) bootstrapOrJoin(ctx context.Context) error {
 		}
 		before = waiting
 		if log.due(waiting) {
-			j.core.Logger.Info("waiting to join the cluster", "for", waiting)
+			statelog.Waiting(j.core.Logger, slog.LevelInfo, "waiting to join the cluster", "for", waiting)
 		}
 		if err := pause.Wait(ctx, nil); err != nil {
 			return fmt.Errorf("leat: node %d could not join its cluster: %s: %w", j.core.Self, waiting, err)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
@@ -252,10 +253,10 @@ func (l *locator) awaitAccepted(ctx context.Context, own identity.Location) erro
 // waitFor reports the peers that hold up this node's move, and pauses before the next attempt.
 func (l *locator) waitFor(ctx context.Context, missing []base.NodeID, responses []helloResult, pause *base.Backoff, early <-chan struct{}) error {
 	why := fmt.Errorf("no response from %s; check that the seeds list the addresses at which the peers in cluster %q run now; "+
-		"if a peer is permanently down or has lost its directory, make sure that node %d is stopped at %s and set MovedFrom to that address",
+		"if a peer is permanently down or has lost its directory, make sure that node %d is stopped at %s and set MovedFrom (--moved-from) to that address",
 		l.joiner.describe(missing, responses), l.joiner.identity.ClusterID, l.core.Self, l.former)
 	if l.waits.due(why.Error()) {
-		l.core.Logger.Info("waiting for all peers to accept the new address", "missing", missing, "err", why)
+		statelog.Waiting(l.core.Logger, slog.LevelInfo, "waiting for all peers to accept the new address", "missing", missing, "err", why)
 	}
 	if err := pause.Wait(ctx, early); err != nil {
 		return fmt.Errorf("leat: node %d needs all peers to accept its new address: %w: %w", l.core.Self, why, err)

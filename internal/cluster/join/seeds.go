@@ -19,7 +19,7 @@ import (
 
 const (
 	misleadingSeeds = "the seeds would mislead this node if its directory were empty; set them to the current members"
-	loneSeed        = "the seeds name no other node: with an empty directory this node would form a new cluster; add the other nodes to the seeds, or set Join"
+	loneSeed        = "the seeds name no other node: with an empty directory this node would form a new cluster; add the other nodes to the seeds, or set Join (--join)"
 )
 
 // warnOfSeeds logs when the seeds stop, or start again, leading to the members of img.

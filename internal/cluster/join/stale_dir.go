@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
@@ -355,7 +357,7 @@ func (j *Joiner) checkNotStale(ctx context.Context) error {
 		}
 		why := j.peersWait(there)
 		if log.due(why.Error()) {
-			j.core.Logger.Info("waiting for peers to confirm that the data directory is not stale", "answered", there.answered, "needed", there.needed, "missing", there.absent, "err", why)
+			statelog.Waiting(j.core.Logger, slog.LevelInfo, "waiting for peers to confirm that the data directory is not stale", "answered", there.answered, "needed", there.needed, "missing", there.absent, "err", why)
 		}
 		if err := pause.Wait(ctx, met); err != nil {
 			return fmt.Errorf("leat: node %d needs %d peers to confirm that its data directory is not stale, and %d responded: %w: %w", j.core.Self, there.needed, there.answered, why, err)
@@ -392,7 +394,7 @@ func (j *Joiner) rebuild(ctx context.Context, there startupCheck, condition stri
 		}
 		waiting := j.joinWait(j.identity.ClusterID, condition, j.describe(there.absent, there.responses), failure)
 		if log.due(waiting) {
-			j.core.Logger.Info("waiting to join the cluster", "for", waiting)
+			statelog.Waiting(j.core.Logger, slog.LevelInfo, "waiting to join the cluster", "for", waiting)
 		}
 		if err := pause.Wait(ctx, nil); err != nil {
 			return fmt.Errorf("leat: node %d has a %s data directory and could not rejoin; was waiting for %s: %w", j.core.Self, condition, waiting, err)

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/multiraft"
@@ -113,7 +115,7 @@ func isNotFenced(err error) bool {
 // "stale" or "corrupt". missing describes the peers that do not respond.
 func (j *Joiner) joinWait(clusterID, condition, missing string, failure error) string {
 	if isNotFenced(failure) {
-		return fmt.Sprintf("the cluster to fence the previous process of node %d, which takes SessionTimeout once that process has stopped", j.core.Self)
+		return fmt.Sprintf("the cluster to fence the previous process of node %d, which takes SessionTimeout (--node-session-timeout) once that process has stopped", j.core.Self)
 	}
 	reason := fmt.Sprintf("a quorum of cluster %q, which must add this node because its directory is %s", clusterID, condition)
 	if missing == "" {
@@ -147,7 +149,7 @@ func (j *Joiner) logSlowStart(ctx context.Context) {
 			return
 		}
 		j.waitingFor.Store(&reason)
-		j.core.Logger.Info("waiting to join the cluster", "for", reason)
+		statelog.Waiting(j.core.Logger, slog.LevelInfo, "waiting to join the cluster", "for", reason)
 		timer.Reset(waitLogInterval)
 	}
 }

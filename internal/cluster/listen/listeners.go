@@ -64,18 +64,21 @@ func (ls *Listeners) Bind() error {
 	return nil
 }
 
+// ServeFunc serves Kafka clients at one of the node's addresses. The main listener has no name.
+type ServeFunc func(ctx context.Context, name string, ln net.Listener) error
+
 // Serve starts serving the client addresses, until Close.
-func (ls *Listeners) Serve() {
+func (ls *Listeners) Serve(serve ServeFunc) {
 	for _, l := range ls.all {
 		ctx, cancel := context.WithCancel(context.Background())
 		l.cancel = cancel
-		go l.serve(ctx, ls.core.Host) // close waits for it
+		go l.serve(ctx, serve) // close waits for it
 	}
 }
 
-func (l *listener) serve(ctx context.Context, host engine.Host) {
+func (l *listener) serve(ctx context.Context, serve ServeFunc) {
 	defer close(l.done)
-	err := host.ServeKafka(ctx, l.name, l.ln)
+	err := serve(ctx, l.name, l.ln)
 	// Only close cancels ctx, possibly before serving starts.
 	if !errors.Is(err, engine.ErrClosed) && !errors.Is(err, context.Canceled) {
 		l.err = err

@@ -34,7 +34,7 @@ func clientsTLS(source func() (*tls.Config, error)) (*tls.Config, error) {
 		return nil, err
 	}
 	if c == nil || c.RootCAs == nil {
-		return nil, errors.New("RootCAs is not set, so no peer can be verified")
+		return nil, errors.New("RootCAs (--raft-tls-ca) is not set, so no peer can be verified")
 	}
 	c = c.Clone()
 	if c.ClientCAs == nil {
@@ -60,7 +60,7 @@ func Authorize(c *core.Config, client *tls.ConnectionState) error {
 	}
 	conf, err := clientsTLS(c.TLS)
 	if err != nil {
-		return fmt.Errorf("leat: Config.Cluster.TLS: %w", err)
+		return fmt.Errorf("leat: Config.Cluster.TLS (--tls-cert, --tls-key, --raft-tls-ca): %w", err)
 	}
 	if err := verifyClient(conf, client.PeerCertificates); err != nil {
 		denied.Text += ": " + err.Error()
@@ -104,7 +104,7 @@ func CheckCertificate(c *core.Config) error {
 	}
 	conf, err := c.TLS()
 	if err != nil {
-		return fmt.Errorf("leat: Config.Cluster.TLS: %w", err)
+		return fmt.Errorf("leat: Config.Cluster.TLS (--tls-cert, --tls-key, --raft-tls-ca): %w", err)
 	}
 	if conf == nil || len(conf.Certificates) == 0 || conf.GetCertificate != nil {
 		return nil
@@ -156,7 +156,7 @@ func certificateError(conf *tls.Config, cert *tls.Certificate, field, host strin
 	} else if !allows(leaf, x509.ExtKeyUsageServerAuth) || !allows(leaf, x509.ExtKeyUsageClientAuth) {
 		rule = "must have a certificate with both extended key usages serverAuth and clientAuth"
 	} else if conf.ClientCAs != nil && errors.As(verifyClient(conf, chain), new(x509.UnknownAuthorityError)) {
-		rule = "must include the nodes' CAs in ClientCAs: nodes connect to each other's ClientAddr as clients"
+		rule = "must include the nodes' CAs in ClientCAs (--tls-client-ca): nodes connect to each other's ClientAddr (--advertise) as clients"
 	}
 	if rule == "" {
 		return nil

@@ -10,7 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/coordapi"
-	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/errortable"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/kafka"
 )
@@ -46,7 +46,7 @@ func TestShareGroupAPIs(t *testing.T) {
 		Coordinator: func(context.Context, string, bool) (*coordinator.Coordinator, error) { return co, nil },
 		CheckGroup:  func(string) error { return nil },
 		Code: func(err error) kafkatype.Code {
-			for _, c := range engine.GroupCodes {
+			for _, c := range errortable.Groups {
 				if errors.Is(err, c.Err) {
 					return c.Code
 				}

@@ -75,7 +75,7 @@ func (c Config) Validate() error {
 	case c.HeartbeatInterval >= c.SessionTimeout:
 		return bad("HeartbeatInterval", c.HeartbeatInterval.String(), fmt.Sprintf("must be less than the session timeout, %v", c.SessionTimeout))
 	case c.MinSessionTimeout < time.Millisecond || c.MinSessionTimeout > c.MaxSessionTimeout:
-		return bad("MinSessionTimeout", c.MinSessionTimeout.String(), fmt.Sprintf("must be from 1 ms to MaxSessionTimeout, %v", c.MaxSessionTimeout))
+		return bad("MinSessionTimeout", c.MinSessionTimeout.String(), fmt.Sprintf("must be from 1 ms to MaxSessionTimeout (--group-max-session-timeout), %v", c.MaxSessionTimeout))
 	case c.MaxSessionTimeout > math.MaxInt32*time.Millisecond:
 		return bad("MaxSessionTimeout", c.MaxSessionTimeout.String(), "must be at most 24 days")
 	}

@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -48,16 +46,41 @@ type Machine struct {
 	LowestVersion bool
 	// Labels are the keys and values of further pprof labels for the Log's goroutines.
 	Labels []string
-	// StoreOpened is called with the Log's store before Open returns successfully.
-	StoreOpened func(*store.Store)
-	// WrapEngine returns the engine that the Log uses in place of its own, to observe or disturb its calls.
-	WrapEngine func(engine.Engine) engine.Engine
 	// Opened is called for each cluster node that is opened.
 	Opened func(Node)
+
+	// With their real types, these two would slow the compilation of every package that names a leat.Config; see
+	// handles.go in the root package.
+
+	// StoreOpened is a func(*store.Store). It is called with the Log's store before Open returns successfully.
+	StoreOpened any
+	// WrapEngine is a func(engine.Engine) engine.Engine. The Log uses the result in place of its own engine, so that a
+	// test can observe or disturb the calls.
+	WrapEngine any
 }
 
-// RaftFS stands for *multiraft.FS. This package cannot import replication, which the build tag
-// leat_nocluster leaves out.
+// Slot holds the Machine of a leat.Config, which embeds it. Its method is not exported, so the Machine is not
+// part of the public API.
+type Slot struct{ m Machine }
+
+func (s *Slot) machine() *Machine { return &s.m }
+
+// config is a *leat.Config.
+type config interface{ machine() *Machine }
+
+// Of returns the Machine of a *leat.Config, to read or change it.
+func Of(cfg config) *Machine { return cfg.machine() }
+
+// With returns a copy of a leat.Config that has the Machine m.
+func With[C any, P interface {
+	*C
+	config
+}](cfg C, m Machine) C {
+	*Of(P(&cfg)) = m
+	return cfg
+}
+
+// RaftFS stands for *multiraft.FS. This package must not import multiraft, or every program would build dragonboat.
 type RaftFS interface {
 	Crash(with func())
 	Restart()

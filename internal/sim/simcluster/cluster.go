@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
+	"github.com/leatlog/leat/replication"
 )
 
 const (
@@ -113,7 +114,7 @@ func (c *Cluster) close() {
 		if l := c.take(n); l != nil {
 			all.Go(func() {
 				if err := closeLog(l); err != nil {
-					c.t.Errorf("leattest: closing node %d: %v", n.id, err)
+					c.t.Errorf("replicationtest: closing node %d: %v", n.id, err)
 				}
 			})
 		}
@@ -137,7 +138,7 @@ func (c *Cluster) node(id int) *machine {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if id < 1 || id > len(c.nodes) {
-		c.t.Fatalf("leattest: unknown node %d; IDs are 1 to %d", id, len(c.nodes))
+		c.t.Fatalf("replicationtest: unknown node %d; IDs are 1 to %d", id, len(c.nodes))
 	}
 	return c.nodes[id-1]
 }
@@ -191,14 +192,14 @@ func (c *Cluster) Adopt(id int, l *leat.Log) {
 func (c *Cluster) Start(ids ...int) {
 	c.t.Helper()
 	if err := c.TryStart(ids...); err != nil {
-		c.t.Fatalf("leattest: %v", err)
+		c.t.Fatalf("replicationtest: %v", err)
 	}
 	ctx, cancel := context.WithTimeout(c.t.Context(), openTimeout)
 	defer cancel()
 	for _, id := range ids {
 		if l := c.Node(id); l != nil {
 			if err := awaitActive(ctx, l, ids); err != nil {
-				c.t.Fatalf("leattest: node %d: %v", id, err)
+				c.t.Fatalf("replicationtest: node %d: %v", id, err)
 			}
 		}
 	}
@@ -287,17 +288,18 @@ func (c *Cluster) configureLocked(n *machine) leat.Config {
 	}
 	cfg := c.options.Config
 	cfg.Dir = Dir
-	cfg.Machine = seam.Machine{FS: n.disk.FS(), DelaySync: n.disk.SyncDelay(), Network: n.process, LowestVersion: cfg.Machine.LowestVersion, MergeWindow: cfg.Machine.MergeWindow, Labels: cfg.Machine.Labels}
+	given := seam.Of(&c.options.Config)
+	*seam.Of(&cfg) = seam.Machine{FS: n.disk.FS(), DelaySync: n.disk.SyncDelay(), Network: n.process,
+		LowestVersion: given.LowestVersion, MergeWindow: given.MergeWindow, Labels: given.Labels}
 	for _, change := range c.options.NodeConfigs {
-		if cfg.Cluster != nil {
-			own := *cfg.Cluster // copy, so that other nodes are unaffected
-			cfg.Cluster = &own
+		if shared := replication.ConfigOf(cfg.Cluster); shared != nil {
+			cfg.Cluster = new(*shared) // copy, so that other nodes are unaffected
 		}
 		change(n.id, &cfg)
 	}
-	cluster := leat.ClusterConfig{HeartbeatInterval: HeartbeatInterval, SessionTimeout: SessionTimeout}
-	if cfg.Cluster != nil {
-		cluster = *cfg.Cluster
+	cluster := replication.Config{HeartbeatInterval: HeartbeatInterval, SessionTimeout: SessionTimeout}
+	if chosen := replication.ConfigOf(cfg.Cluster); chosen != nil {
+		cluster = *chosen
 	}
 	cluster.Insecure = cluster.TLS == nil // the simulated network is private
 	cluster.Kafka = append(slices.Clip(cluster.Kafka), leat.WithKafkaDial())
@@ -331,7 +333,7 @@ func (c *Cluster) Crash(unsyncedPercent int, ids ...int) {
 	defer c.mu.Unlock()
 	for _, n := range nodes { // isolate all nodes before crashing any
 		if n.log == nil && n.opening == nil {
-			c.t.Errorf("leattest: node %d is down", n.id)
+			c.t.Errorf("replicationtest: node %d is down", n.id)
 			continue
 		}
 		if n.log != nil {
@@ -376,10 +378,10 @@ func (c *Cluster) Stop(id int) {
 	n := c.node(id)
 	l := c.take(n)
 	if l == nil {
-		c.t.Fatalf("leattest: node %d is down", id)
+		c.t.Fatalf("replicationtest: node %d is down", id)
 	}
 	if err := closeLog(l); err != nil {
-		c.t.Fatalf("leattest: closing node %d: %v", id, err)
+		c.t.Fatalf("replicationtest: closing node %d: %v", id, err)
 	}
 }
 

@@ -26,7 +26,7 @@ func (c *Cluster) Leader(topic string, partition int32) int {
 	defer cancel()
 	id, err := c.awaitLeader(ctx, topic, partition)
 	if err != nil {
-		c.t.Fatalf("leattest: %v", err)
+		c.t.Fatalf("replicationtest: %v", err)
 	}
 	return id
 }

@@ -31,7 +31,7 @@ func (c *Cluster) RemoveNode(id int) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), removeTimeout)
 	defer cancel()
 	if err := c.TryRemoveNode(ctx, id); err != nil {
-		c.t.Fatalf("leattest: %v", err)
+		c.t.Fatalf("replicationtest: %v", err)
 	}
 }
 

@@ -2,6 +2,7 @@ package cryptfs
 
 import (
 	"bytes"
+	"context"
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/hkdf"
@@ -11,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 	"slices"
 )
 
@@ -39,6 +41,25 @@ func NewKeys(keys [][]byte) (all Keys, err error) {
 		all = append(all, bytes.Clone(key))
 	}
 	return all, nil
+}
+
+// LoadKeys returns the keys of a leat.KeySource, or nil for a nil source. Its errors match ErrKey.
+func LoadKeys(ctx context.Context, source func(context.Context) ([][]byte, error)) (Keys, error) {
+	if source == nil {
+		return nil, nil
+	}
+	given, err := source(ctx)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = errors.New(err.Error()) // a missing key file must not pass for a missing directory
+	}
+	if err != nil {
+		return nil, fmt.Errorf("leat: %w: getting the keys: %w", ErrKey, err)
+	}
+	keys, err := NewKeys(given)
+	if err != nil {
+		return nil, fmt.Errorf("leat: %w", err)
+	}
+	return keys, nil
 }
 
 // sealed is the contents of a key file.

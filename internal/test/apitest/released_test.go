@@ -15,14 +15,25 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// broken lists the names of the last release that have been changed or removed since. The changelog has an upgrade step for each.
-var broken = []string{"leat.TypedTopic.Produce", "leat.TypedTopic.ProduceTx"}
+// broken lists the names of the last release that have been changed or removed since. A type stands for its members too.
+// The changelog has an upgrade step for each.
+var broken = []string{
+	"leat.TypedTopic.Produce", "leat.TypedTopic.ProduceTx", "leat.Config.Machine",
+
+	// These have moved to the packages replication and replicationtest.
+	"leat.Config.Cluster", "leat.ClusterConfig", "leat.ClusterTLSFiles", "leat.KafkaListener",
+	"leat.Recover", "leat.RecoverConfig", "leat.Recovery", "leat.RemainingPartition",
+	"leattest.Cluster", "leattest.Link", "leattest.NewCluster", "leattest.WithNodeConfig", "leattest.WithSeed",
+
+	"leattest.Option", // its argument is another type that programs cannot name, so it needs no step
+}
 
 func TestReleasedAPIIsKept(t *testing.T) {
 	now := readListing(t, listing) // TestAPI checks that it is current
 	var changed []string
 	for name, declaration := range readListing(t, "testdata/released.txt") {
-		if current, ok := now[name]; !ok || current != declaration {
+		isMemberOf := func(owner string) bool { return strings.HasPrefix(name, owner+".") }
+		if now[name] != declaration && !slices.ContainsFunc(broken, isMemberOf) {
 			changed = append(changed, name)
 		}
 	}

@@ -51,7 +51,7 @@ func publicDirs(dir string) ([]string, error) {
 		}
 		if rel != "." {
 			name := d.Name()
-			if slices.Contains([]string{"internal", "testdata", "cmd", "examples", "raftmeta", "replication"}, name) || strings.HasPrefix(name, ".") || strings.HasPrefix(name, "_") {
+			if slices.Contains([]string{"internal", "testdata", "cmd", "examples", "raftmeta", "deploy"}, name) || strings.HasPrefix(name, ".") || strings.HasPrefix(name, "_") {
 				return fs.SkipDir
 			}
 			if _, err := os.Stat(filepath.Join(p, "go.mod")); err == nil { // another module

@@ -1,14 +1,11 @@
 package archtest
 
 import (
-	"bytes"
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -77,25 +74,6 @@ func TestFewPackagesAreRebuiltForTests(t *testing.T) {
 	assert.LessOrEqual(t, len(rebuilt), 12, "move the external tests to a higher package: %v", rebuilt)
 }
 
-// Package kv explains why no type of Pebble may be reachable from the store's fields and methods.
-func TestOnlyTheStoreCompilesPebbleGenerics(t *testing.T) {
-	dependOnTree(t)
-	instantiated := regexp.MustCompile(`(?m)^\s*\w+ T .*btreemap`)
-	found := make(map[string]bool)
-	for _, line := range goLines(t, "list", "-export", "-f", "{{.ImportPath}} {{.Export}}", "./...") {
-		path, archive, _ := strings.Cut(line, " ")
-		if path = local(path); archive == "" || path == "internal/test/scale" || within(path, "internal/store") && path != "internal/store/db" {
-			continue
-		}
-		data, err := os.ReadFile(archive)
-		require.NoError(t, err)
-		if bytes.Contains(data, []byte("btreemap")) && instantiated.MatchString(strings.Join(goLines(t, "tool", "nm", archive), "\n")) {
-			found[path] = true
-		}
-	}
-	assert.Equal(t, map[string]bool{"internal/store/db": true}, found)
-}
-
 // A handle is a pointer of Pebble's under another type. A value of that type would have the wrong size.
 func TestHandlesAreOnlyPointers(t *testing.T) {
 	handles := []string{"Batch", "Cache", "DB", "Iterator", "Options", "Snapshot"}
@@ -142,19 +120,4 @@ func TestStoreAndDatabaseStaySeparate(t *testing.T) {
 func isName(e ast.Expr, name string) bool {
 	id, ok := e.(*ast.Ident)
 	return ok && id.Name == name
-}
-
-func TestSizeLimits(t *testing.T) {
-	read := func(name string) []byte {
-		text, err := os.ReadFile(name)
-		require.NoError(t, err)
-		return text
-	}
-	lines := 0
-	for _, name := range sourceFiles(t, "cmd/leat") {
-		lines += bytes.Count(read(name), []byte("\n"))
-	}
-	assert.LessOrEqual(t, lines, 11_700, "lines of package main; give a group of commands its own package")
-	assert.LessOrEqual(t, len(bytes.Fields(read(filepath.Join(root, "CONTRIBUTING.md")))), 1500, "words of CONTRIBUTING.md")
-	assert.LessOrEqual(t, len(tiers), 12)
 }

@@ -17,7 +17,7 @@ var tiers = []struct {
 	{"contract", []string{"internal/engine/...", "internal/cluster/clusterinfo"}},
 	{"features", []string{
 		"internal/topic/...", "internal/group/...", "internal/tx/...", "internal/table/...", "internal/queue/...",
-		"internal/coordinator/coordhost", "internal/dial/protocol", "internal/dial/session",
+		"internal/coordinator/coordhost", "internal/dial/protocol", "internal/dial/session", "internal/engine/errortable",
 	}},
 	// Nothing above this line depends on the store or the listener.
 	{"store and listener", []string{
@@ -35,14 +35,17 @@ var tiers = []struct {
 	}},
 	{"API", []string{
 		"", "console", "mirror/...", "leatprom", "internal/adminclient/backupsource", "internal/adminclient/inprocess",
-		"leattest", "internal/sim/...",
+		"leattest", "replication/...", "internal/sim/...",
 	}},
 	{"programs", []string{"cmd/...", "examples/..."}},
-	{"tests", []string{"internal/test/...", "internal/cluster/clustertest", "internal/cluster/core/coretest", "deploy/dashboard", "deploy"}},
+	{"tests", []string{"internal/test/...", "internal/cluster/clustertest", "internal/cluster/core/coretest", "deploy/..."}},
 }
 
 // public lists the packages intended for users. Examples may import no other package of the module.
-var public = []string{"", "leattest", "leatprom", "leats3", "leatschema", "console", "mirror", "mirror/mirrorprom"}
+var public = []string{
+	"", "leattest", "leatprom", "leats3", "leatschema", "console", "mirror", "mirror/mirrorprom",
+	"replication", "replication/replicationtest",
+}
 
 // owners lists restricted dependencies. Only the packages in from, and the tests of those in
 // inTests, may import them.
@@ -88,7 +91,7 @@ var owners = []struct {
 	{
 		dependency: "github.com/prometheus/client_golang",
 		from:       []string{"leatprom", "mirror/mirrorprom", "cmd/leat/internal/serve"},
-		inTests:    []string{"cmd/leat", "deploy/dashboard", "internal/test/nocluster"},
+		inTests:    []string{"cmd/leat", "deploy/dashboard"},
 	},
 }
 

@@ -16,13 +16,16 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 var logs = flag.Bool("leat.logs", false, "print the logs of the nodes")
 
-var lan = leattest.Link{Latency: 400 * time.Microsecond, Jitter: 300 * time.Microsecond}
+var lan = replicationtest.Link{Latency: 400 * time.Microsecond, Jitter: 300 * time.Microsecond}
 
 // normalLatency is the limit for one operation without a fault. It allows for a Kafka client that follows a new leader.
 const normalLatency = 1500 * time.Millisecond
@@ -76,9 +79,9 @@ var faults = []fault{
 		})
 	}},
 	// The links take a while to fill, and the jobs that the node has acquired by then wait 30 s for their locks.
-	{name: "thin-links", bound: 75 * time.Second, queues: true, begin: links(leattest.Link{Latency: time.Millisecond, BytesPerSecond: 32e3 / 8})},
+	{name: "thin-links", bound: 75 * time.Second, queues: true, begin: links(replicationtest.Link{Latency: time.Millisecond, BytesPerSecond: 32e3 / 8})},
 	// Each of the node's transactions can hold the shared row until it times out.
-	{name: "breaking-links", bound: 45 * time.Second, normal: 12 * time.Second, begin: links(leattest.Link{Latency: time.Millisecond, BreakChance: 0.05})},
+	{name: "breaking-links", bound: 45 * time.Second, normal: 12 * time.Second, begin: links(replicationtest.Link{Latency: time.Millisecond, BreakChance: 0.05})},
 	{name: "flapping", bound: 30 * time.Second, begin: func(s *service, lasts context.Context, a, _, _ int) { // five outages
 		s.repeat(4*time.Second, func(int) {
 			if lasts.Err() == nil {
@@ -145,7 +148,7 @@ func (s *service) fillVolume(node, writer, records int) {
 }
 
 // links returns the fault of a node whose links to both peers are l.
-func links(l leattest.Link) func(*service, context.Context, int, int, int) {
+func links(l replicationtest.Link) func(*service, context.Context, int, int, int) {
 	return func(s *service, _ context.Context, a, b, c int) {
 		s.c.Slow(a, b, l)
 		s.c.Slow(a, c, l)
@@ -173,7 +176,7 @@ func (f fault) run(t *testing.T, a int) {
 	}
 	s.c = agedCluster(t, func(node int, cfg *leat.Config) {
 		if f.volume && node == a {
-			cfg.Machine.FS = s.volume.FS()
+			seam.Of(cfg).FS = s.volume.FS()
 		}
 	})
 	if !f.secondNode {
@@ -216,9 +219,9 @@ func (f fault) run(t *testing.T, a int) {
 	s.check(t, "repair", 30*time.Second, normalLatency, 0)
 }
 
-func agedCluster(t *testing.T, configure func(node int, cfg *leat.Config)) *leattest.Cluster {
-	c := leattest.NewCluster(t, 3, leattest.WithSeed(testenv.Seed()), leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
-		cfg.Logger, cfg.Cluster = nil, &leat.ClusterConfig{ShardsPerFactor: 3}
+func agedCluster(t *testing.T, configure func(node int, cfg *leat.Config)) *replicationtest.Cluster {
+	c := replicationtest.NewCluster(t, 3, replicationtest.WithSeed(testenv.Seed()), leattest.WithoutLeakCheck(), replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
+		cfg.Logger, cfg.Cluster = nil, &replication.Config{ShardsPerFactor: 3}
 		cfg.MemTableBytes = 1 << 20 // each fsync of the simulated disk copies the whole write-ahead log
 		configure(node, cfg)
 		if *logs {

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 const (
@@ -30,7 +30,7 @@ const (
 type service struct {
 	*oracle
 	t       *testing.T
-	c       *leattest.Cluster
+	c       *replicationtest.Cluster
 	volume  *faultdisk.Disk // of the faulty node; nil unless the fault needs one
 	healthy []int           // the nodes whose operations count
 	ctx     context.Context

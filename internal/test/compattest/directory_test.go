@@ -27,6 +27,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 // dirInfo is the first line of a contents file. It has the settings needed to open the directory.
@@ -77,17 +78,16 @@ func openAll(t testing.TB, dir string, a dirInfo) []*leat.Log {
 	}
 	clock := new(fakeclock.Shifted)
 	clock.Shift(time.Until(a.Written))
-	cfg := leat.Config{
+	cfg := seam.With(leat.Config{
 		Dir:           dir,
 		ReadOnly:      a.readOnly,
 		Clock:         clock,
 		Remote:        a.remote,
 		TopicDefaults: a.defaults,
-		Machine:       seam.Machine{ApartBytes: a.valueLogBytes},
 		// Background cleanup must not change the stored data.
 		RetentionCheckInterval: -1,
 		CompactionInterval:     -1,
-	}
+	}, seam.Machine{ApartBytes: a.valueLogBytes})
 	if a.guarded {
 		cfg.Clock = guardedClock{clock, time.Now()}
 	}
@@ -106,8 +106,8 @@ func openAll(t testing.TB, dir string, a dirInfo) []*leat.Log {
 		}
 		if id > 0 {
 			cfg.Dir = filepath.Join(dir, strconv.FormatUint(id, 10))
-			cfg.Machine = seam.Machine{Network: network.Process()}
-			cfg.Cluster = &leat.ClusterConfig{
+			*seam.Of(&cfg) = seam.Machine{Network: network.Process()}
+			cfg.Cluster = &replication.Config{
 				NodeID:            id,
 				RaftAddr:          a.Nodes[id],
 				ClientAddr:        clientAddr(id),

@@ -1,5 +1,3 @@
-//go:build !leat_nocluster
-
 package compattest
 
 import (

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -69,7 +70,7 @@ func (r *run) backUp(ctx context.Context, l *leat.Log) error {
 		return err
 	}
 	cfg := r.victims[0].config()
-	cfg.Dir, cfg.Cluster, cfg.Machine.HoldCompactions = backupDir, nil, nil
+	cfg.Dir, cfg.Cluster, seam.Of(&cfg).HoldCompactions = backupDir, nil, nil
 	backup, err := leat.Open(ctx, cfg)
 	if err == nil {
 		err = errors.Join(r.model.read(ctx, backup), backup.Close())

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 const (
@@ -143,18 +144,17 @@ type openError struct{ error }
 func (e openError) Unwrap() error { return e.error }
 
 func (n *node) config() leat.Config {
-	cfg := leat.Config{
+	cfg := seam.With(leat.Config{
 		Dir: dir, Logger: n.host.logger, Remote: n.host.remote, Encryption: testenv.Encryption(),
 		// Without caches, every read reaches the disk.
 		MemoryBudget: 16 << 20, MemTableBytes: 1 << 20, CacheBytes: 1, TailCacheBytes: 1,
 		// The steps of a case run this work, so that the model knows what it removes.
 		RetentionCheckInterval: seam.OnDemand, CompactionInterval: seam.OnDemand, ScrubBytesPerSecond: -1,
 		Groups: leat.GroupsConfig{OffsetsPartitions: 1},
-		Machine: seam.Machine{
-			FS: n.disk.FS(), Network: n.net.Process(), ApartBytes: valueLogBytes, HoldCompactions: n.holdCompactions.Load,
-			RaftLogEntries: 64, // a new replica needs a snapshot
-		},
-	}
+	}, seam.Machine{
+		FS: n.disk.FS(), Network: n.net.Process(), ApartBytes: valueLogBytes, HoldCompactions: n.holdCompactions.Load,
+		RaftLogEntries: 64, // a new replica needs a snapshot
+	})
 	if n.host.replicas == 0 {
 		return cfg
 	}
@@ -162,7 +162,7 @@ func (n *node) config() leat.Config {
 	for id := 1; id <= 3; id++ {
 		seeds[uint64(id)] = simcluster.Address(id, simcluster.RaftPort)
 	}
-	cfg.Cluster = &leat.ClusterConfig{
+	cfg.Cluster = &replication.Config{
 		NodeID: uint64(n.id), Seeds: seeds, Join: n.join, Insecure: true,
 		RaftAddr: simcluster.Address(n.id, simcluster.RaftPort), ClientAddr: n.clientAddr(),
 		HeartbeatInterval: simcluster.HeartbeatInterval, SessionTimeout: simcluster.SessionTimeout, CloseTimeout: time.Second,
@@ -198,7 +198,7 @@ func (n *node) runOnce(ctx context.Context) (again bool) {
 	defer end()
 	cfg := n.config()
 	cfg.Hooks.StorageFailed = func(error) { end() }
-	cfg.Machine.StoreOpened = func(s *store.Store) {
+	seam.Of(&cfg).StoreOpened = func(s *store.Store) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		n.store = s

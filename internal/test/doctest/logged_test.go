@@ -108,7 +108,7 @@ func lastName(e ast.Expr) string {
 var logMethods = map[string]struct{ level, message int }{
 	"Debug": {-1, 0}, "Info": {-1, 0}, "Warn": {-1, 0}, "Error": {-1, 0},
 	"DebugContext": {-1, 1}, "InfoContext": {-1, 1}, "WarnContext": {-1, 1}, "ErrorContext": {-1, 1},
-	"Log": {1, 2}, "LogAttrs": {1, 2}, "Begin": {0, 4}, "Repeated": {0, 3},
+	"Log": {1, 2}, "LogAttrs": {1, 2}, "Begin": {0, 4}, "Repeated": {0, 3}, "Waiting": {1, 2},
 }
 
 var notLogger = regexp.MustCompile(`\b(http|Host)\.Error$`)
@@ -118,6 +118,7 @@ var unlisted = map[string]string{
 	"db.Errorf":         "forwards Pebble's messages",
 	"multiraft.log":     "forwards dragonboat's messages",
 	"statelog.Begin":    "logs the message of its caller, which is checked",
+	"statelog.Waiting":  "logs the message of its caller, which is checked",
 	"statelog.Repeated": "logs the message of its caller, which is checked",
 }
 

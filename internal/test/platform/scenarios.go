@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/replication"
 )
 
 func restart(ctx context.Context, dir string) {
@@ -162,7 +163,7 @@ func replicaRebuild(ctx context.Context, dir string) {
 		id, raft, client := uint64(i+1), listeners[2*i], listeners[2*i+1]
 		seeds[id], configs[i] = raft.Addr().String(), config(filepath.Join(dir, fmt.Sprint(id)))
 		configs[i].MemTableBytes = 0
-		configs[i].Cluster = &leat.ClusterConfig{NodeID: id, RaftAddr: seeds[id], ClientAddr: client.Addr().String(), Seeds: seeds, ShardsPerFactor: 1}
+		configs[i].Cluster = &replication.Config{NodeID: id, RaftAddr: seeds[id], ClientAddr: client.Addr().String(), Seeds: seeds, ShardsPerFactor: 1}
 		check(errors.Join(raft.Close(), client.Close()))
 	}
 	var nodes [3]*leat.Log

@@ -27,6 +27,7 @@ import (
 	"github.com/leatlog/leat/internal/test/history"
 	"github.com/leatlog/leat/internal/test/procs"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 // logEnv names a directory for the nodes' logs.
@@ -49,9 +50,8 @@ func runNode(c *procs.Child) error {
 	}
 	var opened seam.Node
 	clients, raft := strings.Split(c.Args[3], ","), strings.Split(c.Args[4], ",")
-	cfg := leat.Config{Dir: c.Args[1], Encryption: testenv.Encryption(), MemTableBytes: 1 << 20, TailCacheBytes: 1 << 20,
-		Machine: seam.Machine{ApartBytes: []int{0, 1, 200}[variant%3], RaftLogEntries: []int{0, 1000}[variant%2], Opened: func(n seam.Node) { opened = n }},
-		Groups:  leat.GroupsConfig{OffsetsPartitions: 2, SessionTimeout: 3 * time.Second, HeartbeatInterval: 300 * time.Millisecond, InitialRebalanceDelay: leat.AtOnce}}
+	cfg := seam.With(leat.Config{Dir: c.Args[1], Encryption: testenv.Encryption(), MemTableBytes: 1 << 20, TailCacheBytes: 1 << 20,
+		Groups: leat.GroupsConfig{OffsetsPartitions: 2, SessionTimeout: 3 * time.Second, HeartbeatInterval: 300 * time.Millisecond, InitialRebalanceDelay: leat.AtOnce}}, seam.Machine{ApartBytes: []int{0, 1, 200}[variant%3], RaftLogEntries: []int{0, 1000}[variant%2], Opened: func(n seam.Node) { opened = n }})
 	if dir := os.Getenv(logEnv); dir != "" {
 		f, err := os.OpenFile(filepath.Join(dir, c.Args[0]+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 		if err != nil {
@@ -62,7 +62,7 @@ func runNode(c *procs.Child) error {
 		cfg.Logger.Info("node starting")
 	}
 	if raft[0] != "" {
-		cfg.Cluster = &leat.ClusterConfig{NodeID: uint64(id), RaftAddr: raft[id-1], ClientAddr: clients[id-1], Seeds: make(map[uint64]string),
+		cfg.Cluster = &replication.Config{NodeID: uint64(id), RaftAddr: raft[id-1], ClientAddr: clients[id-1], Seeds: make(map[uint64]string),
 			HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, ShardsPerFactor: shards}
 		for i, addr := range raft {
 			cfg.Cluster.Seeds[uint64(i+1)] = addr

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 const (
@@ -83,11 +84,11 @@ func (m *machines) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 // config returns the settings of a machine: the defaults, in the simulated environment.
 func (m *machines) config(i int) leat.Config {
 	cfg := leat.Config{Dir: dataDir, Clock: m.clock, Logger: m.logger.With("machine", i+1)}
-	cfg.Machine = seam.Machine{FS: m.disks[i].FS(), Network: m.network.Process()}
+	*seam.Of(&cfg) = seam.Machine{FS: m.disks[i].FS(), Network: m.network.Process()}
 	if m.isCluster {
 		seeds := map[uint64]string{1: "127.0.0.1:1", 2: "127.0.0.1:2", 3: "127.0.0.1:3"}
 		id := uint64(i + 1)
-		cfg.Cluster = &leat.ClusterConfig{
+		cfg.Cluster = &replication.Config{
 			NodeID: id, RaftAddr: seeds[id], ClientAddr: m.addrs()[i], Seeds: seeds,
 			Kafka: []leat.KafkaOption{leat.WithKafkaDial()},
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 const nodes = 3
@@ -85,7 +86,7 @@ func keysOf(t *testing.T, l *leat.Log, topic string) map[string]int {
 // on other nodes.
 func TestRecipesWithFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), leattest.NewCluster(t, nodes, leattest.WithSeed(testenv.Seed()), leattest.WithConfig(func(c *leat.Config) {
+		ctx, c := t.Context(), replicationtest.NewCluster(t, nodes, replicationtest.WithSeed(testenv.Seed()), leattest.WithConfig(func(c *leat.Config) {
 			c.Groups.SessionTimeout, c.Groups.HeartbeatInterval = 6*time.Second, time.Second
 		}))
 		var apps [nodes]atomic.Pointer[app]
@@ -101,7 +102,7 @@ func TestRecipesWithFaults(t *testing.T) {
 			_, orderErr := first.orders.Produce(ctx, strconv.Itoa(i), "x"[:i%2])
 			require.NoError(t, errors.Join(viewErr, orderErr))
 		}
-		c.SlowAll(leattest.Link{Latency: 2 * time.Millisecond})
+		c.SlowAll(replicationtest.Link{Latency: 2 * time.Millisecond})
 
 		var callers, services sync.WaitGroup
 		var streams atomic.Uint64
@@ -259,11 +260,11 @@ func TestRecipesWithFaults(t *testing.T) {
 // A node with slow links reads the partitions at different times, while another node appends two events.
 func TestLoadSeesNoHoleInHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), leattest.NewCluster(t, nodes)
+		ctx, c := t.Context(), replicationtest.NewCluster(t, nodes)
 		near, far := openBank(t, c.Node(1)), openBank(t, c.Node(3))
 		time.Sleep(5 * time.Second)
-		c.Slow(1, 3, leattest.Link{Latency: 10 * time.Millisecond})
-		c.Slow(2, 3, leattest.Link{Latency: 10 * time.Millisecond})
+		c.Slow(1, 3, replicationtest.Link{Latency: 10 * time.Millisecond})
+		c.Slow(2, 3, replicationtest.Link{Latency: 10 * time.Millisecond})
 		for i := range testenv.Size(30, 150) {
 			name := strconv.Itoa(i)
 			var other sync.WaitGroup

@@ -10,6 +10,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"strconv"
 	"testing"
@@ -43,6 +44,7 @@ func Main(m *testing.M, leaks ...goleak.Option) {
 	if !Soak() && flag.Lookup("test.bench").Value.String() == "" {
 		debug.SetGCPercent(gateGCPercent)
 		debug.SetMemoryLimit(gateMemoryLimit)
+		runtime.GOMAXPROCS(1)
 	}
 	goleak.VerifyTestMain(m, leaks...)
 }

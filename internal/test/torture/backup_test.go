@@ -40,7 +40,7 @@ func (r *torture) backup() {
 		r.hold(300)
 	}
 	disk := r.c.Disk(id).FS()
-	r.readCopy(leat.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler), RetentionCheckInterval: -1, CompactionInterval: -1, Machine: seam.Machine{FS: disk}}, checkQueue)
+	r.readCopy(seam.With(leat.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler), RetentionCheckInterval: -1, CompactionInterval: -1}, seam.Machine{FS: disk}), checkQueue)
 	if err := disk.RemoveAll(dir); err != nil {
 		r.t.Errorf("removing a copy: %v", err)
 	}

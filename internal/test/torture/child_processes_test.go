@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/test/history"
 	"github.com/leatlog/leat/internal/test/procs"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 // runNode is the main function of a child process: a cluster node on the real disk and network. Its
@@ -33,7 +34,7 @@ func runNode(c *procs.Child) error {
 		return err
 	}
 	raft, clients := strings.Split(c.Args[2], ","), strings.Split(c.Args[3], ",")
-	cluster := &leat.ClusterConfig{
+	cluster := &replication.Config{
 		NodeID: uint64(id), RaftAddr: raft[id-1], ClientAddr: clients[id-1], Seeds: make(map[uint64]string),
 		HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second,
 		Insecure: true, // on loopback or a private network
@@ -43,8 +44,7 @@ func runNode(c *procs.Child) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	l, err := leat.Open(ctx, leat.Config{Dir: c.Args[1], Cluster: cluster, AutoCreateTopics: true, MemTableBytes: 1 << 20,
-		Machine: seam.Machine{ApartBytes: id % 2}})
+	l, err := leat.Open(ctx, seam.With(leat.Config{Dir: c.Args[1], Cluster: cluster, AutoCreateTopics: true, MemTableBytes: 1 << 20}, seam.Machine{ApartBytes: id % 2}))
 	if err != nil {
 		return err
 	}

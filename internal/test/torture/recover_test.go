@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/replication"
 )
 
 // loseQuorum permanently loses two nodes, and recovers with the third and two new nodes. The nodes
@@ -70,7 +71,7 @@ func (r *torture) awaitCaughtUp(id, other int) {
 func (r *torture) recover(id, a, b int) {
 	attempt := func() error {
 		cfg := r.c.PowerOn(id)
-		_, err := leat.Recover(r.ctx, cfg, leat.RecoverConfig{Lost: []uint64{uint64(a), uint64(b)}, Execute: true})
+		_, err := replication.Recover(r.ctx, cfg, replication.RecoverConfig{Lost: []uint64{uint64(a), uint64(b)}, Execute: true})
 		return err
 	}
 	unsynced, at := r.unsynced(), 1+r.rng.IntN(120)

@@ -9,7 +9,9 @@ import (
 	"sync/atomic"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/sim/simcluster"
+	"github.com/leatlog/leat/replication"
 )
 
 // beginStandalone names the fault that converts a standalone Log into a cluster.
@@ -20,8 +22,8 @@ const beginStandalone = "begin-alone"
 func (r *torture) startStandalone() {
 	r.fault("node 1 is a standalone Log")
 	cfg := r.c.PowerOn(1)
-	addr := cfg.Cluster.ClientAddr
-	ln, err := cfg.Machine.Network.Listen(addr)
+	addr := replication.ConfigOf(cfg.Cluster).ClientAddr
+	ln, err := seam.Of(&cfg).Network.Listen(addr)
 	if err != nil {
 		r.t.Fatal(err)
 	}

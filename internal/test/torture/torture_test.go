@@ -25,6 +25,7 @@ import (
 	"github.com/leatlog/leat/internal/test/history"
 	"github.com/leatlog/leat/internal/test/queuetest"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 var (
@@ -184,7 +185,7 @@ func (r *torture) run(t *testing.T) {
 		cfg.Groups = leat.GroupsConfig{OffsetsPartitions: 4, SessionTimeout: 3 * time.Second, HeartbeatInterval: 300 * time.Millisecond, InitialRebalanceDelay: leat.AtOnce}
 		cfg.MemTableBytes = 1 << 20
 		cfg.TailCacheBytes = 1 << 20
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: simcluster.HeartbeatInterval, SessionTimeout: simcluster.SessionTimeout, ShardsPerFactor: sharedShards, ReplaceAfter: replaceAfter}
+		cfg.Cluster = &replication.Config{HeartbeatInterval: simcluster.HeartbeatInterval, SessionTimeout: simcluster.SessionTimeout, ShardsPerFactor: sharedShards, ReplaceAfter: replaceAfter}
 		cfg.Clock, cfg.Encryption = r.clock(id), testenv.Encryption()
 		cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
 		if !*tortureLog {
@@ -195,13 +196,13 @@ func (r *torture) run(t *testing.T) {
 			defer r.mu.Unlock()
 			r.dead[int(node)] = true
 		}
-		cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries = r.valueLogBytes, logEntries
-		cfg.Machine.MergeWindow = time.Duration(id%2) * time.Millisecond // the load is too low for merges otherwise
+		seam.Of(cfg).ApartBytes, seam.Of(cfg).RaftLogEntries = r.valueLogBytes, logEntries
+		seam.Of(cfg).MergeWindow = time.Duration(id%2) * time.Millisecond // the load is too low for merges otherwise
 		if r.tier != nil {
 			cfg.Remote = &leat.RemoteConfig{Bucket: r.tier.connect(id, func() bool { return true }), AllowUnencrypted: true} // a late segment is harmless
 		}
-		cfg.Machine.Network = messageNetwork{cfg.Machine.Network, r}
-		cfg.Machine.Opened = func(n seam.Node) {
+		seam.Of(cfg).Network = messageNetwork{seam.Of(cfg).Network, r}
+		seam.Of(cfg).Opened = func(n seam.Node) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.opened[id] = n

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
 )
 
 var (
@@ -122,9 +123,9 @@ func TestYears(t *testing.T) {
 		cfg.MemTableBytes, cfg.TailCacheBytes = 1<<20, 1<<20
 		cfg.RetentionCheckInterval, cfg.CompactionInterval = 5*time.Minute, 15*time.Second
 		cfg.Groups = leat.GroupsConfig{OffsetsPartitions: 4, SessionTimeout: 5 * yearsSpeed * time.Second, HeartbeatInterval: yearsSpeed * time.Second / 3, OffsetsRetention: yearsKept}
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: yearsSpeed * simcluster.HeartbeatInterval, SessionTimeout: yearsSpeed * simcluster.SessionTimeout, ShardsPerFactor: 2}
-		cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries, cfg.Machine.Numbers = apart, yearsLogs, numbers
-		cfg.Machine.Opened = func(n seam.Node) {
+		cfg.Cluster = &replication.Config{HeartbeatInterval: yearsSpeed * simcluster.HeartbeatInterval, SessionTimeout: yearsSpeed * simcluster.SessionTimeout, ShardsPerFactor: 2}
+		seam.Of(cfg).ApartBytes, seam.Of(cfg).RaftLogEntries, seam.Of(cfg).Numbers = apart, yearsLogs, numbers
+		seam.Of(cfg).Opened = func(n seam.Node) {
 			y.mu.Lock()
 			defer y.mu.Unlock()
 			y.nodes[id] = n

@@ -21,9 +21,12 @@ import (
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 var diskBytes = testenv.Size[int64](48<<20, 256<<20)
@@ -46,8 +49,8 @@ type machines struct {
 	clients []*leattest.Bucket // the latest connection of each machine
 	fault   bucketFault        // of all connections, or nil
 
-	logs    []*leat.Log       // nil while the machines are down
-	cluster *leattest.Cluster // nil for one machine
+	logs    []*leat.Log              // nil while the machines are down
+	cluster *replicationtest.Cluster // nil for one machine
 
 	network   *faultnet.Network // of one machine
 	listening sync.WaitGroup
@@ -64,14 +67,14 @@ func newMachines(t *testing.T, clock *fakeclock.Manual, n int, seed uint64) *mac
 
 func (m *machines) configure(id int, cfg *leat.Config) {
 	disk := m.disks[id-1].FS()
-	machine := cfg.Machine
+	machine := *seam.Of(cfg)
 	machine.FS = disk
-	*cfg = leat.Config{Dir: "/leat", Clock: m.clock, Logger: m.logger(), Machine: machine}
+	*cfg = seam.With(leat.Config{Dir: "/leat", Clock: m.clock, Logger: m.logger()}, machine)
 	m.clients[id-1] = m.bucket.Client()
 	m.clients[id-1].SetFault(m.fault)
 	cfg.Remote = &leat.RemoteConfig{Bucket: m.clients[id-1], Name: fmt.Sprint("machine-", id)} // a new disk restores without an operator
 	if len(m.disks) > 1 {
-		cfg.Cluster = new(leat.ClusterConfig)
+		cfg.Cluster = new(replication.Config)
 	}
 	if m.adjust != nil {
 		m.adjust(id, cfg)
@@ -89,7 +92,7 @@ func (m *machines) start() {
 		m.listen(l)
 		return
 	case m.cluster == nil:
-		m.cluster = leattest.NewCluster(m.t, len(m.disks), leattest.WithSeed(m.seed), leattest.WithoutLeakCheck(), leattest.WithNodeConfig(m.configure))
+		m.cluster = replicationtest.NewCluster(m.t, len(m.disks), replicationtest.WithSeed(m.seed), leattest.WithoutLeakCheck(), replicationtest.WithNodeConfig(m.configure))
 	default:
 		m.cluster.Start(m.ids()...)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultbucket"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
@@ -322,7 +323,7 @@ func (o *owner) copiedDirectory() {
 
 func (o *owner) expectFenced(disk *faultdisk.Disk) {
 	cfg := leat.Config{Dir: "/leat", Remote: &leat.RemoteConfig{Bucket: o.bucket.Client()}}
-	cfg.Machine.FS = disk.FS()
+	seam.Of(&cfg).FS = disk.FS()
 	o.settings(1, &cfg)
 	l, err := leat.Open(o.t.Context(), cfg)
 	if err == nil {

@@ -175,9 +175,9 @@ func (b *backlog) alertLocked(job Job, now time.Time) string {
 	}
 	switch job {
 	case Compaction, Erasure:
-		advice += ", or raise CompactionBytesPerSecond"
+		advice += ", or raise CompactionBytesPerSecond (--compaction-bytes-per-second)"
 	case Scrub:
-		advice += ", or raise ScrubBytesPerSecond"
+		advice += ", or raise ScrubBytesPerSecond (--scrub-bytes-per-second)"
 	}
 	return fmt.Sprintf("%s is overdue: it has not finished since %s; %s", job, u.Since.UTC().Format(time.RFC3339), advice)
 }

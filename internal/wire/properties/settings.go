@@ -164,6 +164,16 @@ var Settings = []Setting{
 		Type: String, Doc: "The claim of a token that holds the user name."},
 }
 
+// FlagOf returns the flag, with its dashes, for the path of a field, or "" if there is none.
+func FlagOf(field string) string {
+	for _, s := range Settings {
+		if s.Field == field {
+			return "--" + s.Flag
+		}
+	}
+	return ""
+}
+
 func settingDocs() (docs []Property) {
 	for _, s := range Settings {
 		if s.Doc != "" {
@@ -174,8 +184,8 @@ func settingDocs() (docs []Property) {
 }
 
 // Describe yields the property and the value of each setting that config has, except the Live ones. config is the struct that
-// prefix names, such as "KafkaLimits.", or "" for leat.Config, and must have its defaults. The fields of a nil Cluster are
-// omitted. The value of a Sensitive setting is empty.
+// prefix names, such as "KafkaLimits.", or "" for leat.Config, and must have its defaults. The fields of leat.Config.Cluster
+// need their own call. The value of a Sensitive setting is empty.
 func Describe(prefix string, config any) iter.Seq2[string, string] {
 	return func(yield func(name, value string) bool) {
 		for _, s := range Settings {
@@ -194,9 +204,10 @@ func Describe(prefix string, config any) iter.Seq2[string, string] {
 func field(v reflect.Value, path string) reflect.Value {
 	for name := range strings.SplitSeq(path, ".") {
 		v = reflect.Indirect(v)
-		if v.IsValid() {
-			v = v.FieldByName(name)
+		if v.Kind() != reflect.Struct {
+			return reflect.Value{}
 		}
+		v = v.FieldByName(name)
 	}
 	return v
 }
@@ -232,7 +243,7 @@ func negativeAs[T ~int64](off any) func(any) any {
 	}
 }
 
-// voterList converts ClusterConfig.Seeds to Kafka's id@host:port.
+// voterList converts replication.Config.Seeds to Kafka's id@host:port.
 func voterList(value any) any {
 	seeds := value.(map[uint64]string)
 	var list []string

@@ -25,7 +25,7 @@ import (
 // beside a running server.
 func (c *Config) printChecked(p *cli.Process, cfg leat.Config, t *tls.Config) error {
 	if err := cfg.Validate(); err != nil {
-		return c.WithFlagNames(err)
+		return withFlag(err)
 	}
 	if err := checkDirectory(c.dir); err != nil {
 		return err
@@ -104,7 +104,7 @@ func (c *Config) checkListener(flag string, t *tls.Config) error {
 	if _, err := c.tls.resolve(flag, c.listen, c.insecure); err != nil {
 		return err
 	}
-	return c.WithFlagNames(c.appliedOptions(t).Validate())
+	return withFlag(c.appliedOptions(t).Validate())
 }
 
 // checkAuthentication rejects a listener on a network address that has TLS alone, before the Log is opened. It leaves an

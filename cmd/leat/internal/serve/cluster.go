@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
+	"github.com/leatlog/leat/replication"
 )
 
 // clusterFlags holds the cluster flags of serve.
@@ -68,7 +69,7 @@ func (c *clusterFlags) addFlags(f *pflag.FlagSet) {
 }
 
 // ClusterConfig returns the cluster configuration, or nil for a standalone Log.
-func (c *Config) ClusterConfig() (*leat.ClusterConfig, error) {
+func (c *Config) ClusterConfig() (*replication.Config, error) {
 	node := &c.cluster
 	if node.nodeID == 0 {
 		if node.clusterID != "" || node.raftListen != "" || node.raftAdvertise != "" || len(node.seeds) > 0 || node.join || node.rack != "" || node.replicationFactor != 0 || node.tlsCA != "" ||
@@ -90,7 +91,7 @@ func (c *Config) ClusterConfig() (*leat.ClusterConfig, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg := &leat.ClusterConfig{
+	cfg := &replication.Config{
 		NodeID:            node.nodeID,
 		RenewNodeID:       node.nodeIDFromHost && node.nodeID <= identity.RenewalStep, // larger ordinals, as in h-1001 and h-2001, could collide
 		ClusterID:         node.clusterID,

@@ -234,7 +234,7 @@ func (c *Config) logger(w io.Writer) (*slog.Logger, error) {
 	if err := level.UnmarshalText([]byte(c.logLevel)); err != nil {
 		return nil, cli.Usagef("--log-level %q must be debug, info, warn or error", c.logLevel)
 	}
-	o := &slog.HandlerOptions{Level: level, ReplaceAttr: c.attrWithFlagNames}
+	o := &slog.HandlerOptions{Level: level}
 	switch c.logFormat {
 	case "text":
 		return slog.New(slog.NewTextHandler(w, o)), nil

@@ -1,47 +1,58 @@
 package serve
 
 import (
-	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
 	"regexp"
-	"strings"
+	"slices"
 	"testing"
 
 	"github.com/spf13/pflag"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
 )
 
-func TestFlagErrorText(t *testing.T) {
-	for text, want := range map[string]string{
-		"check Config.Cluster.TLS and Seeds: EOF":               "check TLS (--tls-cert, --tls-key, --raft-tls-ca) and --seeds: EOF",
-		"my Join/data: cannot be opened without Config.Cluster": "my Join/data: cannot be opened without --node-id",
-		`topic "a \" Seeds" in /etc/Seeds and ca.Seeds`:         `topic "a \" Seeds" in /etc/Seeds and ca.Seeds`,
+func TestWithFlag(t *testing.T) {
+	for property, want := range map[string]string{
+		"MemTableBytes":    "--memtable-bytes: ",
+		"Cluster.Seeds[1]": "--seeds: ",
+		"Cluster.TLS":      "--tls-cert, --tls-key, --raft-tls-ca: ",
+		"retention.ms":     "",
 	} {
-		cause := errors.New(text)
-		err := (&Config{dir: "my Join/data"}).WithFlagNames(cause)
-		require.EqualError(t, err, want)
+		cause := fmt.Errorf("listener: %w", &leat.ConfigError{Property: property, Value: "Seeds", Rule: "must be valid"})
+		err := withFlag(cause)
+		require.EqualError(t, err, want+cause.Error())
 		require.ErrorIs(t, err, cause)
 	}
+	require.NoError(t, withFlag(nil))
 }
 
-func TestServeLogsNameFlags(t *testing.T) {
-	for _, format := range []string{"text", "json"} {
-		var out strings.Builder
-		logger, err := (&Config{logLevel: "info", logFormat: format}).logger(&out)
-		require.NoError(t, err)
-		logger.With("node", 1).Warn("add the other nodes to the seeds, or set Join", "limit", "Limits.ConnectionsPerAddr", "topic", "Seeds",
-			"err", errors.New("timed out (Limits.RequestTimeout, Limits.MemoryBytes, Limits.MemoryBytesPerAddr)"))
-		for _, want := range []string{"or set --join", "--max-connections-per-address", "Seeds", "timed out (--request-timeout, --max-memory-bytes)"} {
-			require.Contains(t, out.String(), want, format)
-		}
-	}
-}
-
-func TestFieldFlagsExist(t *testing.T) {
+// The library's messages name a setting as in "Join (--join)".
+func TestFlagsInMessagesExist(t *testing.T) {
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	new(Config).addFlags(flags)
-	for field, text := range fieldFlags {
-		for _, m := range regexp.MustCompile(`--([a-z-]+)`).FindAllStringSubmatch(text, -1) {
-			require.NotNil(t, flags.Lookup(m[1]), "%s: %s", field, m[0])
+	texts := slices.Collect(maps.Values(otherFlags))
+	afterField := regexp.MustCompile(`[A-Z]\w+ \((--[^)]+)\)`)
+	for _, pattern := range []string{"*.go", "replication/*.go", "internal/*/*.go", "internal/*/*/*.go"} {
+		files, err := filepath.Glob("../../../../" + pattern)
+		require.NoError(t, err)
+		for _, file := range files {
+			source, err := os.ReadFile(file)
+			require.NoError(t, err)
+			for _, m := range afterField.FindAllStringSubmatch(string(source), -1) {
+				texts = append(texts, m[1])
+			}
+		}
+	}
+	require.Contains(t, texts, "--join")
+	flagName := regexp.MustCompile(`--([a-z-]+)`)
+	for _, text := range texts {
+		for _, m := range flagName.FindAllStringSubmatch(text, -1) {
+			assert.NotNil(t, flags.Lookup(m[1]), text)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/internal/access/tlsfile"
+	"github.com/leatlog/leat/replication"
 )
 
 // JoinBrokers are the brokers of the cluster that "leat cluster join" joins.
@@ -77,7 +78,7 @@ func (c *Config) openOrJoin(ctx context.Context, b JoinBrokers, cfg leat.Config,
 	if err := c.findCluster(ctx, b); err != nil {
 		return nil, err
 	}
-	node := *cfg.Cluster
+	node := *replication.ConfigOf(cfg.Cluster)
 	node.ClusterID = c.cluster.clusterID
 	node.Seeds, err = parseSeeds(c.cluster.seeds)
 	if err != nil {

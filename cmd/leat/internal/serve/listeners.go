@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
+	"github.com/leatlog/leat/replication"
 )
 
 // listenerFlags are the flags of serve that --listener can set for an additional listener.
@@ -194,9 +195,9 @@ func (l *listener) load(adminPassword string) (err error) {
 func (l *listener) listenFlag() string { return "--listener " + l.name + ".listen" }
 
 // clusterListeners returns the additional listeners of a cluster node.
-func (c *Config) clusterListeners() (all []leat.KafkaListener) {
+func (c *Config) clusterListeners() (all []replication.KafkaListener) {
 	for _, l := range c.extra {
-		all = append(all, leat.KafkaListener{Name: l.name, Addr: cmp.Or(l.advertise, l.listen), Listen: l.listen, Kafka: l.kafkaOptions(l.tlsConfig)})
+		all = append(all, replication.KafkaListener{Name: l.name, Addr: cmp.Or(l.advertise, l.listen), Listen: l.listen, Kafka: l.kafkaOptions(l.tlsConfig)})
 	}
 	return all
 }
@@ -253,5 +254,5 @@ func (c *Config) serveStandalone(ctx context.Context, log *leat.Log, ln net.List
 			return l.named(log.ServeKafka(ctx, &announced{l.ln, accepts}, l.kafkaOptions(l.tlsConfig)...))
 		})
 	}
-	return c.WithFlagNames(all.Wait())
+	return withFlag(all.Wait())
 }

@@ -277,13 +277,13 @@ func (c *Config) Run(ctx context.Context, p *cli.Process) (err error) {
 		logger.Info("shutting down", "listen", r.Listen, "err", err)
 		return nil
 	}
-	err = c.cluster.explainOpen(c.WithFlagNames(err))
+	err = c.cluster.explainOpen(withFlag(err))
 	if err != nil {
 		return err
 	}
 	defer func() {
 		cancel()
-		err = errors.Join(err, c.WithFlagNames(log.Close()))
+		err = errors.Join(err, log.Close())
 	}()
 	registry.MustRegister(c.collector(log))
 	if c.console.Listen != "" {

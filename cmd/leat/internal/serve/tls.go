@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/internal/access/tlsfile"
+	"github.com/leatlog/leat/replication"
 )
 
 // TLS holds a server's TLS settings.
@@ -173,7 +174,7 @@ func (c *certificates) warnOfInvalid() {
 
 // nodeReloadCheck returns the CheckReload of a cluster node. It makes the checks of startup, and keeps
 // the certificate and the nodes' CA consistent while they are replaced one after the other.
-func nodeReloadCheck(node leat.ClusterConfig) func(next, last *tls.Config) error {
+func nodeReloadCheck(node replication.Config) func(next, last *tls.Config) error {
 	node.Kafka, node.Listeners = nil, nil
 	node.Join, node.Seeds = false, map[uint64]string{node.NodeID: node.RaftAddr} // a member may run without valid seeds
 	return func(next, last *tls.Config) error {

@@ -24,6 +24,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/mirror"
+	"github.com/leatlog/leat/replication"
 )
 
 func main() {
@@ -37,7 +38,7 @@ func main() {
 }
 
 func run(ctx context.Context) (err error) {
-	cluster := leat.ClusterConfig{Seeds: make(map[uint64]string), ShardsPerFactor: 3}
+	cluster := replication.Config{Seeds: make(map[uint64]string), ShardsPerFactor: 3}
 	flag.Uint64Var(&cluster.NodeID, "node-id", 0, "`id` of this node, from 1")
 	flag.StringVar(&cluster.ClientAddr, "listen", "", "`address` of the Kafka listener")
 	seeds := flag.String("seeds", "", "comma-separated Raft `addresses` of all nodes, in the order of their ids")

@@ -11,11 +11,13 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestDeletedTableIsRebuilt(t *testing.T) {
@@ -51,7 +53,7 @@ func TestRowsWithoutPositionAreRefused(t *testing.T) {
 		require.NoError(s, s.log.DeleteAggregate(s.ctx, "totals"))
 		s.exact(s.open(config{}), 1)
 	}, leattest.WithConfig(func(c *leat.Config) {
-		c.Machine.WrapEngine = func(e engine.Engine) engine.Engine {
+		seam.Of(c).WrapEngine = func(e engine.Engine) engine.Engine {
 			below = e
 			return e
 		}
@@ -247,7 +249,7 @@ func TestPartialRestoreIsRefused(t *testing.T) {
 				require.NoError(s, s.log.DeleteTopic(s.ctx, "totals.v1"))
 				s.exact(s.open(config{}), 1)
 			}, leattest.WithConfig(func(c *leat.Config) {
-				c.Machine.WrapEngine = func(e engine.Engine) engine.Engine { return unmarked{e} }
+				seam.Of(c).WrapEngine = func(e engine.Engine) engine.Engine { return unmarked{e} }
 			}))
 		})
 	}
@@ -276,7 +278,7 @@ func TestBackupOfARunningAggregateOpens(t *testing.T) {
 		require.ErrorIs(t, reader.Put(s.ctx, all, total{}), leat.ErrInvalidRecord)
 	}
 	t.Run("standalone", func(t *testing.T) { backUp(t, leattest.New(t, quiet, leattest.WithDir(t.TempDir()))) })
-	t.Run("cluster", func(t *testing.T) { backUp(t, leattest.NewCluster(t, 3, quiet).Node(1)) })
+	t.Run("cluster", func(t *testing.T) { backUp(t, replicationtest.NewCluster(t, 3, quiet).Node(1)) })
 }
 
 func TestUnusedVersionIsDeletedIfItCanBeRebuilt(t *testing.T) {

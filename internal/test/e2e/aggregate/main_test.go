@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m) }
@@ -125,8 +126,8 @@ func everywhere(t *testing.T, test func(*site)) {
 	})
 	t.Run("cluster", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			c := leattest.NewCluster(t, 3, quiet, leattest.WithConfig(func(c *leat.Config) { c.TopicDefaults.Spread = true }))
-			c.SlowAll(leattest.Link{Latency: time.Millisecond})
+			c := replicationtest.NewCluster(t, 3, quiet, leattest.WithConfig(func(c *leat.Config) { c.TopicDefaults.Spread = true }))
+			c.SlowAll(replicationtest.Link{Latency: time.Millisecond})
 			s := newSite(t, c.Node(2))
 			s.kafka = func() []kgo.Opt { return []kgo.Opt{kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial)} }
 			test(s)

@@ -16,8 +16,10 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // Three programs deploy version 2, roll back and deploy it again, while nodes crash. The seed selects a standalone Log or a
@@ -34,7 +36,7 @@ func TestAggregateMatchesAPlainFold(t *testing.T) {
 type model struct {
 	*site   // dialed
 	seed    uint64
-	cluster *leattest.Cluster // nil if standalone
+	cluster *replicationtest.Cluster // nil if standalone
 	logOf   func(program int) *leat.Log
 
 	programs                [3]atomic.Pointer[program]
@@ -50,8 +52,8 @@ type program struct {
 
 func newModel(t *testing.T, seed uint64) *model {
 	m := &model{seed: seed}
-	options := []leattest.Option{quiet, leattest.WithSeed(seed), leattest.WithConfig(func(c *leat.Config) {
-		c.Machine.NoElection, c.TopicDefaults.Spread = seed/3%2 == 1, seed%3 == 2
+	options := []leattest.Option{quiet, replicationtest.WithSeed(seed), leattest.WithConfig(func(c *leat.Config) {
+		seam.Of(c).NoElection, c.TopicDefaults.Spread = seed/3%2 == 1, seed%3 == 2
 	})}
 	if seed%3 == 0 {
 		l := leattest.New(t, options...)
@@ -60,8 +62,8 @@ func newModel(t *testing.T, seed uint64) *model {
 		m.kafka = func() []kgo.Opt { return kafka }
 		m.logOf = func(p int) *leat.Log { return []*leat.Log{l, l, m.log}[p] }
 	} else {
-		c := leattest.NewCluster(t, 3, options...)
-		c.SlowAll(leattest.Link{Latency: time.Millisecond, Jitter: 4 * time.Millisecond})
+		c := replicationtest.NewCluster(t, 3, options...)
+		c.SlowAll(replicationtest.Link{Latency: time.Millisecond, Jitter: 4 * time.Millisecond})
 		m.site, m.cluster = newSite(t, c.DialLog(quiet)), c
 		m.kafka = func() []kgo.Opt { return []kgo.Opt{kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial)} }
 		m.logOf = func(p int) *leat.Log { return []*leat.Log{c.Node(1), c.Node(2), m.log}[p] }

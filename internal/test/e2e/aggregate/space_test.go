@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 )
 
 func TestAggregateStartsOnAFullDisk(t *testing.T) {
@@ -19,7 +20,7 @@ func TestAggregateStartsOnAFullDisk(t *testing.T) {
 		disk.SetCapacity(256 << 20)
 		start := func() *site {
 			cfg := leat.Config{Dir: "/data", Logger: slog.New(slog.DiscardHandler)}
-			cfg.Machine.FS = disk.FS()
+			seam.Of(&cfg).FS = disk.FS()
 			l, err := leat.Open(t.Context(), cfg)
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, l.Close()) })

@@ -12,8 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // prompt is less than any timer that could stand in for a signal.
@@ -55,7 +57,7 @@ func TestSyncIncludesRecordsBeforeTheirFsync(t *testing.T) {
 		require.NoError(s, err)
 		require.NoError(s, fixture.OnlyError(p.ProduceSync(s.ctx, eventOf("c", event{}))))
 		require.Equal(s, int64(1), s.count(a))
-	}, leattest.WithConfig(func(c *leat.Config) { c.Machine.DelaySync = func() { time.Sleep(time.Second) } }))
+	}, leattest.WithConfig(func(c *leat.Config) { seam.Of(c).DelaySync = func() { time.Sleep(time.Second) } }))
 }
 
 // Records arrive while each batch is folded. They are no backlog, and must wait for the interval.
@@ -75,7 +77,7 @@ func TestRowIsWrittenOncePerInterval(t *testing.T) {
 
 func TestWriterOfAKilledNodeIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, quiet)
+		c := replicationtest.NewCluster(t, 3, quiet)
 		first, second := newSite(t, c.Node(1)), newSite(t, c.Node(2))
 		first.add(5)
 		first.exact(first.open(config{}), 1)

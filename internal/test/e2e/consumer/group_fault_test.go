@@ -38,7 +38,7 @@ func TestGroupOnAFailedDisk(t *testing.T) {
 		}
 		return nil
 	}))
-	l, err := leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: fs}})
+	l, err := leat.Open(t.Context(), seam.With(leat.Config{}, seam.Machine{FS: fs}))
 	require.NoError(t, err)
 	fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
 	fixture.Produce(t, l, "t", 0, "a", "b", "c")
@@ -68,7 +68,7 @@ func TestGroupOnAFailedDisk(t *testing.T) {
 	require.Error(t, l.Close())
 
 	// Unsynced writes may or may not survive; here they are dropped.
-	l = fixture.Open(t, leat.Config{Machine: seam.Machine{FS: mem.CrashClone(vfs.CrashCloneCfg{})}})
+	l = fixture.Open(t, seam.With(leat.Config{}, seam.Machine{FS: mem.CrashClone(vfs.CrashCloneCfg{})}))
 	g = fixture.JoinGroup(t, l, "g", []string{"t"})
 	require.Equal(t, []string{"0:1=b"}, fixture.Values(fixture.Collect(t, g, 1)))
 }
@@ -173,7 +173,7 @@ func commitAndCrash(t *testing.T, opts ...leat.GroupOption) {
 	rounds := testenv.Size(4, 15)
 	var acked, asked atomic.Int64
 	for round := range rounds {
-		l, err := leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: fs}})
+		l, err := leat.Open(t.Context(), seam.With(leat.Config{}, seam.Machine{FS: fs}))
 		require.NoError(t, err)
 		if round == 0 {
 			fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
@@ -221,7 +221,7 @@ func commitAndCrash(t *testing.T, opts ...leat.GroupOption) {
 		asked.Store(possible)
 		fs = crashed
 	}
-	l := fixture.Open(t, leat.Config{Machine: seam.Machine{FS: fs}})
+	l := fixture.Open(t, seam.With(leat.Config{}, seam.Machine{FS: fs}))
 	offsets, err := l.GroupOffsets(t.Context(), "g")
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, offsets[tp].Offset, leat.Offset(acked.Load()))

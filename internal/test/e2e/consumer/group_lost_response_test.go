@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 // unknownOutcomeLog stores every append but reports an unknown outcome once, as when the shard's
@@ -50,10 +51,9 @@ func unknownOutcomeCluster(t *testing.T) (*leat.Log, *atomic.Int32) {
 	testenv.NeedsCluster(t)
 	const raft = "127.0.0.1:7001"
 	unsure := new(atomic.Int32)
-	l := fixture.Open(t, leat.Config{Dir: t.TempDir(),
-		Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: raft, ClientAddr: "127.0.0.1:9092", Insecure: true, Seeds: map[uint64]string{1: raft}},
-		Machine: seam.Machine{Network: faultnet.New(1).Node("127.0.0.1"),
-			WrapEngine: func(e engine.Engine) engine.Engine { return unknownOutcomeEngine{e, unsure} }}})
+	l := fixture.Open(t, seam.With(leat.Config{Dir: t.TempDir(),
+		Cluster: &replication.Config{NodeID: 1, RaftAddr: raft, ClientAddr: "127.0.0.1:9092", Insecure: true, Seeds: map[uint64]string{1: raft}}}, seam.Machine{Network: faultnet.New(1).Node("127.0.0.1"),
+		WrapEngine: func(e engine.Engine) engine.Engine { return unknownOutcomeEngine{e, unsure} }}))
 	fixture.CreateTopic(t, l, "t", leat.TopicConfig{Partitions: 2})
 	return l, unsure
 }

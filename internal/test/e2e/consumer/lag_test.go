@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/mirror"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // lagCases has the lag at each position of the topics that fillLagTopics creates.
@@ -136,7 +137,7 @@ func TestLagCountsOnlyRecords(t *testing.T) {
 	})
 	t.Run("cluster", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			c := leattest.NewCluster(t, 3)
+			c := replicationtest.NewCluster(t, 3)
 			fillLagTopics(t, c.Node(1), 2, connect(c.Dial, c.ClientAddrs()...)...) // a leader, a follower and a node without a replica
 			logs := map[string]*leat.Log{"dialed": c.DialLog()}
 			for id := 1; id <= 3; id++ {

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // valuesToEnd returns the values that RecordsToEnd yields.
@@ -72,7 +72,7 @@ func TestReadUncommittedGetsNoLostAttemptOfAnUpdate(t *testing.T) {
 			require.NoError(t, err)
 		}
 		require.NoError(t, stocks[1].Put(ctx, "lamp", items))
-		c.SlowAll(leattest.Link{Latency: time.Millisecond}) // so that the attempts overlap
+		c.SlowAll(replicationtest.Link{Latency: time.Millisecond}) // so that the attempts overlap
 
 		reading, stop := context.WithCancel(ctx)
 		defer stop()

@@ -17,6 +17,8 @@ import (
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // exercise uses every kind of client on two dialed Logs while fault is called repeatedly, and checks that each effect
@@ -142,9 +144,9 @@ func TestPowerLossesApplyNothingTwice(t *testing.T) {
 
 func TestFailoversApplyNothingTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		quiet := leattest.WithConfig(func(c *leat.Config) { c.Logger, c.Cluster = nil, &leat.ClusterConfig{ShardsPerFactor: 1} })
-		c := leattest.NewCluster(t, 3, leattest.WithSeed(testenv.Seed()), quiet)
-		c.SlowAll(leattest.Link(lan))
+		quiet := leattest.WithConfig(func(c *leat.Config) { c.Logger, c.Cluster = nil, &replication.Config{ShardsPerFactor: 1} })
+		c := replicationtest.NewCluster(t, 3, replicationtest.WithSeed(testenv.Seed()), quiet)
+		c.SlowAll(replicationtest.Link(lan))
 		exercise(t, []*leat.Log{c.DialLog(), c.DialLog()}, func(round int) {
 			switch node := round/2%3 + 1; round {
 			case 0:

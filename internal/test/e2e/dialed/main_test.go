@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -54,7 +55,7 @@ func logger(t *testing.T) *slog.Logger {
 
 func (s *site) start() {
 	cfg := leat.Config{Logger: logger(s.t), Remote: s.remote, ReadOnly: s.readOnly}
-	cfg.Machine.FS = s.disk.FS()
+	seam.Of(&cfg).FS = s.disk.FS()
 	l, err := leat.Open(s.t.Context(), cfg)
 	require.NoError(s.t, err)
 	ln, err := s.net.Node("server").Listen(addr)

@@ -24,6 +24,8 @@ import (
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestInvalidRequestsFailAtOnce(t *testing.T) {
@@ -154,8 +156,8 @@ func TestExtremeValuesLeaveTheServerHealthy(t *testing.T) {
 func TestExtremeValuesLeaveTheClusterHealthy(t *testing.T) {
 	testenv.Sequential(t)
 	synctest.Test(t, func(t *testing.T) {
-		cluster := leattest.NewCluster(t, 3, leattest.WithSeed(testenv.Seed()),
-			leattest.WithConfig(func(c *leat.Config) { c.Logger, c.Cluster = logger(t), &leat.ClusterConfig{ShardsPerFactor: 1} }))
+		cluster := replicationtest.NewCluster(t, 3, replicationtest.WithSeed(testenv.Seed()),
+			leattest.WithConfig(func(c *leat.Config) { c.Logger, c.Cluster = logger(t), &replication.Config{ShardsPerFactor: 1} }))
 		fixture.CreateTopic(t, cluster.Node(1), "first", leat.TopicConfig{})
 		node := cluster.Leader("first", 0) // a leader decodes, and so checks, the requests of other nodes
 		conn, err := cluster.Dial(t.Context(), "tcp", cluster.ClientAddrs()[node-1])

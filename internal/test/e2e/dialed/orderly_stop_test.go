@@ -15,7 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // A handler is in each kind of call while its Log, its server or its node stops in good order. It has one attempt.
@@ -45,16 +45,16 @@ func TestOrderlyStopCostsNoAttempt(t *testing.T) {
 		t.Run(name, func(t *testing.T) { run(t, test) })
 	}
 	for _, dialed := range list(false, true) {
-		for name, stop := range map[string]func(*testing.T, *leattest.Cluster){
-			"stopped": func(_ *testing.T, c *leattest.Cluster) { c.Stop(1) },
-			"drained": func(t *testing.T, c *leattest.Cluster) {
+		for name, stop := range map[string]func(*testing.T, *replicationtest.Cluster){
+			"stopped": func(_ *testing.T, c *replicationtest.Cluster) { c.Stop(1) },
+			"drained": func(t *testing.T, c *replicationtest.Cluster) {
 				c.AddNode()
 				require.NoError(t, c.Node(2).DrainNode(t.Context(), 1))
 			},
 		} {
 			t.Run(fmt.Sprintf("node %s, dialed=%t", name, dialed), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					c := leattest.NewCluster(t, 3)
+					c := replicationtest.NewCluster(t, 3)
 					l := c.Node(1)
 					if dialed {
 						l = c.DialLog()

@@ -22,6 +22,8 @@ import (
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // restartMax is the time in which everything must stop, and continue once both sides are back.
@@ -43,13 +45,13 @@ func standaloneOwner(t *testing.T, test func(*testing.T, owner)) {
 	})
 }
 
-var quiet = leattest.WithConfig(func(c *leat.Config) { c.Logger, c.Cluster = nil, &leat.ClusterConfig{ShardsPerFactor: 1} })
+var quiet = leattest.WithConfig(func(c *leat.Config) { c.Logger, c.Cluster = nil, &replication.Config{ShardsPerFactor: 1} })
 
 // clusterOwner restarts some of three nodes, and dials only those.
 func clusterOwner(nodes ...int) func(*testing.T, func(*testing.T, owner)) {
 	return func(t *testing.T, test func(*testing.T, owner)) {
 		synctest.Test(t, func(t *testing.T) {
-			c := leattest.NewCluster(t, 3, leattest.WithSeed(testenv.Seed()), quiet)
+			c := replicationtest.NewCluster(t, 3, replicationtest.WithSeed(testenv.Seed()), quiet)
 			o := owner{log: func() *leat.Log { return c.Node(1) }, config: leat.DialConfig{Dialer: c.Dial, Logger: logger(t)},
 				kill: func() { c.Crash(100, nodes...) }, start: func() { c.Start(nodes...) }, losesQuorum: len(nodes) == c.Len()}
 			for _, id := range nodes {
@@ -335,7 +337,7 @@ func TestCloseWaitsForAQuickRestart(t *testing.T) {
 
 func TestCloseLeavesASilentNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, leattest.WithSeed(testenv.Seed()), quiet)
+		c := replicationtest.NewCluster(t, 3, replicationtest.WithSeed(testenv.Seed()), quiet)
 		l := c.DialLog()
 		fixture.CreateTopic(t, l, "in", leat.TopicConfig{})
 		p, err := l.NewProducer()

@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
 )
 
 var (
@@ -33,7 +34,7 @@ var (
 
 // populate returns a running Log with a topic, a table, a group, a queue and a schedule.
 func populate(t *testing.T, dir string) *leat.Log {
-	ctx, l := t.Context(), fixture.Open(t, leat.Config{Dir: dir, MemTableBytes: 1 << 20, Machine: seam.Machine{ApartBytes: 1000}})
+	ctx, l := t.Context(), fixture.Open(t, seam.With(leat.Config{Dir: dir, MemTableBytes: 1 << 20}, seam.Machine{ApartBytes: 1000}))
 	fixture.CreateTopic(t, l, "t", leat.TopicConfig{Retention: time.Hour})
 	fixture.CreateTopic(t, l, "rows", leat.TopicConfig{Table: true, CleanupPolicy: leat.Compact})
 	w, err := l.NewWorker(ctx, "q", []string{"t"})
@@ -217,7 +218,7 @@ func TestReadOnlyReadsTieredRecords(t *testing.T) {
 
 func TestReadOnlyRejectsSettingsThatWrite(t *testing.T) {
 	for _, cfg := range []leat.Config{
-		{InMemory: true}, {Dir: "d", Cluster: &leat.ClusterConfig{}}, {Dir: "d", Socket: leat.UnixSocket()}, {Dir: "d", EndBackup: true},
+		{InMemory: true}, {Dir: "d", Cluster: &replication.Config{}}, {Dir: "d", Socket: leat.UnixSocket()}, {Dir: "d", EndBackup: true},
 		{Dir: "d", ResetDeletionPolicy: true}, {Dir: "d", Remote: &leat.RemoteConfig{TakeOver: true}},
 	} {
 		cfg.ReadOnly = true

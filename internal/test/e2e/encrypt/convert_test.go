@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/directory/convert"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -118,7 +119,7 @@ func TestClusterConvertsOneNodeAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodeKeys := make(map[int]leat.KeySource)
 		c := simcluster.New(t, 3, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(id int, cfg *leat.Config) {
-			cfg.Encryption, cfg.AutoCreateTopics, cfg.Machine.RaftLogEntries, cfg.Logger = nodeKeys[id], true, 16, slog.New(slog.DiscardHandler)
+			cfg.Encryption, cfg.AutoCreateTopics, seam.Of(cfg).RaftLogEntries, cfg.Logger = nodeKeys[id], true, 16, slog.New(slog.DiscardHandler)
 		}}})
 		c.Start(1, 2, 3)
 		n := produce(t, c.Node(1), 0, 5, 1)

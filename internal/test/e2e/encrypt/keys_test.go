@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -119,7 +120,7 @@ func TestRotationRetiresTheOldKey(t *testing.T) {
 
 func onDisk(disk *faultdisk.Disk, keys leat.KeySource) leat.Config {
 	cfg := leat.Config{Encryption: keys, MemTableBytes: 1 << 20}
-	cfg.Machine.FS = disk.FS()
+	seam.Of(&cfg).FS = disk.FS()
 	return cfg
 }
 

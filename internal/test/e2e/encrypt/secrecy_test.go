@@ -16,9 +16,11 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
 )
 
 // useEverything stores the secret through each feature.
@@ -50,7 +52,7 @@ func TestStandaloneWritesNoSecret(t *testing.T) {
 		remote := &leat.RemoteConfig{Bucket: leattest.NewBucket(), AllowUnencrypted: true}
 		config := func(dir string, keys leat.KeySource, remote *leat.RemoteConfig) leat.Config {
 			cfg := leat.Config{Dir: dir, Encryption: keys, Remote: remote, MemTableBytes: 1 << 20}
-			cfg.Machine.FS = o.watch(disk.FS())
+			seam.Of(&cfg).FS = o.watch(disk.FS())
 			return cfg
 		}
 		l := open(t, config("data", keys(1), remote))
@@ -93,9 +95,9 @@ func TestClusterWritesNoSecret(t *testing.T) {
 		nodeKeys := map[int]leat.KeySource{1: keys(1), 2: keys(1), 3: keys(3)}
 		c := simcluster.New(t, 3, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(id int, cfg *leat.Config) {
 			cfg.Encryption, cfg.AutoCreateTopics, cfg.MemTableBytes, cfg.Logger = nodeKeys[id], true, 1<<20, slog.New(slog.DiscardHandler)
-			cfg.Machine.FS, cfg.Machine.RaftLogEntries = o.watch(cfg.Machine.FS), 16
+			seam.Of(cfg).FS, seam.Of(cfg).RaftLogEntries = o.watch(seam.Of(cfg).FS), 16
 			cfg.Groups.OffsetsPartitions = 1
-			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: simcluster.HeartbeatInterval, SessionTimeout: simcluster.SessionTimeout, ShardsPerFactor: 1}
+			cfg.Cluster = &replication.Config{HeartbeatInterval: simcluster.HeartbeatInterval, SessionTimeout: simcluster.SessionTimeout, ShardsPerFactor: 1}
 		}}})
 		c.Start(1, 2, 3)
 		n := useEverything(t, c.Node(1), 0)
@@ -115,18 +117,18 @@ func TestClusterWritesNoSecret(t *testing.T) {
 		c.Restart(1)
 		require.NoError(t, c.Node(1).Checkpoint(ctx, "/backup"), "an update, which rotates the backup's key too")
 		backup := leat.Config{Dir: "/backup", Encryption: keys(2), ReadOnly: true}
-		backup.Machine.FS = c.Disk(1).FS()
+		seam.Of(&backup).FS = c.Disk(1).FS()
 		require.Equal(t, n, countIn(t, backup))
 
 		c.Wipe(2)
 		c.Wipe(3)
 		c.Stop(1)
-		cfg, what := c.PowerOn(1), leat.RecoverConfig{Lost: []uint64{2, 3}, Execute: true}
+		cfg, what := c.PowerOn(1), replication.RecoverConfig{Lost: []uint64{2, 3}, Execute: true}
 		cfg.Encryption = nil
-		_, err := leat.Recover(ctx, cfg, what)
+		_, err := replication.Recover(ctx, cfg, what)
 		require.ErrorIs(t, err, leat.ErrEncryptionKey)
 		cfg.Encryption = keys(2)
-		_, err = leat.Recover(ctx, cfg, what)
+		_, err = replication.Recover(ctx, cfg, what)
 		require.NoError(t, err)
 		require.Equal(t, n, countIn(t, cfg))
 		o.requireSecrecy(t, `/raft/.*\.gbsnap`, `/staged/.*\.sst`, `/backup\.unfinished/`, `before-recover`)
@@ -170,7 +172,7 @@ func TestResumedRestoreReusesNoKeyStream(t *testing.T) {
 				disk.Restore(snapshot)
 				require.NoError(t, restore(t.Context(), from, [][]byte{key(1)}, quiet), name)
 				cfg := leat.Config{Dir: "data", Encryption: keys(1), ReadOnly: true}
-				cfg.Machine.FS = disk.FS()
+				seam.Of(&cfg).FS = disk.FS()
 				require.Equal(t, n, countIn(t, cfg), name)
 			}
 			o.requireSecrecy(t, `downloaded`, `(values|downloaded)\.new$`)

@@ -11,9 +11,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 type cluster struct {
@@ -25,12 +27,12 @@ type cluster struct {
 func withCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t}
-		c.Cluster = fixture.NewCluster(t, 3, leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
-			cfg.Logger, cfg.Machine.ApartBytes = slog.New(slog.DiscardHandler), apartBytes
-			cfg.Cluster, cfg.CompactionInterval = &leat.ClusterConfig{ShardsPerFactor: 2}, 0
-			c.disks.Store(node, cfg.Machine.FS)
+		c.Cluster = fixture.NewCluster(t, 3, replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
+			cfg.Logger, seam.Of(cfg).ApartBytes = slog.New(slog.DiscardHandler), apartBytes
+			cfg.Cluster, cfg.CompactionInterval = &replication.Config{ShardsPerFactor: 2}, 0
+			c.disks.Store(node, seam.Of(cfg).FS)
 		}))
-		c.SlowAll(leattest.Link{Latency: 500 * time.Microsecond})
+		c.SlowAll(replicationtest.Link{Latency: 500 * time.Microsecond})
 		test(t, c)
 	})
 }
@@ -84,8 +86,8 @@ func TestEraseNamesAnUnreachableNode(t *testing.T) {
 func TestEraseReachesADistantNode(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		fixture.CreateTopic(t, c.Node(1), "rows", table(leat.AtOnce))
-		c.Slow(1, 3, leattest.Link{Latency: 600 * time.Millisecond})
-		c.Slow(2, 3, leattest.Link{Latency: 600 * time.Millisecond})
+		c.Slow(1, 3, replicationtest.Link{Latency: 600 * time.Millisecond})
+		c.Slow(2, 3, replicationtest.Link{Latency: 600 * time.Millisecond})
 		time.Sleep(30 * time.Second)
 		erase(t, c.Node(1))
 	})

@@ -19,6 +19,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
@@ -28,7 +29,7 @@ const dir = "/data"
 
 func config(disk *faultdisk.Disk) leat.Config {
 	cfg := leat.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler)}
-	cfg.Machine.FS, cfg.Machine.ApartBytes = disk.FS(), apartBytes
+	seam.Of(&cfg).FS, seam.Of(&cfg).ApartBytes = disk.FS(), apartBytes
 	return cfg
 }
 
@@ -301,7 +302,7 @@ func TestEraseKeepsTheBackupRestorable(t *testing.T) {
 		erase(t, l)
 		require.Empty(t, d.deleted.in(t, disk.FS(), dir))
 		require.NoError(t, fixture.Close(l))
-		cfg.Machine.FS = faultdisk.New(2).FS()
+		seam.Of(&cfg).FS = faultdisk.New(2).FS()
 		d.requireIntact(fixture.Open(t, cfg))
 	})
 }

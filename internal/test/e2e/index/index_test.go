@@ -20,6 +20,8 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestTupleValuesSelectByLeadingFields(t *testing.T) {
@@ -261,12 +263,12 @@ func TestUpdateWithAQueryBesideSteadyWrites(t *testing.T) {
 
 func TestViewWithoutAReplicaIsNotStarvedByPuts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, quiet, leattest.WithConfig(func(c *leat.Config) { c.Cluster = &leat.ClusterConfig{ReplicationFactor: 1} }))
+		c := replicationtest.NewCluster(t, 3, quiet, leattest.WithConfig(func(c *leat.Config) { c.Cluster = &replication.Config{ReplicationFactor: 1} }))
 		openDocs(t, c.Node(1), 1)
 		leader := c.Leader("docs", 0)
 		reader := c.Node(leader%3 + 1)
 		theirs, x := openDocs(t, c.Node(leader), 1), byTag(openDocs(t, reader, 1))
-		c.SlowAll(leattest.Link{Latency: time.Millisecond, Jitter: time.Millisecond})
+		c.SlowAll(replicationtest.Link{Latency: time.Millisecond, Jitter: time.Millisecond})
 		writing, stop := context.WithCancel(t.Context())
 		var writer sync.WaitGroup
 		defer writer.Wait()

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m) }
@@ -65,8 +66,8 @@ func everywhere(t *testing.T, test func(t *testing.T, logs [3]*leat.Log)) {
 			return [3]*leat.Log{leattest.Dial(t, l, quiet), l, leattest.Dial(t, l, quiet)}
 		},
 		"cluster and dialed": func(t *testing.T) [3]*leat.Log {
-			c := leattest.NewCluster(t, 3, quiet)
-			c.SlowAll(leattest.Link{Latency: time.Millisecond, Jitter: time.Millisecond})
+			c := replicationtest.NewCluster(t, 3, quiet)
+			c.SlowAll(replicationtest.Link{Latency: time.Millisecond, Jitter: time.Millisecond})
 			return [3]*leat.Log{c.Node(1), c.Node(2), c.DialLog(quiet)}
 		},
 	} {

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // words are the values of the index. Some are prefixes of others, or contain the bytes that end a value in an entry.
@@ -36,7 +37,7 @@ type model struct {
 	rng        *rand.Rand
 	partitions int
 
-	cluster        *leattest.Cluster // nil unless the Logs are its nodes
+	cluster        *replicationtest.Cluster // nil unless the Logs are its nodes
 	dialed         bool
 	dir            string
 	writer, reader *leat.Log
@@ -57,7 +58,7 @@ func TestQueriesMatchAFullScan(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					m := &model{t: t, rng: rand.New(rand.NewPCG(testenv.Seed(), n)), partitions: 1 + 2*int(n%2), dialed: mode == "dialed", dir: t.TempDir()}
 					if mode == "cluster" {
-						m.cluster = leattest.NewCluster(t, 3, quiet, leattest.WithSeed(n+1))
+						m.cluster = replicationtest.NewCluster(t, 3, quiet, replicationtest.WithSeed(n+1))
 					}
 					defer m.endKafka()
 					m.start()

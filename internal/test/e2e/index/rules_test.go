@@ -15,6 +15,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // queryAfter takes a snapshot, calls change, brings the index up to date, and returns what the snapshot has for the tag "a".
@@ -202,12 +204,12 @@ func TestViewSeesNoPhantom(t *testing.T) {
 func TestPageWithoutAReplicaFindsMovingRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rows = 8
-		c := leattest.NewCluster(t, 3, quiet, leattest.WithConfig(func(c *leat.Config) { c.Cluster = &leat.ClusterConfig{ReplicationFactor: 1} }))
+		c := replicationtest.NewCluster(t, 3, quiet, leattest.WithConfig(func(c *leat.Config) { c.Cluster = &replication.Config{ReplicationFactor: 1} }))
 		openDocs(t, c.Node(1), 1)
 		leader := c.Leader("docs", 0)
 		theirs, x := openDocs(t, c.Node(leader), 1), byTag(openDocs(t, c.Node(leader%3+1), 1))
 		putMany(t, c.Node(leader), theirs, "k", rows, tagged("a"))
-		c.SlowAll(leattest.Link{Latency: 2 * time.Millisecond})
+		c.SlowAll(replicationtest.Link{Latency: 2 * time.Millisecond})
 
 		ctx, cancel := context.WithCancel(t.Context())
 		var writer sync.WaitGroup

@@ -18,6 +18,8 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // clientOf returns a client that authenticates with m.
@@ -140,9 +142,9 @@ func TestKafkaAccessInvalidConfig(t *testing.T) {
 func TestKafkaAccessInACluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
+		c := replicationtest.NewCluster(t, 3, replicationtest.WithNodeConfig(func(_ int, cfg *leat.Config) {
 			access := leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "r00t"}}
-			cfg.Cluster = &leat.ClusterConfig{Kafka: []leat.KafkaOption{leat.WithKafkaAccess(access)}}
+			cfg.Cluster = &replication.Config{Kafka: []leat.KafkaOption{leat.WithKafkaAccess(access)}}
 		}))
 		ctx := kafkatest.Context(t)
 		_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 6})

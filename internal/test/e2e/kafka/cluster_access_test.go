@@ -22,14 +22,15 @@ import (
 	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 var rootAccess = leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "r00t"}}
 
 // accessCluster is a cluster whose nodes are each started with a listener option of their own.
 type accessCluster struct {
-	*leattest.Cluster
+	*replicationtest.Cluster
 	t       *testing.T
 	options sync.Map // node ID to leat.KafkaOption
 }
@@ -39,10 +40,10 @@ func newAccessCluster(t *testing.T, options ...leat.KafkaOption) *accessCluster 
 	for i, o := range options {
 		c.options.Store(i+1, o)
 	}
-	c.Cluster = leattest.NewCluster(t, len(options), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 3 * time.Second}
+	c.Cluster = replicationtest.NewCluster(t, len(options), replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
+		cfg.Cluster = &replication.Config{HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 3 * time.Second}
 		if o, ok := c.options.Load(node); ok {
-			cfg.Cluster.Kafka = []leat.KafkaOption{o.(leat.KafkaOption)}
+			replication.ConfigOf(cfg.Cluster).Kafka = []leat.KafkaOption{o.(leat.KafkaOption)}
 		}
 	}))
 	return c
@@ -145,13 +146,13 @@ func TestClusterAuthenticationNotInheritable(t *testing.T) {
 		config.ClientAuth = auth
 		return func() (*tls.Config, error) { return config, nil }
 	}
-	with := func(change func(a *leat.KafkaAccess)) func(*leat.ClusterConfig) {
+	with := func(change func(a *leat.KafkaAccess)) func(*replication.Config) {
 		a := rootAccess
 		change(&a)
-		return func(c *leat.ClusterConfig) { c.Kafka = []leat.KafkaOption{leat.WithKafkaAccess(a)} }
+		return func(c *replication.Config) { c.Kafka = []leat.KafkaOption{leat.WithKafkaAccess(a)} }
 	}
-	secured := map[string]func(*leat.ClusterConfig){
-		"certificates": func(c *leat.ClusterConfig) { c.TLS = nodeTLS(tls.RequireAndVerifyClientCert) },
+	secured := map[string]func(*replication.Config){
+		"certificates": func(c *replication.Config) { c.TLS = nodeTLS(tls.RequireAndVerifyClientCert) },
 		"Rules":        with(func(a *leat.KafkaAccess) { a.Rules = []leat.KafkaRule{} }),
 		"Allow": with(func(a *leat.KafkaAccess) {
 			a.Allow = func(context.Context, leat.KafkaIdentity, []leat.KafkaAction) []bool { return nil }
@@ -161,8 +162,8 @@ func TestClusterAuthenticationNotInheritable(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir, addrs := t.TempDir(), addrtest.FreeN(t, 2)
-			open := func(change func(*leat.ClusterConfig)) error {
-				cluster := &leat.ClusterConfig{NodeID: 1, RaftAddr: addrs[0], ClientAddr: addrs[1], Seeds: map[uint64]string{1: addrs[0]},
+			open := func(change func(*replication.Config)) error {
+				cluster := &replication.Config{NodeID: 1, RaftAddr: addrs[0], ClientAddr: addrs[1], Seeds: map[uint64]string{1: addrs[0]},
 					TLS: nodeTLS(tls.NoClientCert), HeartbeatInterval: 100 * time.Millisecond}
 				change(cluster)
 				log, err := leat.Open(kafkatest.Context(t), leat.Config{Dir: dir, Cluster: cluster})
@@ -172,9 +173,9 @@ func TestClusterAuthenticationNotInheritable(t *testing.T) {
 				return log.Close()
 			}
 			require.NoError(t, open(secure))
-			require.ErrorIs(t, open(func(*leat.ClusterConfig) {}), leat.ErrAuthenticationRequired)
-			require.NoError(t, open(func(c *leat.ClusterConfig) { c.Kafka = []leat.KafkaOption{leat.WithKafkaNoAuthentication()} }))
-			require.NoError(t, open(func(*leat.ClusterConfig) {}))
+			require.ErrorIs(t, open(func(*replication.Config) {}), leat.ErrAuthenticationRequired)
+			require.NoError(t, open(func(c *replication.Config) { c.Kafka = []leat.KafkaOption{leat.WithKafkaNoAuthentication()} }))
+			require.NoError(t, open(func(*replication.Config) {}))
 		})
 	}
 }
@@ -201,7 +202,7 @@ func TestClusterAuthenticationCertificatesWithdrawn(t *testing.T) {
 	open := func(id uint64, auth tls.ClientAuthType, opts ...leat.KafkaOption) *leat.Log {
 		config := authority.Config(t)
 		config.ClientAuth = auth
-		log, err := leat.Open(kafkatest.Context(t), leat.Config{Dir: t.TempDir(), Logger: logger, Cluster: &leat.ClusterConfig{
+		log, err := leat.Open(kafkatest.Context(t), leat.Config{Dir: t.TempDir(), Logger: logger, Cluster: &replication.Config{
 			NodeID: id, RaftAddr: addrs[id-1], ClientAddr: addrs[id+1], Seeds: map[uint64]string{1: addrs[0]}, Join: id > 1,
 			TLS: func() (*tls.Config, error) { return config, nil }, Kafka: opts, HeartbeatInterval: 100 * time.Millisecond}})
 		require.NoError(t, err)

@@ -20,10 +20,12 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/adminclient/accessadmin"
 	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 const outsidePort = 9094
@@ -38,19 +40,19 @@ type nodeListeners struct {
 
 // listenerCluster is a cluster of three nodes that have a listener named outside.
 type listenerCluster struct {
-	*leattest.Cluster
+	*replicationtest.Cluster
 	t     *testing.T
 	nodes sync.Map // node ID to nodeListeners
 }
 
 func newListenerCluster(t *testing.T) *listenerCluster {
 	c := &listenerCluster{t: t}
-	c.Cluster = leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+	c.Cluster = replicationtest.NewCluster(t, 3, replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
 		stored, _ := c.nodes.Load(node)
 		n, _ := stored.(nodeListeners)
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 3 * time.Second, Kafka: []leat.KafkaOption{n.main}}
+		cfg.Cluster = &replication.Config{HeartbeatInterval: 100 * time.Millisecond, SessionTimeout: 3 * time.Second, Kafka: []leat.KafkaOption{n.main}}
 		if name := []string{"outside", "OUTSIDE"}[node%2]; !n.noOutside {
-			cfg.Cluster.Listeners = []leat.KafkaListener{{Name: name, Addr: outsideAddr(node), Kafka: []leat.KafkaOption{n.outside}}}
+			replication.ConfigOf(cfg.Cluster).Listeners = []replication.KafkaListener{{Name: name, Addr: outsideAddr(node), Kafka: []leat.KafkaOption{n.outside}}}
 		}
 	}))
 	return c
@@ -209,11 +211,11 @@ func TestOpenRejectsListenerThatCannotInherit(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var cfg leat.Config
-		c := leattest.NewCluster(t, 1, leattest.WithNodeConfig(func(_ int, node *leat.Config) { cfg = *node }))
+		c := replicationtest.NewCluster(t, 1, replicationtest.WithNodeConfig(func(_ int, node *leat.Config) { cfg = *node }))
 		c.Stop(1)
 		fixed := leat.WithKafkaAccess(leat.KafkaAccess{Users: []leat.KafkaUser{{Name: "a", Password: "b"}}, SuperUsers: []string{"a"}})
-		cfg.Cluster = &leat.ClusterConfig{NodeID: 1, RaftAddr: "node1:7001", ClientAddr: "node1:9092", Seeds: map[uint64]string{1: "node1:7001"}, Insecure: true,
-			Kafka: []leat.KafkaOption{fixed}, Listeners: []leat.KafkaListener{{Name: "outside", Addr: outsideAddr(1)}}}
+		cfg.Cluster = &replication.Config{NodeID: 1, RaftAddr: "node1:7001", ClientAddr: "node1:9092", Seeds: map[uint64]string{1: "node1:7001"}, Insecure: true,
+			Kafka: []leat.KafkaOption{fixed}, Listeners: []replication.KafkaListener{{Name: "outside", Addr: outsideAddr(1)}}}
 		_, err := leat.Open(t.Context(), cfg)
 		require.ErrorIs(t, err, leat.ErrAuthenticationRequired)
 		require.ErrorContains(t, err, `listener "outside"`)
@@ -232,16 +234,16 @@ func TestOpenRejectsMainListenerThatCannotInherit(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var cfg leat.Config
-			leattest.NewCluster(t, 1, leattest.WithNodeConfig(func(_ int, node *leat.Config) { cfg = *node })).Stop(1)
-			cfg.Cluster = &leat.ClusterConfig{NodeID: 1, RaftAddr: "node1:7001", ClientAddr: "node1:9092", Seeds: map[uint64]string{1: "node1:7001"}, Insecure: true}
+			replicationtest.NewCluster(t, 1, replicationtest.WithNodeConfig(func(_ int, node *leat.Config) { cfg = *node })).Stop(1)
+			cfg.Cluster = &replication.Config{NodeID: 1, RaftAddr: "node1:7001", ClientAddr: "node1:9092", Seeds: map[uint64]string{1: "node1:7001"}, Insecure: true}
 			for i, option := range options {
-				cfg.Cluster.Listeners = append(cfg.Cluster.Listeners,
-					leat.KafkaListener{Name: fmt.Sprint("l", i), Addr: fmt.Sprint("node1:", outsidePort+i), Kafka: []leat.KafkaOption{option}})
+				replication.ConfigOf(cfg.Cluster).Listeners = append(replication.ConfigOf(cfg.Cluster).Listeners,
+					replication.KafkaListener{Name: fmt.Sprint("l", i), Addr: fmt.Sprint("node1:", outsidePort+i), Kafka: []leat.KafkaOption{option}})
 			}
 			_, err := leat.Open(t.Context(), cfg)
 			require.ErrorIs(t, err, leat.ErrAuthenticationRequired, name)
 
-			cfg.Cluster.Kafka = []leat.KafkaOption{leat.WithKafkaNoAuthentication()}
+			replication.ConfigOf(cfg.Cluster).Kafka = []leat.KafkaOption{leat.WithKafkaNoAuthentication()}
 			log, err := leat.Open(t.Context(), cfg)
 			require.NoError(t, err, name)
 			require.NoError(t, log.Close())
@@ -256,12 +258,12 @@ func TestJoinWithoutTLSNeedsSuperuser(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		host := faultnet.New(1).Node(loopback)
 		open := func(id uint64, user, password string) (*leat.Log, error) {
-			cfg := leat.Config{InMemory: true, Cluster: &leat.ClusterConfig{NodeID: id, Join: id > 1, Seeds: map[uint64]string{1: loopback + ":7001"},
+			cfg := leat.Config{InMemory: true, Cluster: &replication.Config{NodeID: id, Join: id > 1, Seeds: map[uint64]string{1: loopback + ":7001"},
 				RaftAddr: fmt.Sprint(loopback, ":", 7000+id), ClientAddr: fmt.Sprint(loopback, ":", 9000+id), ShardsPerFactor: 1}}
 			if user != "" {
-				cfg.Cluster.Kafka = []leat.KafkaOption{leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: user, Password: password}})}
+				replication.ConfigOf(cfg.Cluster).Kafka = []leat.KafkaOption{leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: user, Password: password}})}
 			}
-			cfg.Machine.Network = host.Process()
+			seam.Of(&cfg).Network = host.Process()
 			return leat.Open(t.Context(), cfg)
 		}
 		early := make(chan error, 1)
@@ -297,22 +299,22 @@ func TestInvalidListeners(t *testing.T) {
 	testenv.NeedsCluster(t)
 	t.Parallel()
 	const addr = "127.0.0.1:3"
-	with := func(o ...leat.KafkaOption) []leat.KafkaListener {
-		return []leat.KafkaListener{{Name: "a", Addr: addr, Kafka: o}}
+	with := func(o ...leat.KafkaOption) []replication.KafkaListener {
+		return []replication.KafkaListener{{Name: "a", Addr: addr, Kafka: o}}
 	}
-	for want, listeners := range map[string][]leat.KafkaListener{
+	for want, listeners := range map[string][]replication.KafkaListener{
 		"must have a name":      {{Name: "a/b", Addr: addr}},
 		"of another listener":   {{Name: "a", Addr: addr}, {Name: "A", Addr: "127.0.0.1:4"}},
 		`reach, not ":3"`:       {{Name: "a", Addr: ":3"}},
 		`reach, not "[::]:3"`:   {{Name: "a", Addr: "[::]:3"}},
 		"must listen on host":   {{Name: "a", Addr: addr, Listen: "127.0.0.1:0"}},
 		"on a loopback address": {{Name: "a", Addr: addr, Listen: ":3"}},
-		"more than 16":          make([]leat.KafkaListener, 17),
+		"more than 16":          make([]replication.KafkaListener, 17),
 		"set Addr":              with(leat.WithKafkaAdvertised("b:1")),
 		"must not combine":      with(leat.WithKafkaAccess(leat.KafkaAccess{}), leat.WithKafkaNoAuthentication()),
 		"Limits.Connections":    with(leat.WithKafkaLimits(leat.KafkaLimits{Connections: -1})),
 	} {
-		cfg := leat.Config{InMemory: true, Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: "127.0.0.1:1", ClientAddr: "127.0.0.1:2",
+		cfg := leat.Config{InMemory: true, Cluster: &replication.Config{NodeID: 1, RaftAddr: "127.0.0.1:1", ClientAddr: "127.0.0.1:2",
 			Seeds: map[uint64]string{1: "127.0.0.1:1"}, Listeners: listeners}}
 		require.ErrorContains(t, cfg.Validate(), want)
 	}

@@ -17,7 +17,7 @@ import (
 // This test requests the sizes and offsets of unopened partitions, and compares them with the
 // results once the partitions are open.
 func TestMonitoringOpensNoPartitions(t *testing.T) {
-	cfg := leat.Config{Machine: seam.Machine{FS: vfs.NewMem()}}
+	cfg := seam.With(leat.Config{}, seam.Machine{FS: vfs.NewMem()})
 	l, err := leat.Open(t.Context(), cfg)
 	require.NoError(t, err)
 	const partitions = 5

@@ -11,13 +11,13 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // librdkafka ignores metadata with a lower leader epoch than it has seen for a partition, and keeps its position at an equal one.
 func TestRecreatedTopicHasHigherEpochs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		var before [4]int32
 		for round, other := range []string{"a", "b", "c", "d"} {
 			fixture.CreateTopic(t, c.Node(1), "orders", leat.TopicConfig{Partitions: 4, Spread: true})
@@ -39,7 +39,7 @@ func TestRecreatedTopicHasHigherEpochs(t *testing.T) {
 // A dedicated shard starts in the first term, and the nodes know the old one only from their disks.
 func TestRecreatedTopicHasHigherEpochsAfterRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		config := leat.TopicConfig{Partitions: 4, DedicatedShards: 1}
 		fixture.CreateTopic(t, c.Node(1), "orders", config)
 		before := leaderEpochs(t, c)
@@ -55,7 +55,7 @@ func TestRecreatedTopicHasHigherEpochsAfterRestarts(t *testing.T) {
 	})
 }
 
-func leaderEpochs(t *testing.T, c *leattest.Cluster) (all [4]int32) {
+func leaderEpochs(t *testing.T, c *replicationtest.Cluster) (all [4]int32) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
 	require.NoError(t, err)
 	defer client.Close()

@@ -19,12 +19,14 @@ import (
 	"github.com/leatlog/leat/internal/adminclient/accessadmin"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
 )
 
 // detached is a listener of ServeKafka on a simulated network.
@@ -78,7 +80,7 @@ const loopback = "127.0.0.1"
 
 // onDisk calls fn with the Log in a directory of disk.
 func onDisk(t *testing.T, disk *faultdisk.Disk, cfg leat.Config, fn func(log *leat.Log)) {
-	cfg.Machine.FS = disk.FS()
+	seam.Of(&cfg).FS = disk.FS()
 	log, err := leat.Open(t.Context(), cfg)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, log.Close()) }()
@@ -139,7 +141,7 @@ func TestStoredUsersImplyAuthentication(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, data := faultdisk.New(1), leat.Config{Dir: "data"}
 		var s *store.Store
-		data.Machine.StoreOpened = func(opened *store.Store) { s = opened }
+		seam.Of(&data).StoreOpened = func(opened *store.Store) { s = opened }
 		onDisk(t, disk, data, func(log *leat.Log) {
 			serveDetached(t, log, loopback, leat.WithKafkaAccess(rootAccess))
 			require.NoError(t, s.Update(func(tx *store.Tx) error { return tx.Delete("config/131/authentication/0") }))
@@ -166,7 +168,7 @@ func TestClusterBackupKeepsAuthentication(t *testing.T) {
 	t.Parallel()
 	ctx, addrs, backup := kafkatest.Context(t), addrtest.FreeN(t, 2), filepath.Join(t.TempDir(), "backup")
 	run := func(dir string, option leat.KafkaOption, fn func(log *leat.Log)) (open bool) {
-		log, err := leat.Open(ctx, leat.Config{Dir: dir, Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: addrs[0], ClientAddr: addrs[1],
+		log, err := leat.Open(ctx, leat.Config{Dir: dir, Cluster: &replication.Config{NodeID: 1, RaftAddr: addrs[0], ClientAddr: addrs[1],
 			Seeds: map[uint64]string{1: addrs[0]}, Kafka: []leat.KafkaOption{option}, HeartbeatInterval: 100 * time.Millisecond}})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, log.Close()) }()
@@ -206,10 +208,10 @@ func TestTLSAloneOnNetworkAddress(t *testing.T) {
 			"insecure":     {alone, leat.WithKafkaInsecure(), true},
 		} {
 			options := []leat.KafkaOption{leat.WithKafkaTLS(c.tls), c.option}
-			node := leat.ClusterConfig{NodeID: 1, RaftAddr: "127.0.0.1:7001", ClientAddr: "127.0.0.1:9092", Seeds: map[uint64]string{1: "127.0.0.1:7001"}}
+			node := replication.Config{NodeID: 1, RaftAddr: "127.0.0.1:7001", ClientAddr: "127.0.0.1:9092", Seeds: map[uint64]string{1: "127.0.0.1:7001"}}
 			main, additional := node, node
 			main.ClientListen, main.Kafka, main.TLS = ":9092", options[1:], func() (*tls.Config, error) { return c.tls, nil }
-			additional.Listeners = []leat.KafkaListener{{Name: "outside", Addr: "10.0.0.1:9094", Kafka: options}}
+			additional.Listeners = []replication.KafkaListener{{Name: "outside", Addr: "10.0.0.1:9094", Kafka: options}}
 			for _, err := range []error{
 				serveDetached(t, leattest.New(t), "10.0.0.1", options...).err(),
 				leat.Config{InMemory: true, Cluster: &main}.Validate(),

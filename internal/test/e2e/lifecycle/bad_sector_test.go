@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -24,7 +25,7 @@ func TestScrubReportsAndSkipsBadSector(t *testing.T) {
 		var bad atomic.Value
 		disk := faultdisk.New(1)
 		cfg := leat.Config{Dir: "log", AutoCreateTopics: true}
-		cfg.Machine.FS = errorfs.Wrap(disk.FS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		seam.Of(&cfg).FS = errorfs.Wrap(disk.FS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileReadAt && op.Path == bad.Load() {
 				return syscall.EIO
 			}
@@ -59,7 +60,7 @@ func TestScrubReportsBadSectorUnderItsProgress(t *testing.T) {
 		var bad atomic.Bool
 		defer bad.Store(false)
 		cfg := leat.Config{Dir: "log", AutoCreateTopics: true}
-		cfg.Machine.FS = errorfs.Wrap(faultdisk.New(1).FS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		seam.Of(&cfg).FS = errorfs.Wrap(faultdisk.New(1).FS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst") && bad.Load() {
 				return syscall.EIO
 			}

@@ -63,13 +63,13 @@ func TestHooksPanicOrCloseLog(t *testing.T) {
 		panic("hook")
 	}
 	failed := make(chan struct{})
-	l, err := leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: fs}, Logger: slog.New(slog.NewTextHandler(&logged, nil)), Hooks: leat.Hooks{
+	l, err := leat.Open(t.Context(), seam.With(leat.Config{Logger: slog.New(slog.NewTextHandler(&logged, nil)), Hooks: leat.Hooks{
 		TopicCreated:     func(string) { misbehave() },
 		TopicDeleted:     func(string) { misbehave() },
 		RecordsRemoved:   func(leat.TopicPartition, leat.Offset, leat.Offset) { misbehave() },
 		StorageFailed:    func(error) { defer close(failed); misbehave() },
 		CallbackPanicked: func(any, []byte) { panic("the hook that is told") },
-	}})
+	}}, seam.Machine{FS: fs}))
 	require.NoError(t, err)
 	topic := fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
 	fixture.Produce(t, l, "t", 0, "a", "b")

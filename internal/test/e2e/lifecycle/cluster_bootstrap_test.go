@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 // After a power loss during bootstrap, the directory is intact, as either a standalone Log or the
@@ -25,7 +26,7 @@ func TestBootstrapFromStandaloneSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultdisk.New(1)
-		alone := func() leat.Config { return leat.Config{Dir: "log", Machine: seam.Machine{FS: disk.FS()}} }
+		alone := func() leat.Config { return seam.With(leat.Config{Dir: "log"}, seam.Machine{FS: disk.FS()}) }
 		l, err := leat.Open(t.Context(), alone())
 		require.NoError(t, err)
 		_, err = l.CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 5})
@@ -60,8 +61,8 @@ func TestBootstrapFromStandaloneSurvivesPowerLoss(t *testing.T) {
 				}
 				return nil
 			}))
-			l, err = leat.Open(ctx, leat.Config{Dir: "log", Machine: seam.Machine{FS: fs, Network: faultnet.New(1).Node("127.0.0.1")},
-				Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: addr, ClientAddr: clients, Seeds: map[uint64]string{1: addr}}})
+			l, err = leat.Open(ctx, seam.With(leat.Config{Dir: "log",
+				Cluster: &replication.Config{NodeID: 1, RaftAddr: addr, ClientAddr: clients, Seeds: map[uint64]string{1: addr}}}, seam.Machine{FS: fs, Network: faultnet.New(1).Node("127.0.0.1")}))
 			return l, lossAt > 0 && syncs.Load() >= lossAt, err
 		}
 		left := map[string]int{}

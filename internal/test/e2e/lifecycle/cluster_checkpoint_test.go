@@ -35,8 +35,8 @@ func TestClusterCheckpointInterrupted(t *testing.T) {
 		}))
 		var done, total int64
 		hooks := leat.Hooks{CheckpointProgress: func(_ string, d, t int64) { done, total = d, t }}
-		l, err := leat.Open(t.Context(), leat.Config{Dir: "node", Hooks: hooks, Machine: seam.Machine{FS: fs, Network: faultnet.New(1).Node("127.0.0.1")},
-			Cluster: nodeConfig("127.0.0.1:7001", "127.0.0.1:9092")})
+		l, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: "node", Hooks: hooks,
+			Cluster: nodeConfig("127.0.0.1:7001", "127.0.0.1:9092")}, seam.Machine{FS: fs, Network: faultnet.New(1).Node("127.0.0.1")}))
 		require.NoError(t, err)
 		defer func() { require.NoError(t, l.Close()) }()
 		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
@@ -52,7 +52,7 @@ func TestClusterCheckpointInterrupted(t *testing.T) {
 		fails.Store(&broken)
 		require.ErrorIs(t, l.Checkpoint(t.Context(), "copy"), broken)
 		var dir *leat.DirectoryError
-		_, err = leat.Open(t.Context(), leat.Config{Dir: "copy.unfinished", Machine: seam.Machine{FS: fs}})
+		_, err = leat.Open(t.Context(), seam.With(leat.Config{Dir: "copy.unfinished"}, seam.Machine{FS: fs}))
 		require.ErrorAs(t, err, &dir)
 		require.ErrorContains(t, err, "the backup is incomplete")
 
@@ -66,7 +66,7 @@ func TestClusterCheckpointInterrupted(t *testing.T) {
 		require.Equal(t, total, done)
 		require.EqualValues(t, 1, l.Metrics().Storage.Checkpoints)
 		require.EqualValues(t, 2, l.Metrics().Storage.CheckpointErrors)
-		copied, err := leat.Open(t.Context(), leat.Config{Dir: "copy", Machine: seam.Machine{FS: fs}})
+		copied, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: "copy"}, seam.Machine{FS: fs}))
 		require.NoError(t, err)
 		records, err := fixture.NewConsumer(t, copied, leat.Assign("t")).Poll(t.Context(), 10)
 		require.NoError(t, err)

@@ -26,7 +26,7 @@ func testCorruptionAffectsOneTopic(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	old := slices.Repeat([]string{string(make([]byte, 400))}, 3)
 	for range 2 {
-		l, err := leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: disk.FS()}})
+		l, err := leat.Open(t.Context(), seam.With(leat.Config{}, seam.Machine{FS: disk.FS()}))
 		require.NoError(t, err)
 		for _, name := range names {
 			if _, err := l.Topic(t.Context(), name); errors.Is(err, leat.ErrUnknownTopic) {
@@ -50,7 +50,7 @@ func testCorruptionAffectsOneTopic(t *testing.T) {
 		what := fmt.Sprintf("%s at %d", file, at)
 		// A compaction could meet damage that no read has found, and stop a later run.
 		uncompacted := seam.Machine{FS: disk.FS(), HoldCompactions: func() bool { return true }}
-		l, err := leat.Open(t.Context(), leat.Config{Machine: uncompacted})
+		l, err := leat.Open(t.Context(), seam.With(leat.Config{}, uncompacted))
 		require.NoError(t, err, what)
 		synctest.Wait() // Pebble reads the properties of all sstables
 		for _, name := range names {
@@ -64,7 +64,7 @@ func testCorruptionAffectsOneTopic(t *testing.T) {
 		}
 
 		reported := make(chan leat.Damage, 100)
-		l, err = leat.Open(t.Context(), leat.Config{Machine: uncompacted, Hooks: leat.Hooks{DataDamaged: func(d leat.Damage) { reported <- d }}})
+		l, err = leat.Open(t.Context(), seam.With(leat.Config{Hooks: leat.Hooks{DataDamaged: func(d leat.Damage) { reported <- d }}}, uncompacted))
 		require.NoError(t, err, what)
 		bad := ""
 		for _, name := range names {
@@ -94,7 +94,7 @@ func testCorruptionAffectsOneTopic(t *testing.T) {
 		}
 		require.NoError(t, l.Close(), what)
 
-		l, err = leat.Open(t.Context(), leat.Config{Machine: uncompacted})
+		l, err = leat.Open(t.Context(), seam.With(leat.Config{}, uncompacted))
 		require.NoError(t, err, what)
 		for _, name := range names {
 			infos, err := fixture.Topic(t, l, name).PartitionInfos(t.Context())

@@ -235,8 +235,7 @@ func (c *crashChild) live(rng *rand.Rand, d time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
 	// Use small memtables, so that kills also hit flushes and compactions.
-	l, err := leat.Open(context.Background(), leat.Config{Dir: c.dir, MemTableBytes: 1 << 20,
-		Machine: seam.Machine{StoreOpened: func(s *store.Store) { c.store = s }}})
+	l, err := leat.Open(context.Background(), seam.With(leat.Config{Dir: c.dir, MemTableBytes: 1 << 20}, seam.Machine{StoreOpened: func(s *store.Store) { c.store = s }}))
 	if err != nil {
 		c.bad(err)
 		return

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -17,7 +18,7 @@ func TestStandaloneAlertsReportFullDiskAndCorruption(t *testing.T) {
 		disk := faultdisk.New(1)
 		disk.SetCapacity(64 << 20)
 		cfg := leat.Config{Dir: "log", AutoCreateTopics: true}
-		cfg.Machine.FS = disk.FS()
+		seam.Of(&cfg).FS = disk.FS()
 		l := fixture.Open(t, cfg)
 		fixture.Produce(t, l, "t", 0, "needle-in-here")
 		require.NoError(t, fixture.Store(l).Flush())
@@ -48,7 +49,7 @@ func TestStandaloneAlertsReportFailedStorage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultdisk.New(1)
 		cfg := leat.Config{Dir: "log"}
-		cfg.Machine.FS = disk.FS()
+		seam.Of(&cfg).FS = disk.FS()
 		l := prepared(leat.Open(t.Context(), cfg))
 		defer l.Close() // repeats the failure
 		disk.FailSync()

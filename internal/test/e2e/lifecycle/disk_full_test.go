@@ -29,7 +29,7 @@ func TestFullDisk(t *testing.T) {
 		return nil
 	}))
 	failed := make(chan error, 10)
-	l, err := leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: fs}, Hooks: leat.Hooks{StorageFailed: func(err error) { failed <- err }}})
+	l, err := leat.Open(t.Context(), seam.With(leat.Config{Hooks: leat.Hooks{StorageFailed: func(err error) { failed <- err }}}, seam.Machine{FS: fs}))
 	require.NoError(t, err)
 	topic := fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
 	fixture.Produce(t, l, "t", 0, "a", "b")
@@ -79,7 +79,7 @@ func TestFullDisk(t *testing.T) {
 	require.Empty(t, failed, "the hook is called once")
 
 	full.Store(false)
-	l = fixture.Open(t, leat.Config{Machine: seam.Machine{FS: disk}})
+	l = fixture.Open(t, seam.With(leat.Config{}, seam.Machine{FS: disk}))
 	rs, err = fixture.NewConsumer(t, l, leat.Assign("t")).Poll(t.Context(), 10)
 	require.NoError(t, err)
 	require.Equal(t, []string{"0:0=a", "0:1=b"}, fixture.Values(rs))

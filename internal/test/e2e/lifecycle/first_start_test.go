@@ -10,7 +10,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // A node is down when its replicas are created, and returns after another of their first members has been removed.
@@ -22,7 +22,7 @@ func TestReplicaStartsAfterInitialMemberWasRemoved(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) { cfg.Logger = nil }))
+				c := replicationtest.NewCluster(t, 3, replicationtest.WithNodeConfig(func(_ int, cfg *leat.Config) { cfg.Logger = nil }))
 				c.AddNode()
 				c.AddNode()
 				time.Sleep(10 * time.Second)

@@ -62,8 +62,8 @@ func newSmallVolume(t *testing.T, capacity int64, topics ...string) *smallVolume
 
 func (v *smallVolume) open() {
 	v.t.Helper()
-	l, err := leat.Open(v.t.Context(), leat.Config{Dir: volumeDir, Machine: seam.Machine{FS: v.disk.FS(), StoreOpened: func(s *store.Store) { v.store = s }}, Logger: slog.New(slog.NewTextHandler(&v.logs, nil)),
-		RetentionCheckInterval: -1, CompactionInterval: -1, ScrubBytesPerSecond: -1, TailCacheBytes: 1 << 20})
+	l, err := leat.Open(v.t.Context(), seam.With(leat.Config{Dir: volumeDir, Logger: slog.New(slog.NewTextHandler(&v.logs, nil)),
+		RetentionCheckInterval: -1, CompactionInterval: -1, ScrubBytesPerSecond: -1, TailCacheBytes: 1 << 20}, seam.Machine{FS: v.disk.FS(), StoreOpened: func(s *store.Store) { v.store = s }}))
 	require.NoError(v.t, err)
 	v.log = l
 	v.p, err = l.NewProducer()

@@ -22,10 +22,13 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/mirror"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // hungCall is the environment of a call whose disk hangs. Its methods create what the call needs. Go evaluates
@@ -137,7 +140,7 @@ func (h *hungCall) mirror(run bool) (m *mirror.Mirror, produce func()) {
 // otherDisk returns a Config whose disk hangs too.
 func (h *hungCall) otherDisk(withLog bool) (cfg leat.Config) {
 	disk := faultdisk.New(1)
-	cfg.Dir, cfg.Machine.FS = "other", disk.FS()
+	cfg.Dir, seam.Of(&cfg).FS = "other", disk.FS()
 	if withLog {
 		prepared(cfg, prepared(leat.Open(h.ctx, cfg)).Close())
 	}
@@ -183,7 +186,7 @@ func hungCalls() map[string]func(h *hungCall) error {
 		"Restore":        func(h H) error { dir := h.t.TempDir(); return leat.Restore(h.hang(), h.bucket(), dir, time.Time{}) },
 		"Recover": func(h H) error {
 			cfg := h.otherDisk(true)
-			return errOf(leat.Recover(h.hang(), cfg, leat.RecoverConfig{Lost: []uint64{2}}))
+			return errOf(replication.Recover(h.hang(), cfg, replication.RecoverConfig{Lost: []uint64{2}}))
 		},
 		"Salvage": func(h H) error {
 			cfg := h.otherDisk(true)
@@ -507,7 +510,7 @@ func TestClusterCallsReturnOnHungDisks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var health [4]leat.Health
-				c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(id int, cfg *leat.Config) {
+				c := replicationtest.NewCluster(t, 3, replicationtest.WithNodeConfig(func(id int, cfg *leat.Config) {
 					cfg.Health, cfg.AutoCreateTopics, cfg.Logger = &health[id], true, nil
 				}))
 				all := func(do func(int)) func() { return func() { do(1); do(2); do(3) } }

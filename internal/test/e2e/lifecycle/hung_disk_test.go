@@ -19,12 +19,13 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base/openfiles"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
 func openOnFaultDisk(t *testing.T, cfg leat.Config) (*leat.Log, *faultdisk.Disk) {
 	disk := faultdisk.New(1)
-	cfg.Dir, cfg.Machine.FS = "log", disk.FS()
+	cfg.Dir, seam.Of(&cfg).FS = "log", disk.FS()
 	l := fixture.Open(t, cfg)
 	t.Cleanup(disk.Repair)
 	return l, disk
@@ -176,7 +177,7 @@ func (h *hungCall) bucket() leat.Bucket {
 func TestCloseEndsWaitForDescriptors(t *testing.T) {
 	disk := faultdisk.New(1)
 	cfg := leat.Config{Dir: "log"}
-	cfg.Machine.FS = disk.FS()
+	seam.Of(&cfg).FS = disk.FS()
 	l := prepared(leat.Open(t.Context(), cfg))
 	require.NoError(t, textTable(t, l, "rows").Put(t.Context(), "k", "v"))
 	disk.LackFiles()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -25,7 +26,7 @@ func openWithHangingFile(t *testing.T, part string) (l *leat.Log, hang func(star
 	var armed atomic.Bool
 	hung, repaired := make(chan struct{}, 1), make(chan struct{})
 	cfg := leat.Config{Dir: "log"}
-	cfg.Machine.FS = errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+	seam.Of(&cfg).FS = errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, part) && armed.CompareAndSwap(true, false) {
 			hung <- struct{}{}
 			<-repaired
@@ -112,7 +113,7 @@ func TestReadyReturnsWhileItsCheckHangs(t *testing.T) {
 		hung, repair := context.WithCancel(t.Context())
 		defer repair()
 		cfg := leat.Config{Dir: "log"}
-		cfg.Machine.FS = errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		seam.Of(&cfg).FS = errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpList && armed.Load() {
 				<-hung.Done()
 			}

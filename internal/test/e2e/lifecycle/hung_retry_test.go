@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -24,7 +25,7 @@ func TestHotRowSharesCommitsAfterHungDisk(t *testing.T) {
 		defer disk.Repair()
 		cfg := leat.Config{Dir: "log"}
 		var writes atomic.Int64
-		cfg.Machine.FS = errorfs.Wrap(disk.FS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		seam.Of(&cfg).FS = errorfs.Wrap(disk.FS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileWrite {
 				writes.Add(1)
 			}

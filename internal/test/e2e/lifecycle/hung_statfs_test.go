@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -22,7 +23,7 @@ func TestHungStatfsIsReported(t *testing.T) {
 		defer close(repaired)
 		disk.SetCapacity(1 << 30)
 		cfg := leat.Config{Dir: "log"}
-		cfg.Machine.FS = errorfs.Wrap(disk.FS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		seam.Of(&cfg).FS = errorfs.Wrap(disk.FS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpGetDiskUsage && armed.Load() {
 				<-repaired
 			}

@@ -23,7 +23,7 @@ func TestIdleLogWithDeletedDirectoryIsNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs, failed := faultdisk.NewMem(), make(chan error, 1)
 		fs.UseUnixRules()
-		l, err := leat.Open(t.Context(), leat.Config{Dir: "data", Machine: seam.Machine{FS: fs}, Hooks: leat.Hooks{StorageFailed: func(err error) { failed <- err }}})
+		l, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: "data", Hooks: leat.Hooks{StorageFailed: func(err error) { failed <- err }}}, seam.Machine{FS: fs}))
 		require.NoError(t, err)
 		require.NoError(t, errors.Join(l.Ready(t.Context()), fs.RemoveAll("data")))
 		require.ErrorIs(t, l.Ready(t.Context()), leat.ErrStorageFailed)
@@ -37,7 +37,7 @@ var largeValue = strings.Repeat("v", 2000)
 // clusterWithSnapshots returns a cluster with snapshots of the metadata, and with largeValue in the value log.
 func clusterWithSnapshots(t *testing.T, nodes int, topic leat.TopicConfig) *simcluster.Cluster {
 	c := simcluster.New(t, nodes, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(_ int, cfg *leat.Config) {
-		cfg.Machine.RaftLogEntries, cfg.Machine.ApartBytes = 16, 1000
+		seam.Of(cfg).RaftLogEntries, seam.Of(cfg).ApartBytes = 16, 1000
 	}}})
 	c.Start([]int{1, 2, 3}[:nodes]...)
 	fixture.CreateTopic(t, c.Node(1), "t", topic)

@@ -78,7 +78,7 @@ type modelPartition struct {
 func (m *logModel) open() {
 	var err error
 	machine := seam.Machine{FS: m.fs, StoreOpened: func(s *store.Store) { m.store = s }}
-	m.log, err = leat.Open(m.t.Context(), leat.Config{Machine: machine, MemTableBytes: 1 << 20, TailCacheBytes: 32 << 10})
+	m.log, err = leat.Open(m.t.Context(), seam.With(leat.Config{MemTableBytes: 1 << 20, TailCacheBytes: 32 << 10}, machine))
 	require.NoError(m.t, err)
 	codecs := []leat.Compression{leat.Uncompressed, leat.Gzip, leat.Snappy, leat.LZ4, leat.Zstd}
 	m.producer, err = m.log.NewProducer(leat.WithCompression(codecs[m.rng.IntN(len(codecs))]), leat.WithBatchBytes(1+m.rng.IntN(4000)))

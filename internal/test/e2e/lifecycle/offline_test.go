@@ -13,20 +13,21 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/kafkatest"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 const offlineSession = 2 * time.Second
 
 // offlineCluster has a topic t with six partitions.
 type offlineCluster struct {
-	*leattest.Cluster
+	*replicationtest.Cluster
 	t *testing.T
 }
 
 func newOfflineCluster(t *testing.T, nodes, factor int) offlineCluster {
-	c := offlineCluster{leattest.NewCluster(t, nodes, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 6, HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: offlineSession}
+	c := offlineCluster{replicationtest.NewCluster(t, nodes, replicationtest.WithNodeConfig(func(_ int, cfg *leat.Config) {
+		cfg.Cluster = &replication.Config{ShardsPerFactor: 6, HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: offlineSession}
 		cfg.Groups.OffsetsPartitions = 1
 	})), t}
 	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6, ReplicationFactor: factor})
@@ -155,7 +156,7 @@ func TestGracefulStopShowsNoOfflinePartition(t *testing.T) {
 		c := newOfflineCluster(t, 3, 3)
 		time.Sleep(4 * offlineSession) // a transfer to a preferred replica that is closing would need an election
 		controller, _, b := c.roles()
-		c.SlowAll(leattest.Link{Latency: 10 * time.Millisecond})
+		c.SlowAll(replicationtest.Link{Latency: 10 * time.Millisecond})
 		stopping, stopped := context.WithCancel(t.Context())
 		go func() {
 			defer stopped()

@@ -25,7 +25,7 @@ func BenchmarkOpenGiB(b *testing.B) {
 			root := b.TempDir()
 			dir := func(name string) string { return filepath.Join(root, name) }
 			var s *store.Store
-			l, err := leat.Open(b.Context(), leat.Config{Dir: dir("closed"), Machine: seam.Machine{StoreOpened: func(opened *store.Store) { s = opened }}})
+			l, err := leat.Open(b.Context(), seam.With(leat.Config{Dir: dir("closed")}, seam.Machine{StoreOpened: func(opened *store.Store) { s = opened }}))
 			require.NoError(b, err)
 			records := make([]leat.Record, partitions)
 			for i := range records {

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/store/db"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 func TestOpenRejectsInvalidConfig(t *testing.T) {
@@ -59,18 +60,18 @@ func TestOpenRejectsInvalidConfig(t *testing.T) {
 }
 
 // nodeConfig returns the config of a single-node cluster.
-func nodeConfig(raft, client string) *leat.ClusterConfig {
-	return &leat.ClusterConfig{NodeID: 1, RaftAddr: raft, ClientAddr: client, Insecure: true, Seeds: map[uint64]string{1: raft}}
+func nodeConfig(raft, client string) *replication.Config {
+	return &replication.Config{NodeID: 1, RaftAddr: raft, ClientAddr: client, Insecure: true, Seeds: map[uint64]string{1: raft}}
 }
 
 // Plaintext on a non-loopback address requires Insecure. This test opens no Log.
 func TestClusterConfigRejectsPlaintextBeyondLoopback(t *testing.T) {
 	testenv.NeedsCluster(t)
-	for field, change := range map[string]func(c *leat.ClusterConfig){
-		"Cluster.RaftAddr":     func(c *leat.ClusterConfig) { c.RaftAddr, c.RaftListen = "192.0.2.1:7001", "127.0.0.1:7001" },
-		"Cluster.RaftListen":   func(c *leat.ClusterConfig) { c.RaftListen = "0.0.0.0:7001" },
-		"Cluster.ClientListen": func(c *leat.ClusterConfig) { c.ClientListen = "0.0.0.0:9092" },
-		"Cluster.Seeds[2]":     func(c *leat.ClusterConfig) { c.Seeds[2] = "192.0.2.1:7001" },
+	for field, change := range map[string]func(c *replication.Config){
+		"Cluster.RaftAddr":     func(c *replication.Config) { c.RaftAddr, c.RaftListen = "192.0.2.1:7001", "127.0.0.1:7001" },
+		"Cluster.RaftListen":   func(c *replication.Config) { c.RaftListen = "0.0.0.0:7001" },
+		"Cluster.ClientListen": func(c *replication.Config) { c.ClientListen = "0.0.0.0:9092" },
+		"Cluster.Seeds[2]":     func(c *replication.Config) { c.Seeds[2] = "192.0.2.1:7001" },
 	} {
 		c := nodeConfig("127.0.0.1:7001", "127.0.0.1:9092")
 		c.Insecure = false
@@ -107,11 +108,11 @@ func TestOpenRejectsUnreadableTopicMetadata(t *testing.T) {
 		{``, leat.ErrCorrupt},
 	} {
 		fs := db.NewMemFS()
-		l := fixture.Open(t, leat.Config{Machine: seam.Machine{FS: fs}})
+		l := fixture.Open(t, seam.With(leat.Config{}, seam.Machine{FS: fs}))
 		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
 		require.NoError(t, fixture.Store(l).Update(func(tx *store.Tx) error { return tx.Set("topic/"+"t", []byte(tt.value)) }))
 		require.NoError(t, l.Close())
-		_, err := leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: fs}})
+		_, err := leat.Open(t.Context(), seam.With(leat.Config{}, seam.Machine{FS: fs}))
 		require.ErrorIs(t, err, tt.want)
 		require.ErrorContains(t, err, "topic/"+"t")
 		require.False(t, errors.Is(err, leat.ErrLocked))

@@ -26,8 +26,8 @@ func TestQueuePowerLoss(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rng, disk := rand.New(rand.NewPCG(seed, 0)), faultdisk.New(seed)
 				boot := func() *leat.Log {
-					l, err := leat.Open(t.Context(), leat.Config{Dir: "/leat", MemTableBytes: 1 << 20,
-						Groups: leat.GroupsConfig{OffsetsPartitions: 1}, Machine: seam.Machine{FS: disk.FS()}})
+					l, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: "/leat", MemTableBytes: 1 << 20,
+						Groups: leat.GroupsConfig{OffsetsPartitions: 1}}, seam.Machine{FS: disk.FS()}))
 					require.NoError(t, err)
 					return l
 				}

@@ -24,6 +24,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/adminclient/inprocess"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
@@ -41,14 +42,14 @@ type owned struct {
 
 func ownedStandalone(t *testing.T, remote *leat.RemoteConfig) *owned {
 	x := &owned{T: t, disk: faultdisk.New(1), cfg: leat.Config{Dir: simcluster.Dir, Remote: remote}}
-	x.cfg.Machine.FS, x.cfg.Machine.ApartBytes = x.disk.FS(), 1
+	seam.Of(&x.cfg).FS, seam.Of(&x.cfg).ApartBytes = x.disk.FS(), 1
 	x.start()
 	t.Cleanup(func() { require.NoError(t, x.l.Close()) })
 	return x
 }
 
 func ownedNode(t *testing.T, nodes int) *owned {
-	c := simcluster.New(t, nodes, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(_ int, cfg *leat.Config) { cfg.Machine.ApartBytes = 1 }}})
+	c := simcluster.New(t, nodes, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(_ int, cfg *leat.Config) { seam.Of(cfg).ApartBytes = 1 }}})
 	c.Start([]int{1, 2, 3}[:nodes]...)
 	return &owned{T: t, cluster: c, node: 1, disk: c.Disk(1), l: c.Node(1)}
 }
@@ -484,7 +485,7 @@ func TestSalvageDerivesIndexFromTieredBatches(t *testing.T) {
 		// The index is in the sstable that cannot be salvaged without the bucket.
 		index := slices.IndexFunc(prepared(x.disk.Files(simcluster.Dir, ".sst")), func(file string) bool {
 			x.disk.Restore(intact)
-			x.cfg.Machine.FS = x.disk.FS()
+			seam.Of(&x.cfg).FS = x.disk.FS()
 			require.NoError(x, x.disk.FlipAt(file, 10))
 			local := x.cfg
 			local.Remote = nil

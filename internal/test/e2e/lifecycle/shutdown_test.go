@@ -25,6 +25,7 @@ import (
 	"github.com/leatlog/leat/internal/test/queuetest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 var shutdownRuns = flag.Int("leat.shutdown-seeds", 1, "how many seeds the shutdown tests run")
@@ -94,7 +95,7 @@ func TestShutdownClustered(t *testing.T) {
 			t.Run(fmt.Sprintf("seed=%d/isolated=%v/%v", seed, tc.isolated, tc.rounds[0]), func(t *testing.T) {
 				t.Parallel()
 				synctest.Test(t, func(t *testing.T) {
-					c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithSeed(seed), shutdownConfig)
+					c := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck(), replicationtest.WithSeed(seed), shutdownConfig)
 					b := newShutdownBank(t, c.Node(1), seed)
 					var isolate func()
 					if tc.isolated {

@@ -21,7 +21,7 @@ import (
 func TestProduceSyncCancelsDuringHungFsync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
-		l := fixture.Open(t, leat.Config{Machine: seam.Machine{FS: disk}})
+		l := fixture.Open(t, seam.With(leat.Config{}, seam.Machine{FS: disk}))
 		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
 		p, err := l.NewProducer()
 		require.NoError(t, err)
@@ -42,7 +42,7 @@ func TestProduceSyncCancelsDuringHungFsync(t *testing.T) {
 // A record acknowledged before its fsync is not visible to readers.
 func TestNothingIsReadableBeforeItIsDurable(t *testing.T) {
 	disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
-	l := fixture.Open(t, leat.Config{Machine: seam.Machine{FS: disk}})
+	l := fixture.Open(t, seam.With(leat.Config{}, seam.Machine{FS: disk}))
 	topic := fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
 	p, err := l.NewProducer(leat.WithAcks(leat.AcksLeader))
 	require.NoError(t, err)
@@ -79,7 +79,7 @@ func TestAcksLeaderDuringHungFsync(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
-				l, err := leat.Open(t.Context(), leat.Config{Dir: "d", Machine: seam.Machine{FS: disk}})
+				l, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: "d"}, seam.Machine{FS: disk}))
 				require.NoError(t, err)
 				defer func() { require.NoError(t, l.Close()) }()
 				topic := fixture.CreateTopic(t, l, "t", config)
@@ -160,7 +160,7 @@ func TestCallsAfterAcksLeaderWaitForFsync(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
-				l, err := leat.Open(t.Context(), leat.Config{Dir: "d", Machine: seam.Machine{FS: disk}})
+				l, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: "d"}, seam.Machine{FS: disk}))
 				require.NoError(t, err)
 				defer func() { require.NoError(t, l.Close()) }()
 				fixture.CreateTopic(t, l, "t", leat.TopicConfig{CleanupPolicy: leat.CompactDelete})
@@ -212,7 +212,7 @@ func (f *slowFile) SyncData() error { f.wait(); return f.File.SyncData() }
 // mistake them for an offset gap.
 func TestReadingWhileATopicIsBeingDeleted(t *testing.T) {
 	disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
-	l := fixture.Open(t, leat.Config{Machine: seam.Machine{FS: disk}, TailCacheBytes: 1})
+	l := fixture.Open(t, seam.With(leat.Config{TailCacheBytes: 1}, seam.Machine{FS: disk}))
 	topic := fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
 	for range 3 {
 		fixture.Produce(t, l, "t", 0, "a")

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func mapped[A, B any](from []A, f func(A) B) (to []B) {
@@ -41,7 +41,7 @@ func TestItemsOfRequestShareRoundTrips(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.create("t", leat.TopicConfig{Partitions: 3})
 		c.roles("t")
-		c.SlowAll(leattest.Link{Latency: 20 * time.Millisecond})
+		c.SlowAll(replicationtest.Link{Latency: 20 * time.Millisecond})
 		conn := c.connect(1)
 		compare := func(api string, send func(names []string) (codes []int16)) {
 			measure := func(names []string) time.Duration {
@@ -104,7 +104,7 @@ func TestCreateTopicsEndsAtItsTimeout(t *testing.T) {
 func TestTopicRequestsOutlastAShortTimeout(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.roles("rows")
-		c.SlowAll(leattest.Link{Latency: 20 * time.Millisecond})
+		c.SlowAll(replicationtest.Link{Latency: 20 * time.Millisecond})
 		require.Equal(t, []int16{0}, c.createTopics(time.Millisecond, "a"))
 		grown := c.connect(1).RoundTrip(&kmsg.CreatePartitionsRequest{TimeoutMillis: 1, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "a", Count: 2}}})
 		require.Zero(t, grown.(*kmsg.CreatePartitionsResponse).Topics[0].ErrorCode)
@@ -129,7 +129,7 @@ func TestDescriptionsShareRoundTrips(t *testing.T) {
 		require.NoError(t, w.Close())
 		c.roles("t")
 		const roundTrip = 40 * time.Millisecond
-		c.SlowAll(leattest.Link{Latency: roundTrip / 2})
+		c.SlowAll(replicationtest.Link{Latency: roundTrip / 2})
 		conn, names := c.connect(1), numbered("name", 90)
 		for _, req := range []kmsg.Request{
 			&kmsg.DescribeTransactionsRequest{TransactionalIDs: names},

@@ -16,14 +16,16 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // lan is a healthy link. Without latency, a load loop would stop the virtual clock.
-var lan = leattest.Link{Latency: 500 * time.Microsecond, Jitter: 500 * time.Microsecond}
+var lan = replicationtest.Link{Latency: 500 * time.Microsecond, Jitter: 500 * time.Microsecond}
 
 // cluster has three nodes with the default timeouts, and a table named rows.
 type cluster struct {
-	*leattest.Cluster
+	*replicationtest.Cluster
 	t     *testing.T
 	ctx   context.Context
 	tasks sync.WaitGroup // end with ctx
@@ -34,8 +36,8 @@ func withCluster(t *testing.T, test func(*testing.T, *cluster)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithTimeout(t.Context(), 24*time.Hour)
-		c := &cluster{t: t, ctx: ctx, Cluster: leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 3}
+		c := &cluster{t: t, ctx: ctx, Cluster: replicationtest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
+			cfg.Cluster = &replication.Config{ShardsPerFactor: 3}
 		}))}
 		defer c.tasks.Wait()
 		defer stop()

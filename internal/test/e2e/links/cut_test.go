@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestCutLinkBlocksNoNode(t *testing.T) {
@@ -70,7 +70,7 @@ func TestSlowLinkCountsAsCut(t *testing.T) {
 		t.Run(fmt.Sprint(roundTrip), func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *cluster) {
 				leader, second, third := c.roles("rows")
-				c.Slow(leader, second, leattest.Link{Latency: roundTrip / 2})
+				c.Slow(leader, second, replicationtest.Link{Latency: roundTrip / 2})
 				began := time.Now()
 				for c.Node(third).Metrics().Cluster.PartitionLeaders == 0 {
 					require.Less(t, time.Since(began), time.Minute)
@@ -91,7 +91,7 @@ func TestSaturatedLinkIsNotCut(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.create("bulk", leat.TopicConfig{})
 		leader, second, _ := c.roles("bulk")
-		c.Slow(leader, second, leattest.Link{Latency: lan.Latency, BytesPerSecond: 64 << 10})
+		c.Slow(leader, second, replicationtest.Link{Latency: lan.Latency, BytesPerSecond: 64 << 10})
 		value := make([]byte, 200_000)
 		for range 15 {
 			rand.Read(value)

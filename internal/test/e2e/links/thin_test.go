@@ -11,8 +11,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // One node leads both shards, so their transfers share a link, on which a frame takes longer than the transport's timeout.
@@ -22,9 +25,9 @@ func TestDrainCrossesAThinLink(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				c := leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
-					cfg.Logger, cfg.Machine.RaftLogEntries = slog.New(slog.DiscardHandler), logEntries
-					cfg.Cluster = &leat.ClusterConfig{DisableBalancing: true}
+				c := replicationtest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
+					cfg.Logger, seam.Of(cfg).RaftLogEntries = slog.New(slog.DiscardHandler), logEntries
+					cfg.Cluster = &replication.Config{DisableBalancing: true}
 				}))
 				fixture.CreateTopic(t, c.Node(1), "t", leat.TopicConfig{Partitions: 4, Spread: true})
 				time.Sleep(10 * time.Second)
@@ -40,7 +43,7 @@ func TestDrainCrossesAThinLink(t *testing.T) {
 					}
 					added := c.AddNode()
 					time.Sleep(30 * time.Second)
-					c.Slow(leader, added, leattest.Link{BytesPerSecond: bytesPerSecond})
+					c.Slow(leader, added, replicationtest.Link{BytesPerSecond: bytesPerSecond})
 					const transferTime = 2 * records * recordBytes / bytesPerSecond * time.Second
 					ctx, cancel := context.WithTimeout(t.Context(), 2*transferTime)
 					defer cancel()
@@ -61,7 +64,7 @@ func TestForwardedRecordCrossesAThinLink(t *testing.T) {
 		leader, second, _ := c.roles("rows")
 		c.create("t", leat.TopicConfig{})
 		require.Equal(t, leader, c.Leader("t", 0))
-		c.Slow(leader, second, leattest.Link{BytesPerSecond: 150_000})
+		c.Slow(leader, second, replicationtest.Link{BytesPerSecond: 150_000})
 		value, began := make([]byte, 900_000), time.Now()
 		rand.Read(value)
 		fixture.Produce(t, c.Node(second), "t", 0, string(value))

@@ -12,7 +12,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestSaturatedLinksCauseNoElection(t *testing.T) {
@@ -20,7 +20,7 @@ func TestSaturatedLinksCauseNoElection(t *testing.T) {
 		c.create("bulk", leat.TopicConfig{Spread: true})
 		leader, second, _ := c.roles("bulk")
 		rate, records := testenv.Size(1_250_000, 12_500_000), testenv.Size(3, 100)
-		c.SlowAll(leattest.Link{Latency: lan.Latency, BytesPerSecond: rate})
+		c.SlowAll(replicationtest.Link{Latency: lan.Latency, BytesPerSecond: rate})
 		value := make([]byte, 100_000)
 		rand.Read(value)
 		before, began := c.terms(second), time.Now()

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // configClient describes and alters configs as Kafka's tools do.
@@ -279,7 +280,7 @@ func TestConfigsSurviveRestart(t *testing.T) {
 func TestConfigsInCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		cluster := leattest.NewCluster(t, 2, leattest.WithoutLeakCheck())
+		cluster := replicationtest.NewCluster(t, 2, leattest.WithoutLeakCheck())
 		ctx := kafkatest.Context(t)
 		for i, addr := range cluster.ClientAddrs() {
 			client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.Dialer(cluster.Dial))
@@ -410,7 +411,7 @@ func TestAlterConfigs(t *testing.T) {
 func TestNodeConfigOfCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 2, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) { cfg.TopicDefaults.MinInSyncReplicas = 2 }))
+		c := replicationtest.NewCluster(t, 2, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) { cfg.TopicDefaults.MinInSyncReplicas = 2 }))
 		ctx := kafkatest.Context(t)
 		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
 		require.NoError(t, err)

@@ -11,12 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/test/kafkatest"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestFailedControllerLookupReconnectsLibrdkafka(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		lookUp := func(software string, found bool) *kafkatest.Conn {
 			nc, err := c.Dial(t.Context(), "tcp", c.ClientAddrs()[0])
 			require.NoError(t, err)

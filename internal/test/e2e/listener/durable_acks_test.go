@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )
@@ -17,7 +18,7 @@ import (
 func TestAcksOneWaitsForTheFsync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, config := faultdisk.New(1), leat.Config{Dir: "log"}
-		config.Machine.FS = disk.FS()
+		seam.Of(&config).FS = disk.FS()
 		log, err := leat.Open(t.Context(), config)
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, log.Close()) })

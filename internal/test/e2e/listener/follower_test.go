@@ -16,6 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // batchSource records the node from which a client has read its last batch.
@@ -29,8 +31,8 @@ func (s *batchSource) OnFetchBatchRead(from kgo.BrokerMetadata, _ string, _ int3
 func TestFollowerConsumerLearnsOfInvalidOffset(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{Rack: strconv.Itoa(node), ShardsPerFactor: 1}
+		c := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck(), replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
+			cfg.Cluster = &replication.Config{Rack: strconv.Itoa(node), ShardsPerFactor: 1}
 		}))
 		fixture.CreateTopic(t, c.Node(1), "t", leat.TopicConfig{})
 		fixture.Produce(t, c.Node(1), "t", 0, "a")

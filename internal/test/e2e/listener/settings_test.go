@@ -12,6 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // In describedSettings, a property can also be missing from the response, have no value, or have any value but "".
@@ -71,7 +73,7 @@ func configureAll(cfg *leat.Config) {
 	cfg.ProducerIDExpiration, cfg.MaxTransactionTimeout = time.Hour, 2*time.Minute
 	cfg.Groups = leat.GroupsConfig{HeartbeatInterval: 4 * time.Second, SessionTimeout: 40 * time.Second, MaxMembers: 7, InitialRebalanceDelay: -1,
 		MinSessionTimeout: 2 * time.Second, MaxSessionTimeout: 10 * time.Minute, OffsetsPartitions: 2, OffsetsRetention: 2 * time.Hour}
-	cfg.Cluster = &leat.ClusterConfig{ClusterID: "blue", Rack: "r1", HeartbeatInterval: 500 * time.Millisecond, SessionTimeout: 8 * time.Second, SnapshotBytesPerSecond: -1}
+	cfg.Cluster = &replication.Config{ClusterID: "blue", Rack: "r1", HeartbeatInterval: 500 * time.Millisecond, SessionTimeout: 8 * time.Second, SnapshotBytesPerSecond: -1}
 }
 
 func connectInMemory(t *testing.T, log *leat.Log, opts ...leat.KafkaOption) *kafkatest.Conn {
@@ -99,7 +101,7 @@ func TestDescribeConfigsListsEverySetting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		standalone := describeNode(t, connectInMemory(t, leattest.New(t, leattest.WithConfig(func(c *leat.Config) { c.Groups.InitialRebalanceDelay = 0 }))))
 
-		c := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(configureAll))
+		c := replicationtest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(configureAll))
 		conn := connectInMemory(t, c.Node(1),
 			leat.WithKafkaLimits(leat.KafkaLimits{Connections: 20, ConnectionsPerAddr: 10, FetchSessions: 11, ShareSessions: 12,
 				RequestBytes: 2_000_000, FetchBytes: 1_000_000, MemoryBytes: 9_000_000, IdleTimeout: time.Minute}),

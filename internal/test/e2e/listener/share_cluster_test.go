@@ -14,13 +14,14 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // Accepted records stay finished when their leader dies, and the others are delivered again.
 func TestShareGroupInCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		cluster := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithConfig(func(c *leat.Config) { c.Groups.OffsetsPartitions = 1 }))
+		cluster := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithConfig(func(c *leat.Config) { c.Groups.OffsetsPartitions = 1 }))
 		x := &shareTest{T: t, log: cluster.Node(1), dial: cluster.Dial}
 		x.createQueue(leat.TopicConfig{})
 		leader := cluster.Leader("t", 0)
@@ -64,7 +65,7 @@ func TestShareGroupInCluster(t *testing.T) {
 func TestShareFetchWithoutQuorumWaits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		cluster := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithConfig(func(c *leat.Config) { c.Groups.OffsetsPartitions = 1 }))
+		cluster := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithConfig(func(c *leat.Config) { c.Groups.OffsetsPartitions = 1 }))
 		x := &shareTest{T: t, log: cluster.Node(1), dial: cluster.Dial}
 		x.createQueue(leat.TopicConfig{})
 		leader := cluster.Leader("t", 0)

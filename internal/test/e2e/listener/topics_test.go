@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // Scripts match Kafka's error messages, and expect TOPIC_ALREADY_EXISTS to take precedence over
@@ -171,7 +172,7 @@ func TestValidateOnly(t *testing.T) {
 // In a cluster, a validate-only request fails whenever the real request would.
 func TestValidateOnlyInCluster(t *testing.T) {
 	t.Parallel()
-	c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck())
+	c := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck())
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
 	require.NoError(t, err)
 	t.Cleanup(client.Close)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // A deadline that suffices for one commit, but not for two, is met whatever happens to a concurrent call.
@@ -16,7 +16,7 @@ func TestShortDeadlineIsMetBesideAFailingCall(t *testing.T) {
 		t.Run(failure, func(t *testing.T) {
 			inCluster(t, func(t *testing.T, w *world) {
 				w.connect()
-				w.cluster.SlowAll(leattest.Link{Latency: 10 * time.Millisecond})
+				w.cluster.SlowAll(replicationtest.Link{Latency: 10 * time.Millisecond})
 				stale, resume := w.blocked("stale", w.add("k", 1))
 				single := w.start(t.Context(), "single", w.add("k", 1))
 				require.NoError(t, single.wait())

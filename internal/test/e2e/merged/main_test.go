@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m) }
@@ -40,13 +41,13 @@ type world struct {
 func standalone(t *testing.T) *world {
 	w := &world{t: t, disk: faultdisk.New(1)}
 	w.disk.SetCapacity(128 << 20)
-	w.log = fixture.Open(t, leat.Config{Dir: "data", Machine: seam.Machine{FS: w.disk.FS(), MergeWindow: window}})
+	w.log = fixture.Open(t, seam.With(leat.Config{Dir: "data"}, seam.Machine{FS: w.disk.FS(), MergeWindow: window}))
 	t.Cleanup(w.disk.Repair)
 	return w.open()
 }
 
 func clustered(t *testing.T) *world {
-	w := &world{t: t, cluster: fixture.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Machine.MergeWindow = window }))}
+	w := &world{t: t, cluster: fixture.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { seam.Of(cfg).MergeWindow = window }))}
 	w.log = w.cluster.Node(1)
 	w.open()
 	time.Sleep(5 * time.Second) // until the leaders have settled
@@ -72,7 +73,7 @@ func (w *world) open() *world {
 func (w *world) connect() {
 	if w.cluster != nil {
 		const connections, apart = 8, 2 * window
-		w.cluster.Slow(w.node, w.leader, leattest.Link{Latency: connections * apart}) // the commits overlap
+		w.cluster.Slow(w.node, w.leader, replicationtest.Link{Latency: connections * apart}) // the commits overlap
 		var puts errgroup.Group
 		for i := range connections {
 			puts.Go(func() error { return w.rows.Put(w.t.Context(), "connect"+strconv.Itoa(i), 1) })

@@ -59,7 +59,7 @@ func TestLatencyRecoversFromSlowFsync(t *testing.T) {
 			t.Run(fmt.Sprintf("size=%d/fsync=%v", size, usual), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					disk := &slowDisk{FS: vfs.NewMem()}
-					l := fixture.Open(t, leat.Config{Machine: seam.Machine{FS: disk}})
+					l := fixture.Open(t, seam.With(leat.Config{}, seam.Machine{FS: disk}))
 					fixture.CreateTopic(t, l, "t", leat.TopicConfig{Partitions: 6})
 					p, err := l.NewProducer()
 					require.NoError(t, err)

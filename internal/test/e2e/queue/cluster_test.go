@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 // onBothEngines is inQueueTest, and repeats the test on a cluster node that forwards every request.
@@ -75,10 +76,9 @@ func (x *queueTest) openNode(i int) (err error) {
 
 func (x *queueTest) nodeConfig(i int) leat.Config {
 	c, name := x.cluster, queueNodeName(i)
-	return leat.Config{Dir: "/leat", Logger: slog.New(slog.DiscardHandler), Groups: leat.GroupsConfig{OffsetsPartitions: 1},
-		Machine: seam.Machine{FS: c.disks[i].FS(), Network: c.net.Node(name).Process(), WrapEngine: c.engines[i].observe},
-		Cluster: &leat.ClusterConfig{NodeID: uint64(i + 1), RaftAddr: name + ":7001", ClientAddr: name + ":9092", Insecure: true,
-			Seeds: map[uint64]string{1: "node1:7001", 2: "node2:7001"}, ReplicationFactor: 1, ShardsPerFactor: 1, DisableBalancing: true}}
+	return seam.With(leat.Config{Dir: "/leat", Logger: slog.New(slog.DiscardHandler), Groups: leat.GroupsConfig{OffsetsPartitions: 1},
+		Cluster: &replication.Config{NodeID: uint64(i + 1), RaftAddr: name + ":7001", ClientAddr: name + ":9092", Insecure: true,
+			Seeds: map[uint64]string{1: "node1:7001", 2: "node2:7001"}, ReplicationFactor: 1, ShardsPerFactor: 1, DisableBalancing: true}}, seam.Machine{FS: c.disks[i].FS(), Network: c.net.Node(name).Process(), WrapEngine: c.engines[i].observe})
 }
 
 // crashNode restarts the test's node after a power loss, and waits until its locks have expired.

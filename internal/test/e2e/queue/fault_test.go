@@ -30,7 +30,7 @@ func (x *queueTest) onFaultDisk(hooks leat.Hooks) *faultdisk.Disk {
 	disk := faultdisk.New(1)
 	disk.SetCapacity(smallVolumeBytes)
 	x.change = func(c *leat.Config) {
-		c.Dir, c.Machine.FS, c.Hooks, c.Machine.ScrubDelay = volumeDir, disk.FS(), hooks, time.Minute
+		c.Dir, seam.Of(c).FS, c.Hooks, seam.Of(c).ScrubDelay = volumeDir, disk.FS(), hooks, time.Minute
 	}
 	x.restart()
 	fixture.CreateTopic(x, x.l, "t", leat.TopicConfig{})
@@ -53,7 +53,7 @@ func (x *queueTest) openDamaged() {
 	defer func() { x.change = change }()
 	x.change = func(c *leat.Config) {
 		change(c)
-		c.Machine.HoldCompactions = func() bool { return true }
+		seam.Of(c).HoldCompactions = func() bool { return true }
 	}
 	x.open()
 }
@@ -125,7 +125,7 @@ func TestFullDiskCostsNoAttempt(t *testing.T) {
 func TestQueueStopsWhenStorageFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultdisk.New(1)
-		l, err := leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: disk.FS()}, Groups: leat.GroupsConfig{OffsetsPartitions: 1}})
+		l, err := leat.Open(t.Context(), seam.With(leat.Config{Groups: leat.GroupsConfig{OffsetsPartitions: 1}}, seam.Machine{FS: disk.FS()}))
 		require.NoError(t, err)
 		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
 		fixture.Produce(t, l, "t", 0, "a")

@@ -51,7 +51,7 @@ func runQueueTest(t *testing.T, open func(*queueTest), alter func(*leat.QueueCon
 
 func (x *queueTest) open() {
 	x.engine = new(engineSpy)
-	cfg := leat.Config{Machine: seam.Machine{FS: x.fs, WrapEngine: x.engine.observe}, Logger: slog.New(slog.DiscardHandler), Groups: leat.GroupsConfig{OffsetsPartitions: 1}}
+	cfg := seam.With(leat.Config{Logger: slog.New(slog.DiscardHandler), Groups: leat.GroupsConfig{OffsetsPartitions: 1}}, seam.Machine{FS: x.fs, WrapEngine: x.engine.observe})
 	if x.change != nil {
 		x.change(&cfg)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // ticks returns the ticks of a schedule in the topic "t", as their distance from a time.
@@ -71,7 +72,7 @@ func TestScheduleProducesEachTickOnce(t *testing.T) {
 func TestFirstScheduleTicksWithoutElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fixture.NewCluster(t, 3)
-		c.SlowAll(leattest.Link{Latency: time.Millisecond}) // the topic is known before its partition exists
+		c.SlowAll(replicationtest.Link{Latency: time.Millisecond}) // the topic is known before its partition exists
 		x := &queueTest{T: t, ctx: t.Context(), l: c.Node(1)}
 		fixture.CreateTopic(t, x.l, "t", leat.TopicConfig{})
 		start := time.Now().Truncate(time.Second).Add(5 * time.Second)

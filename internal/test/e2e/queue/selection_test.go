@@ -26,7 +26,7 @@ import (
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/internal/wire/queueapi"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 type byState = map[leat.JobState]int64
@@ -256,7 +256,7 @@ func TestSelectionSurvivesLeaderChange(t *testing.T) {
 		// across runs an action on a node that does not lead the topic, and kills the leader during its steps.
 		across := func(topic string, after time.Duration, act func(*leat.Log, context.Context, string, leat.JobSelection) (leat.JobTotals, error), s leat.JobSelection) (leat.JobTotals, error) {
 			leader := c.Leader(topic, 0)
-			c.SlowAll(leattest.Link{Latency: 5 * time.Millisecond})
+			c.SlowAll(replicationtest.Link{Latency: 5 * time.Millisecond})
 			var totals leat.JobTotals
 			done, l := make(chan error), c.Node(leader%3+1)
 			go func() {

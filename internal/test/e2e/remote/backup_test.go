@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
@@ -79,7 +80,7 @@ func TestIdleLogOnlyVerifies(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
 		m := newMachine(t, b, "a")
 		m.config.TopicDefaults.Retention, m.config.RetentionCheckInterval = leat.Forever, time.Hour
-		m.config.Machine.ScrubDelay = time.Hour
+		seam.Of(&m.config).ScrubDelay = time.Hour
 		m.start().write(1, 100)
 		m.write(50, 5000)
 		time.Sleep(time.Minute)
@@ -235,7 +236,7 @@ func TestOverflowLeavesAGap(t *testing.T) {
 	testenv.Sequential(t)
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
 		m := newMachine(t, b, "a")
-		m.config.Machine.ApartBytes, m.config.MemTableBytes = 1<<30, 0 // all batches pass through the buffer
+		seam.Of(&m.config).ApartBytes, m.config.MemTableBytes = 1<<30, 0 // all batches pass through the buffer
 		m.start().write(1, 100)
 		time.Sleep(time.Minute)
 		m.bucket.SetFault(down)

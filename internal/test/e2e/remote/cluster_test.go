@@ -8,15 +8,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // tieredCluster returns a cluster whose nodes have their own connections to the buckets.
-func tieredCluster(t *testing.T, buckets ...*leattest.Bucket) *leattest.Cluster {
-	return leattest.NewCluster(t, len(buckets), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+func tieredCluster(t *testing.T, buckets ...*leattest.Bucket) *replicationtest.Cluster {
+	return replicationtest.NewCluster(t, len(buckets), replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
 		cfg.Logger, cfg.Remote, cfg.RetentionCheckInterval = nil, &leat.RemoteConfig{Bucket: buckets[node-1]}, time.Second
-		cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries = 2<<10, 16
+		seam.Of(cfg).ApartBytes, seam.Of(cfg).RaftLogEntries = 2<<10, 16
 	}))
 }
 
@@ -86,9 +88,9 @@ func TestNodeWithAnotherBucketTiersNothing(t *testing.T) {
 func TestControllerDeletesSegments(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
 		clock := leattest.NewClock(time.Now())
-		c := leattest.NewCluster(t, 1, leattest.WithClock(clock), leattest.WithConfig(func(cfg *leat.Config) {
+		c := replicationtest.NewCluster(t, 1, leattest.WithClock(clock), leattest.WithConfig(func(cfg *leat.Config) {
 			cfg.Logger, cfg.Remote, cfg.RetentionCheckInterval = nil, &leat.RemoteConfig{Bucket: b}, time.Second
-			cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries = 2<<10, 16
+			seam.Of(cfg).ApartBytes, seam.Of(cfg).RaftLogEntries = 2<<10, 16
 		}))
 		l := c.Node(1)
 		hour := func() (segments int) {
@@ -128,9 +130,9 @@ func TestClusterReservesItsBucketBeforeTiering(t *testing.T) {
 // The first record is larger than a producer's buffer, the tail cache and a memtable.
 func TestTieredClusterWithSmallestMemoryBudget(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
-		c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
+		c := replicationtest.NewCluster(t, 3, replicationtest.WithNodeConfig(func(_ int, cfg *leat.Config) {
 			cfg.Logger, cfg.Remote, cfg.RetentionCheckInterval = nil, &leat.RemoteConfig{Bucket: b}, time.Second
-			cfg.MemoryBudget, cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries = 16<<20, 2<<10, 16
+			cfg.MemoryBudget, seam.Of(cfg).ApartBytes, seam.Of(cfg).RaftLogEntries = 16<<20, 2<<10, 16
 		}))
 		fixture.CreateTopic(t, c.Node(1), "s", leat.TopicConfig{RemoteStorage: true, LocalRetentionBytes: 1, MaxMessageBytes: 3 << 20})
 		c.Stop(3)

@@ -12,6 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestConversionRefusesBucketWithOnlyBackup(t *testing.T) {
@@ -21,7 +23,7 @@ func TestConversionRefusesBucketWithOnlyBackup(t *testing.T) {
 		m.write(1, 100)
 		m.stop()
 		const raft = "127.0.0.1:1" // Open fails before it listens
-		m.config.Cluster = &leat.ClusterConfig{NodeID: 1, RaftAddr: raft, ClientAddr: "127.0.0.1:2", Seeds: map[uint64]string{1: raft}}
+		m.config.Cluster = &replication.Config{NodeID: 1, RaftAddr: raft, ClientAddr: "127.0.0.1:2", Seeds: map[uint64]string{1: raft}}
 		for _, m.remote.TakeOver = range []bool{true, false} {
 			require.ErrorContains(t, m.open(), "Log.UploadBackup")
 		}
@@ -135,7 +137,7 @@ func TestUploadBackupFromAlternatingNodes(t *testing.T) {
 func TestUploadBackupOfEncryptedCluster(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
 		ctx, key := t.Context(), make([]byte, 32)
-		l := leattest.NewCluster(t, 1, leattest.WithConfig(func(cfg *leat.Config) { cfg.Encryption = leat.Keys(key) })).Node(1)
+		l := replicationtest.NewCluster(t, 1, leattest.WithConfig(func(cfg *leat.Config) { cfg.Encryption = leat.Keys(key) })).Node(1)
 		encrypted, err := leat.EncryptedBucket(b, key)
 		require.NoError(t, err)
 		for property, cfg := range map[string]leat.UploadConfig{

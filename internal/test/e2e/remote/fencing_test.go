@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -279,7 +280,7 @@ func TestOpenAwaitsALongSilence(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second+time.Millisecond)
 		defer cancel()
-		next.config.Machine.FS = next.disk.FS()
+		seam.Of(&next.config).FS = next.disk.FS()
 		_, err = leat.Open(ctx, next.config)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.ErrorContains(t, err, "1m2s of silence")

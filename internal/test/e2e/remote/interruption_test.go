@@ -11,9 +11,11 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestBackupEndsOnlyExplicitly(t *testing.T) {
@@ -77,10 +79,10 @@ func TestNodeReportsAnUnusableBucket(t *testing.T) {
 }
 
 // cluster starts the machine's directory as a cluster of one node.
-func (m *machine) cluster(opts ...leattest.Option) *leattest.Cluster {
-	return leattest.NewCluster(m.t, 1, append(opts, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
+func (m *machine) cluster(opts ...leattest.Option) *replicationtest.Cluster {
+	return replicationtest.NewCluster(m.t, 1, append(opts, replicationtest.WithNodeConfig(func(_ int, cfg *leat.Config) {
 		cfg.Logger, cfg.Dir, cfg.Remote, cfg.RetentionCheckInterval = nil, m.config.Dir, &m.remote, time.Second
-		cfg.Machine.FS, cfg.Encryption = m.disk.FS(), m.config.Encryption
+		seam.Of(cfg).FS, cfg.Encryption = m.disk.FS(), m.config.Encryption
 	}))...)
 }
 

@@ -10,8 +10,10 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestLostIdentityIsRestored(t *testing.T) {
@@ -80,9 +82,9 @@ func TestLostBucketIsReplacedOnceNoRecordNeedsIt(t *testing.T) {
 func TestClusterSurvivesLostObjects(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
 		remote := &leat.RemoteConfig{Bucket: b}
-		c := leattest.NewCluster(t, 1, leattest.WithConfig(func(cfg *leat.Config) {
+		c := replicationtest.NewCluster(t, 1, leattest.WithConfig(func(cfg *leat.Config) {
 			cfg.Logger, cfg.Remote, cfg.RetentionCheckInterval = nil, remote, time.Second
-			cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries = 2<<10, 16
+			seam.Of(cfg).ApartBytes, seam.Of(cfg).RaftLogEntries = 2<<10, 16
 		}))
 		fixture.CreateTopic(t, c.Node(1), "s", allTiered)
 		fill(t, c.Node(1), "s", 60, 8000)

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -58,8 +59,8 @@ func newMachine(t *testing.T, b *leattest.Bucket, name string) *machine {
 	m := &machine{t: t, disk: faultdisk.New(1), bucket: b.Client()}
 	m.remote = leat.RemoteConfig{Bucket: m.bucket, Name: name, AllowUnencrypted: true}
 	m.config = leat.Config{Dir: dataDir, Encryption: testenv.Encryption(), AutoCreateTopics: true, MemTableBytes: 1 << 20, Remote: &m.remote, CompactionInterval: time.Hour}
-	m.config.Machine.ApartBytes = 2 << 10
-	m.config.Machine.StoreOpened = func(s *store.Store) { m.store = s }
+	seam.Of(&m.config).ApartBytes = 2 << 10
+	seam.Of(&m.config).StoreOpened = func(s *store.Store) { m.store = s }
 	t.Cleanup(m.kill)
 	return m
 }
@@ -68,7 +69,7 @@ func (m *machine) open() error { return m.openUntil(m.t.Context()) }
 
 func (m *machine) openUntil(ctx context.Context) (err error) {
 	cfg := m.config
-	cfg.Machine.FS, m.wrote = m.disk.FS(), false
+	seam.Of(&cfg).FS, m.wrote = m.disk.FS(), false
 	m.Log, err = leat.Open(ctx, cfg)
 	return err
 }

@@ -10,9 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // produceOld writes two month-old records with one key to the topic "s".
@@ -34,7 +36,7 @@ func (m *machine) restart(change func(*leat.Config)) *machine {
 	if m.Log != nil {
 		m.stop()
 	}
-	m.config = leat.Config{Dir: dataDir, AutoCreateTopics: true, MemTableBytes: 1 << 20, Machine: m.config.Machine}
+	m.config = seam.With(leat.Config{Dir: dataDir, AutoCreateTopics: true, MemTableBytes: 1 << 20}, *seam.Of(&m.config))
 	change(&m.config)
 	return m.start()
 }
@@ -218,7 +220,7 @@ func TestPolicyTravelsWithTheData(t *testing.T) {
 func TestPolicyOfACluster(t *testing.T) {
 	bubble(t, func(t *testing.T, _ *leattest.Bucket) {
 		retention := map[int]time.Duration{1: leat.Forever}
-		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+		c := replicationtest.NewCluster(t, 3, leattest.WithoutLeakCheck(), replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
 			cfg.TopicDefaults.Retention, cfg.RetentionCheckInterval = retention[node], time.Second
 		}))
 		fixture.CreateTopic(t, c.Node(2), "s", leat.TopicConfig{})

@@ -15,10 +15,12 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
 )
 
 // broker is a Kafka connection to a machine with the topic "s".
@@ -253,6 +255,6 @@ func TestRestoresOfOneBackupIssueDistinctProducerIDs(t *testing.T) {
 func (m *machine) asNode() {
 	testenv.NeedsCluster(m.t)
 	const seed = "127.0.0.1:7001"
-	m.config.Machine.Network = faultnet.New(1).Node("127.0.0.1")
-	m.config.Cluster = &leat.ClusterConfig{NodeID: 1, RaftAddr: seed, ClientAddr: "127.0.0.1:9092", Seeds: map[uint64]string{1: seed}, ShardsPerFactor: 1, ReplicationFactor: 1}
+	seam.Of(&m.config).Network = faultnet.New(1).Node("127.0.0.1")
+	m.config.Cluster = &replication.Config{NodeID: 1, RaftAddr: seed, ClientAddr: "127.0.0.1:9092", Seeds: map[uint64]string{1: seed}, ShardsPerFactor: 1, ReplicationFactor: 1}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -179,7 +180,7 @@ func TestSnapshotCrossesBreakingLink(t *testing.T) {
 // withLargeFile returns a stopped machine whose next snapshot must upload a file with some records of 900 KB.
 func withLargeFile(t *testing.T, b *leattest.Bucket, records int) (*machine, *thinLink) {
 	m := keeper(t, b)
-	m.config.Remote, m.config.Machine.ApartBytes = nil, 0
+	m.config.Remote, seam.Of(&m.config).ApartBytes = nil, 0
 	fill(t, m.start().Log, "s", records, 900_000)
 	m.stop()
 	m.config.Remote = &m.remote

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
@@ -27,7 +28,7 @@ func (m *machine) flap(l *thinLink, up, outage time.Duration) {
 // untiered returns a machine with segments of the real size, whose topic "s" has 1 MB in each partition, and is tiered in 10 minutes.
 func untiered(t *testing.T, b *leattest.Bucket, partitions int) (*machine, *thinLink) {
 	m, topic := keeper(t, b), allTiered
-	m.config.Machine.ApartBytes, topic.Partitions, topic.LocalRetention = 0, partitions, 10*time.Minute
+	seam.Of(&m.config).ApartBytes, topic.Partitions, topic.LocalRetention = 0, partitions, 10*time.Minute
 	link := m.thinLink()
 	fixture.CreateTopic(t, m.start().Log, "s", topic)
 	p, err := m.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))

@@ -16,10 +16,13 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // A local and a tiered topic get the same history, and must then answer each request that reads a partition in the same
@@ -67,10 +70,10 @@ func restartableLog(t *testing.T, b *leattest.Bucket) func() (*leat.Log, net.Con
 // restartableNode is restartableLog for a cluster. Its topics share one shard, so that they have the same leader epochs.
 func restartableNode(t *testing.T, b *leattest.Bucket) func() (*leat.Log, net.Conn) {
 	b.SetFault(slowly(100 * time.Millisecond))
-	c := leattest.NewCluster(t, 1, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
-		cfg.Logger, cfg.Remote, cfg.Cluster = nil, &leat.RemoteConfig{Bucket: b}, &leat.ClusterConfig{ShardsPerFactor: 1}
+	c := replicationtest.NewCluster(t, 1, replicationtest.WithNodeConfig(func(_ int, cfg *leat.Config) {
+		cfg.Logger, cfg.Remote, cfg.Cluster = nil, &leat.RemoteConfig{Bucket: b}, &replication.Config{ShardsPerFactor: 1}
 		cfg.RetentionCheckInterval, cfg.Groups.OffsetsPartitions, cfg.MaxTransactionTimeout = retentionCheck, 1, fixture.Day
-		cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries = 2<<10, 16
+		seam.Of(cfg).ApartBytes, seam.Of(cfg).RaftLogEntries = 2<<10, 16
 	}))
 	return func() (*leat.Log, net.Conn) {
 		c.Restart(1)

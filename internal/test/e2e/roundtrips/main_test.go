@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m) }
@@ -56,9 +57,9 @@ func dialed(t *testing.T, test func(*testing.T, *leat.Log)) {
 	synctest.Test(t, func(t *testing.T) { test(t, dial(t, leattest.New(t, quiet))) })
 }
 
-func newCluster(t *testing.T) *leattest.Cluster {
-	c := leattest.NewCluster(t, 3, quiet)
-	c.SlowAll(leattest.Link{Latency: roundTrip / 2})
+func newCluster(t *testing.T) *replicationtest.Cluster {
+	c := replicationtest.NewCluster(t, 3, quiet)
+	c.SlowAll(replicationtest.Link{Latency: roundTrip / 2})
 	return c
 }
 

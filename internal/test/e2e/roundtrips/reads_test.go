@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
 )
@@ -142,7 +143,7 @@ func TestDeleteCostsAsMuchAsPut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultdisk.New(1)
 		open := func() *leat.Log {
-			return leattest.New(t, quiet, leattest.WithConfig(func(c *leat.Config) { c.Machine.FS = disk.FS() }))
+			return leattest.New(t, quiet, leattest.WithConfig(func(c *leat.Config) { seam.Of(c).FS = disk.FS() }))
 		}
 		deletion := func(server *leat.Log, name string) float64 {
 			l := dial(t, server)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/replication"
 )
 
 func TestHungNodeIsReplacedLikeADeadOne(t *testing.T) {
@@ -22,7 +22,7 @@ func TestHungNodeIsReplacedLikeADeadOne(t *testing.T) {
 		require.Contains(t, c.alerts(other), "its disk is slow or hangs")
 		c.RepairDisk(node)
 		c.await(10*time.Second, "the return", func() bool { return c.Node(other).Metrics().Cluster.FencedNodes == 0 })
-	}, func(c *leat.ClusterConfig) {
+	}, func(c *replication.Config) {
 		c.ShardsPerFactor, c.DisableBalancing, c.ReplaceAfter = 1, true, 10*time.Second
 		c.SessionTimeout, c.HeartbeatInterval = 3*time.Second, time.Second/2
 	})
@@ -42,7 +42,7 @@ func TestNoNodeIsFencedWhenAllDisksHang(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 			require.Zero(t, c.Node(c.leader).Metrics().Cluster.FencedNodes)
 		}
-	}, func(c *leat.ClusterConfig) {
+	}, func(c *replication.Config) {
 		c.ShardsPerFactor, c.SessionTimeout, c.HeartbeatInterval = 1, 3*time.Second, time.Second/2
 	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 // slowAllDisks slows every disk, keeps all of them busy, and waits until the timeouts are stretched.
@@ -36,7 +37,7 @@ func (c *cluster) slowAllDisks(fsync time.Duration) (repair func()) {
 	}
 }
 
-func oneShard(c *leat.ClusterConfig) { c.ShardsPerFactor = 1 }
+func oneShard(c *replication.Config) { c.ShardsPerFactor = 1 }
 
 func TestUpdateKeepsItsTurnWhenAllDisksAreSlow(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
@@ -157,7 +158,7 @@ func TestNewTransactionalIDNeedsNoFence(t *testing.T) {
 		updates.Wait()
 		require.Less(t, time.Since(began), 18*time.Second, "12 s, and over 21 s if each load fences")
 		require.EqualValues(t, 4, l.Metrics().Cluster.TwoPhaseCommits)
-	}, func(c *leat.ClusterConfig) { c.ShardsPerFactor = 2 })
+	}, func(c *replication.Config) { c.ShardsPerFactor = 2 })
 }
 
 func TestFollowerChangesMetadataWhenAllFsyncsTakeSeconds(t *testing.T) {
@@ -214,9 +215,9 @@ func TestLeaderWithoutAListenerStepsAsideWhenAllDisksAreSlow(t *testing.T) {
 		c.update(hidden)
 		c.Rejoin(c.leader)
 		c.await(time.Minute, "the transfer", func() bool { return c.Leader("rows", 0) != hidden })
-	}, oneShard, func(c *leat.ClusterConfig) {
+	}, oneShard, func(c *replication.Config) {
 		if c.NodeID != hidden {
-			c.Listeners = []leat.KafkaListener{{Name: "outside", Addr: fmt.Sprintf("node%d:9094", c.NodeID)}}
+			c.Listeners = []replication.KafkaListener{{Name: "outside", Addr: fmt.Sprintf("node%d:9094", c.NodeID)}}
 		}
 	})
 }

@@ -15,7 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // The leader follows other shards, whose load exceeds its links. Its own messages still arrive in time, so Raft keeps it.
@@ -26,7 +26,7 @@ func TestLeaderBehindCongestedLinksIsReplaced(t *testing.T) {
 				_, err := c.Node(1).CreateTopic(c.ctx, "spread", leat.TopicConfig{Partitions: 3, Spread: true})
 				require.NoError(t, err)
 				time.Sleep(5 * time.Second)
-				defer c.SlowAll(leattest.Link{})
+				defer c.SlowAll(replicationtest.Link{})
 				for partition := range int32(3) {
 					from := c.Leader("spread", partition)
 					if !slices.Contains([]int{c.second, c.third}[:links], from) {
@@ -39,7 +39,7 @@ func TestLeaderBehindCongestedLinksIsReplaced(t *testing.T) {
 						rand.Read(r.Value)
 						p.Produce(c.ctx, r, func(leat.RecordMetadata, error) {}) // the last one is canceled
 					})
-					c.Slow(c.leader, from, leattest.Link{Latency: time.Millisecond, BytesPerSecond: 16_000})
+					c.Slow(c.leader, from, replicationtest.Link{Latency: time.Millisecond, BytesPerSecond: 16_000})
 				}
 				began := time.Now()
 				time.Sleep(5 * time.Second)
@@ -72,7 +72,7 @@ func TestLateNodeTakesNoLocks(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		require.NoError(t, acrossShards()) // opens the connections
 		for _, peer := range []int{c.leader, c.second} {
-			c.Slow(c.third, peer, leattest.Link{Latency: 1100 * time.Millisecond})
+			c.Slow(c.third, peer, replicationtest.Link{Latency: 1100 * time.Millisecond})
 		}
 		c.await(time.Minute, "the verdict", func() bool { return strings.Contains(c.alerts(c.second), "is sick") })
 		time.Sleep(10 * time.Second)
@@ -109,7 +109,7 @@ func TestLateNodeTakesNoLocks(t *testing.T) {
 }
 
 func TestPartitionsLeaveANodeWithPoorContact(t *testing.T) {
-	for name, link := range map[string]leattest.Link{
+	for name, link := range map[string]replicationtest.Link{
 		"breaking": {Latency: time.Millisecond, BreakChance: 0.1},
 		"late":     {Latency: 1100 * time.Millisecond},
 	} {
@@ -125,8 +125,8 @@ func TestPartitionsLeaveANodeWithPoorContact(t *testing.T) {
 				t.Log("sick after", c.await(time.Minute, "the verdict", func() bool { return strings.Contains(c.alerts(c.second), sick) }), c.alerts(c.second))
 				t.Log("moved after", c.await(time.Minute, "the move", func() bool { return c.pass(c.second, handled) == c.second }))
 
-				c.Slow(c.third, c.leader, leattest.Link{})
-				c.Slow(c.third, c.second, leattest.Link{})
+				c.Slow(c.third, c.leader, replicationtest.Link{})
+				c.Slow(c.third, c.second, replicationtest.Link{})
 				c.await(5*time.Minute, "the return", func() bool { return c.alerts(c.second) == "" })
 			})
 		})

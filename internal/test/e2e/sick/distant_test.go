@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // The round trip exceeds an election timeout, and a call on a new connection takes three of them.
@@ -17,7 +17,7 @@ func TestVeryDistantLeaderTransfersItsLeadership(t *testing.T) {
 			defer c.Fast()
 			for step := range time.Duration(11) { // a sudden change would start an election
 				for _, peer := range []int{c.second, c.third} {
-					c.Slow(c.leader, peer, leattest.Link{Latency: latency * step / 10})
+					c.Slow(c.leader, peer, replicationtest.Link{Latency: latency * step / 10})
 				}
 				time.Sleep(300 * time.Millisecond)
 			}
@@ -32,7 +32,7 @@ func TestVeryDistantNodeIsNotFenced(t *testing.T) {
 		defer c.Fast()
 		far := c.follower()
 		for _, peer := range []int{far%3 + 1, (far+1)%3 + 1} {
-			c.Slow(far, peer, leattest.Link{Latency: 800 * time.Millisecond})
+			c.Slow(far, peer, replicationtest.Link{Latency: 800 * time.Millisecond})
 		}
 		time.Sleep(30 * time.Second)
 		for range 120 {
@@ -45,7 +45,7 @@ func TestVeryDistantNodeIsNotFenced(t *testing.T) {
 func TestDistantNodeOnlyStopsLeading(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		for _, peer := range []int{c.second, c.third} {
-			c.Slow(c.leader, peer, leattest.Link{Latency: 150 * time.Millisecond})
+			c.Slow(c.leader, peer, replicationtest.Link{Latency: 150 * time.Millisecond})
 		}
 		t.Log("moved after", c.await(30*time.Second, "another leader", func() bool { return c.Leader("rows", 0) != c.leader }))
 		time.Sleep(15 * time.Second) // longer than the backoff
@@ -58,7 +58,7 @@ func TestDistantNodeOnlyStopsLeading(t *testing.T) {
 		require.Less(t, c.update(c.leader), 5*time.Second)
 
 		for _, peer := range []int{c.second, c.third} {
-			c.Slow(c.leader, peer, leattest.Link{})
+			c.Slow(c.leader, peer, replicationtest.Link{})
 		}
 		c.await(time.Minute, "the return", func() bool { return c.Leader("rows", 0) == c.leader && c.alerts(c.second) == "" })
 	})
@@ -68,7 +68,7 @@ func TestDistantNodeLeadsAcrossACutLink(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		defer c.Fast()
 		for _, peer := range []int{c.second, c.third} {
-			c.Slow(c.leader, peer, leattest.Link{Latency: 75 * time.Millisecond})
+			c.Slow(c.leader, peer, replicationtest.Link{Latency: 75 * time.Millisecond})
 		}
 		c.await(30*time.Second, "another leader", func() bool { return c.Leader("rows", 0) != c.leader })
 		c.Cut(c.second, c.third)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestRunningJobOfAFailedNode(t *testing.T) {
@@ -77,7 +77,7 @@ func TestJobOfALostResponseKeepsItsAttempt(t *testing.T) {
 		})
 		require.Equal(t, 1, c.pass(c.leader, attempts))
 		time.Sleep(time.Second)
-		c.Slow(c.leader, c.third, leattest.Link{Latency: latency})
+		c.Slow(c.leader, c.third, replicationtest.Link{Latency: latency})
 		fixture.Produce(t, c.Node(c.leader), "in", 0, "x")
 		time.Sleep(2*latency + latency/2) // the notification and the request have arrived
 		require.Empty(t, attempts)

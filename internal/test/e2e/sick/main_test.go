@@ -14,7 +14,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m) }
@@ -24,7 +25,7 @@ const hung = time.Hour
 
 // cluster has three nodes, the table "rows" and the topic "in".
 type cluster struct {
-	*leattest.Cluster
+	*replicationtest.Cluster
 	t     *testing.T
 	ctx   context.Context // ends before the nodes close
 	tasks sync.WaitGroup
@@ -33,18 +34,18 @@ type cluster struct {
 	cutOff                int // a node that may lose its group coordinator
 }
 
-func run(t *testing.T, test func(t *testing.T, c *cluster), configure ...func(*leat.ClusterConfig)) {
+func run(t *testing.T, test func(t *testing.T, c *cluster), configure ...func(*replication.Config)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
-		c := &cluster{t: t, ctx: ctx, Cluster: leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(node int, c *leat.Config) {
-			c.Logger, c.Cluster, c.Groups.OffsetsPartitions = slog.New(slog.DiscardHandler), &leat.ClusterConfig{NodeID: uint64(node)}, 1
+		c := &cluster{t: t, ctx: ctx, Cluster: replicationtest.NewCluster(t, 3, replicationtest.WithNodeConfig(func(node int, c *leat.Config) {
+			c.Logger, c.Cluster, c.Groups.OffsetsPartitions = slog.New(slog.DiscardHandler), &replication.Config{NodeID: uint64(node)}, 1
 			for _, change := range configure {
-				change(c.Cluster)
+				change(replication.ConfigOf(c.Cluster))
 			}
 		}))}
 		defer c.tasks.Wait()
 		defer cancel()
-		c.SlowAll(leattest.Link{Latency: 500 * time.Microsecond})
+		c.SlowAll(replicationtest.Link{Latency: 500 * time.Microsecond})
 		for name, cfg := range map[string]leat.TopicConfig{"rows": {Table: true, CleanupPolicy: leat.Compact}, "in": {}} {
 			_, err := c.Node(1).CreateTopic(ctx, name, cfg)
 			require.NoError(t, err)

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/kafkatest"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func (c *cluster) awaitSick(node int, want bool) {
@@ -142,7 +142,7 @@ func TestSickFollowerRejectsFetches(t *testing.T) {
 func TestReadGetsAllOfAShortDeadline(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		c.update(c.second)
-		c.SlowAll(leattest.Link{Latency: 10 * time.Millisecond})
+		c.SlowAll(replicationtest.Link{Latency: 10 * time.Millisecond})
 		rows, err := c.Node(c.second).Table(c.ctx, "rows")
 		require.NoError(t, err)
 		for range 30 {

@@ -12,6 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func (c *cluster) staysHealthy(d time.Duration) {
@@ -40,7 +42,7 @@ func TestCopyingReplicasMakesNoNodeSick(t *testing.T) {
 				}
 				test.change(c)
 				c.staysHealthy(30 * time.Second)
-			}, func(c *leat.ClusterConfig) { c.ShardsPerFactor, c.ReplicationFactor = partitions, test.factor })
+			}, func(c *replication.Config) { c.ShardsPerFactor, c.ReplicationFactor = partitions, test.factor })
 		})
 	}
 }
@@ -73,7 +75,7 @@ func TestPauseOfAllNodesFencesNoNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var clock fakeclock.Shifted
 		logs := new(fixture.LogBuffer)
-		c := &cluster{t: t, Cluster: leattest.NewCluster(t, 3, leattest.WithClock(&clock), leattest.WithConfig(func(c *leat.Config) {
+		c := &cluster{t: t, Cluster: replicationtest.NewCluster(t, 3, leattest.WithClock(&clock), leattest.WithConfig(func(c *leat.Config) {
 			c.Logger = slog.New(slog.NewTextHandler(logs, nil))
 		}))}
 		for _, pause := range []time.Duration{10 * time.Second, time.Minute, time.Hour} {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // slowPreferredLeader makes the preferred leader sick, and returns its successor.
@@ -31,7 +31,7 @@ func TestRecoveringNodeLeadsAcrossASlowLink(t *testing.T) {
 				c.await(2*time.Minute, "the return", func() bool { return c.alerts(c.second) == "" && c.Leader("rows", 0) == c.leader })
 			}
 		}
-		c.Slow(c.second, c.third, leattest.Link{Latency: 200 * time.Millisecond})
+		c.Slow(c.second, c.third, replicationtest.Link{Latency: 200 * time.Millisecond})
 		defer c.Fast()
 		time.Sleep(time.Minute)
 		require.Contains(t, c.alerts(c.second), "is sick")
@@ -65,5 +65,5 @@ func TestDrainLeavesAHungDestination(t *testing.T) {
 		ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
 		defer cancel()
 		require.NoError(t, c.Node(free).DrainNode(ctx, uint64(c.third)))
-	}, func(c *leat.ClusterConfig) { c.DisableBalancing = true })
+	}, func(c *replication.Config) { c.DisableBalancing = true })
 }

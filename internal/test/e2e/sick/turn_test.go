@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // A turn that its node hears of too late would be held, unused, for its whole lease.
@@ -21,7 +21,7 @@ func TestLateNodeHoldsNoTurn(t *testing.T) {
 				require.NoError(t, err)
 				defer c.Fast()
 				for _, peer := range []int{c.leader, c.second} {
-					c.Slow(c.third, peer, leattest.Link{Latency: latency})
+					c.Slow(c.third, peer, replicationtest.Link{Latency: latency})
 				}
 				time.Sleep(20 * time.Second)
 				c.repeat(time.Second, func() {

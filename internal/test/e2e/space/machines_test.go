@@ -16,10 +16,12 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
 )
 
 const (
@@ -80,7 +82,7 @@ func newMachines(t *testing.T, nodes int) *machines {
 	}
 	m.cluster = simcluster.New(t, nodes, simcluster.Options{Seed: 1, NodeConfigs: []func(int, *leat.Config){func(id int, cfg *leat.Config) {
 		m.configure(id, cfg)
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: time.Second, SessionTimeout: 10 * time.Second, ShardsPerFactor: 1, ReplaceAfter: -1}
+		cfg.Cluster = &replication.Config{HeartbeatInterval: time.Second, SessionTimeout: 10 * time.Second, ShardsPerFactor: 1, ReplaceAfter: -1}
 	}}})
 	for id := 1; id <= nodes; id++ {
 		m.disks = append(m.disks, m.cluster.Disk(id))
@@ -98,7 +100,7 @@ func (m *machines) configure(id int, cfg *leat.Config) {
 
 func (m *machines) openAlone() {
 	cfg := leat.Config{Dir: simcluster.Dir}
-	cfg.Machine.FS = m.disks[0].FS()
+	seam.Of(&cfg).FS = m.disks[0].FS()
 	m.configure(1, &cfg)
 	l, err := leat.Open(m.Context(), cfg)
 	require.NoError(m, err)

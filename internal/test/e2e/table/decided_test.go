@@ -16,6 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // orderReader reads the table "orders" on one node.
@@ -59,7 +61,7 @@ var orderReads = map[string]func(ctx context.Context, r orderReader, key string)
 
 // newOrderCluster returns three nodes, and a reader on each. One node has no replica of the table.
 func newOrderCluster(t *testing.T) (*fixture.Cluster, []orderReader) {
-	c := fixture.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Cluster = &leat.ClusterConfig{DisableBalancing: true} }))
+	c := fixture.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Cluster = &replication.Config{DisableBalancing: true} }))
 	var readers []orderReader
 	for id := 1; id <= 3; id++ {
 		orders, err := leat.OpenTable(t.Context(), c.Node(id), "orders", leat.StringCodec(), leat.StringCodec(),
@@ -82,7 +84,7 @@ func TestReadsSeeTheRowOfAnArrivedRecord(t *testing.T) {
 		mails, err := leat.OpenTopic(ctx, shop.log, "mails", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})
 		require.NoError(t, err)
 		consumer := fixture.NewConsumer(t, shop.log, leat.Assign("mails"))
-		c.Slow(writer, c.Leader("orders", 0), leattest.Link{Latency: 20 * time.Millisecond})
+		c.Slow(writer, c.Leader("orders", 0), replicationtest.Link{Latency: 20 * time.Millisecond})
 		for name, read := range orderReads {
 			for i, r := range readers {
 				key, done := name+strconv.Itoa(i), make(chan error, 1)
@@ -109,10 +111,10 @@ func TestReadsWaitOnlyForACommittedKafkaTransaction(t *testing.T) {
 		client := kafkatest.Client(t, c.ClientAddrs()[0], kgo.Dialer(c.Dial), kgo.TransactionalID("shop"))
 		_, _, err := client.ProducerID(ctx)
 		require.NoError(t, err)
-		c.SlowAll(leattest.Link{Latency: time.Millisecond})
+		c.SlowAll(replicationtest.Link{Latency: time.Millisecond})
 		leader := c.Leader("orders", 0)
 		for _, other := range []int{leader%3 + 1, (leader+1)%3 + 1} {
-			c.Slow(leader, other, leattest.Link{Latency: 20 * time.Millisecond})
+			c.Slow(leader, other, replicationtest.Link{Latency: 20 * time.Millisecond})
 		}
 		for _, name := range []string{"Get", "Scan"} {
 			for i, r := range readers {

@@ -258,7 +258,7 @@ func TestExpiryModel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const tableTTL = 5 * time.Second
 		ctx, rng := t.Context(), rand.New(rand.NewPCG(testenv.Seed(), 0))
-		cfg := leat.Config{Dir: "/0", Machine: seam.Machine{FS: vfs.NewMem()}}
+		cfg := seam.With(leat.Config{Dir: "/0"}, seam.Machine{FS: vfs.NewMem()})
 		l := fixture.Open(t, cfg)
 		table := mustTableWithTTL(t, l, leat.TopicConfig{Partitions: 2, RowTTL: tableTTL, MaxMessageBytes: 110})
 		deadlines := make(map[string]time.Time)

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
 )
 
 // processKeys runs Process for topic t until it is idle, or has seen limit records.
@@ -227,9 +228,9 @@ func TestMissedTombstoneIsNoticedAfterRestoringACluster(t *testing.T) {
 	testenv.NeedsCluster(t)
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultdisk.NewMem()
-		open := func(dir string, cluster *leat.ClusterConfig) *leat.Log {
+		open := func(dir string, cluster *replication.Config) *leat.Log {
 			machine := seam.Machine{FS: disk, Network: faultnet.New(1).Node("127.0.0.1").Process()}
-			l, err := leat.Open(t.Context(), leat.Config{Dir: dir, Machine: machine, Cluster: cluster})
+			l, err := leat.Open(t.Context(), seam.With(leat.Config{Dir: dir, Cluster: cluster}, machine))
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, l.Close()) })
 			return l
@@ -242,7 +243,7 @@ func TestMissedTombstoneIsNoticedAfterRestoringACluster(t *testing.T) {
 		x.compact(3)
 		require.NoError(t, x.log.Close())
 		const raft = "127.0.0.1:7001"
-		node := open("source", &leat.ClusterConfig{NodeID: 1, RaftAddr: raft, ClientAddr: "127.0.0.1:9001", Seeds: map[uint64]string{1: raft}})
+		node := open("source", &replication.Config{NodeID: 1, RaftAddr: raft, ClientAddr: "127.0.0.1:9001", Seeds: map[uint64]string{1: raft}})
 		require.NoError(t, node.Checkpoint(x.ctx, "copy"))
 
 		x.log = open("copy", nil)

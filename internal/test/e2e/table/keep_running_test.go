@@ -12,7 +12,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestKeepRunningRestartsOnlyAfterTemporaryErrors(t *testing.T) {
@@ -52,7 +52,7 @@ func TestKeepRunningRestartsOnlyAfterTemporaryErrors(t *testing.T) {
 
 func TestKeepRunningCarriesProcessAndWorkThroughALostQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := replicationtest.NewCluster(t, 3)
 		l := c.Node(1)
 		fixture.CreateTopic(t, l, "in", leat.TopicConfig{})
 		ctx, cancel := context.WithCancel(t.Context())

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // onEachLog runs fn on a standalone Log, on a cluster node, and on a Log that has dialed each.
@@ -21,8 +22,8 @@ func onEachLog(t *testing.T, fn func(t *testing.T, l *leat.Log)) {
 	for name, open := range map[string]func(t *testing.T) *leat.Log{
 		"standalone":     func(t *testing.T) *leat.Log { return leattest.New(t) },
 		"dialed":         func(t *testing.T) *leat.Log { return leattest.Dial(t, leattest.New(t)) },
-		"cluster":        func(t *testing.T) *leat.Log { return leattest.NewCluster(t, 3).Node(1) },
-		"dialed cluster": func(t *testing.T) *leat.Log { return leattest.NewCluster(t, 3).DialLog() },
+		"cluster":        func(t *testing.T) *leat.Log { return replicationtest.NewCluster(t, 3).Node(1) },
+		"dialed cluster": func(t *testing.T) *leat.Log { return replicationtest.NewCluster(t, 3).DialLog() },
 	} {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { fn(t, open(t)) }) })
 	}

@@ -151,7 +151,7 @@ func TestProcessBatchesCommits(t *testing.T) {
 func TestProcessTablesSurvivePowerLoss(t *testing.T) {
 	const records = 150
 	disk := faultdisk.NewMem()
-	l, err := leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: disk}})
+	l, err := leat.Open(t.Context(), seam.With(leat.Config{}, seam.Machine{FS: disk}))
 	require.NoError(t, err)
 	fixture.CreateTopic(t, l, "in", leat.TopicConfig{Partitions: 4})
 	fixture.CreateTopic(t, l, "out", leat.TopicConfig{Partitions: 2})
@@ -205,7 +205,7 @@ func TestProcessTablesSurvivePowerLoss(t *testing.T) {
 		if crashes == 0 || rnd.IntN(3) > 0 {
 			require.NoError(t, l.Close())
 			disk = crashed
-			l, err = leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: disk}})
+			l, err = leat.Open(t.Context(), seam.With(leat.Config{}, seam.Machine{FS: disk}))
 			require.NoError(t, err)
 			table, err = l.Table(t.Context(), "counts")
 			require.NoError(t, err)

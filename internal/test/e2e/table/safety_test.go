@@ -291,7 +291,7 @@ func TestTableDeletesMisplacedRows(t *testing.T) {
 func TestDeleteFindsMisplacedRowAfterRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, disk := t.Context(), faultdisk.New(1)
-		open := func() *leat.Log { return fixture.Open(t, leat.Config{Machine: seam.Machine{FS: disk.FS()}}) }
+		open := func() *leat.Log { return fixture.Open(t, seam.With(leat.Config{}, seam.Machine{FS: disk.FS()})) }
 		l := open()
 		fixture.CreateTopic(t, l, "t", leat.TopicConfig{Partitions: 2, CleanupPolicy: leat.Compact})
 		require.NoError(t, l.AlterTopic(ctx, "t", func(c *leat.TopicConfig) { c.Table = true }))

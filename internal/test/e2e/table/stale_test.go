@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // staleReads are the ways to read the only row of a table.
@@ -69,7 +69,7 @@ func (x *staleFixture) requireValue(table *leat.Table, want string) {
 func TestStaleReadsWaitForNoRoundTrip(t *testing.T) {
 	withStaleFixtures(t, func(t *testing.T, x *staleFixture) {
 		const delay = 20 * time.Millisecond
-		x.cluster.SlowAll(leattest.Link{Latency: delay})
+		x.cluster.SlowAll(replicationtest.Link{Latency: delay})
 		for i := 2; i < 60; i++ { // three times the bound of staleness
 			x.write(x.leader, "rows", "k", strconv.Itoa(i))
 			time.Sleep(500 * time.Millisecond)

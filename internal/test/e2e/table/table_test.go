@@ -323,7 +323,7 @@ func transfer(tx *leat.Tx, table *leat.Table, from, to, amount int) error {
 func TestTableSurvivesPowerLoss(t *testing.T) {
 	const accounts = 5
 	disk := faultdisk.NewMem()
-	l, err := leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: disk}})
+	l, err := leat.Open(t.Context(), seam.With(leat.Config{}, seam.Machine{FS: disk}))
 	require.NoError(t, err)
 	table := mustTable(t, l, "accounts", 2)
 	fixture.CreateTopic(t, l, "receipts", leat.TopicConfig{})
@@ -355,7 +355,7 @@ func TestTableSurvivesPowerLoss(t *testing.T) {
 		wg.Wait()
 		require.NoError(t, l.Close())
 		disk = crashed
-		l, err = leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: disk}})
+		l, err = leat.Open(t.Context(), seam.With(leat.Config{}, seam.Machine{FS: disk}))
 		require.NoError(t, err)
 		table, err = l.Table(t.Context(), "accounts")
 		require.NoError(t, err)

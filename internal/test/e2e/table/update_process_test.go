@@ -151,7 +151,7 @@ func TestProcessLarge(t *testing.T) {
 func TestProcessSurvivesPowerLoss(t *testing.T) {
 	const records = 1500
 	disk := faultdisk.NewMem()
-	l, err := leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: disk}})
+	l, err := leat.Open(t.Context(), seam.With(leat.Config{}, seam.Machine{FS: disk}))
 	require.NoError(t, err)
 	fixture.CreateTopic(t, l, "in", leat.TopicConfig{Partitions: 4})
 	fixture.CreateTopic(t, l, "out", leat.TopicConfig{Partitions: 3})
@@ -196,7 +196,7 @@ func TestProcessSurvivesPowerLoss(t *testing.T) {
 		if crashes == 0 || rnd.IntN(3) > 0 {
 			require.NoError(t, l.Close())
 			disk = crashed
-			l, err = leat.Open(t.Context(), leat.Config{Machine: seam.Machine{FS: disk}})
+			l, err = leat.Open(t.Context(), seam.With(leat.Config{}, seam.Machine{FS: disk}))
 			require.NoError(t, err)
 			crashes++
 		}

@@ -16,9 +16,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 func TestViewWritesNothing(t *testing.T) {
@@ -72,7 +74,7 @@ func TestErrorOfUnvalidatedReadsDoesNotMatch(t *testing.T) {
 		x.create("right", 1)
 		l, tables := x.node(0), []*leat.Table{x.table(0, "left"), x.table(0, "right")}
 		if x.cluster != nil {
-			x.cluster.SlowAll(leattest.Link{Latency: 3 * time.Millisecond})
+			x.cluster.SlowAll(replicationtest.Link{Latency: 3 * time.Millisecond})
 		}
 		soldOut := errors.New("sold out")
 		for _, call := range []func(context.Context, func(*leat.Tx) error) error{l.Update, l.View} {
@@ -142,8 +144,8 @@ func testViewHistory(t *testing.T, spread bool, left, right int) {
 		}
 		client := x.transactional()
 		if x.cluster != nil {
-			x.cluster.SlowAll(leattest.Link{Latency: time.Millisecond})
-			x.cluster.Slow(1, 2, leattest.Link{Latency: 15 * time.Millisecond, Jitter: 5 * time.Millisecond})
+			x.cluster.SlowAll(replicationtest.Link{Latency: time.Millisecond})
+			x.cluster.Slow(1, 2, replicationtest.Link{Latency: 15 * time.Millisecond, Jitter: 5 * time.Millisecond})
 		}
 		h := &viewHistory{known: make([]int, counters), started: make([]int, counters)}
 		key := func(counter int) []byte { return []byte{byte(counter)} }
@@ -349,14 +351,14 @@ func TestViewConflicts(t *testing.T) {
 // An Update returns although its marker cannot reach the partition. Get fails rather than miss the row, and View waits.
 func TestViewWaitsForMarker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := newTableFixture(t, true, leattest.WithConfig(func(c *leat.Config) { c.Machine.LowestVersion = true })) // without one-phase commits
+		x := newTableFixture(t, true, leattest.WithConfig(func(c *leat.Config) { seam.Of(c).LowestVersion = true })) // without one-phase commits
 		_, err := x.node(0).CreateTopic(x.ctx, "t", leat.TopicConfig{CleanupPolicy: leat.Compact, Table: true, ReplicationFactor: 1})
 		require.NoError(t, err)
 		id := x.cluster.Leader("t", 0)
 		holder, writer, key := id-1, id%3, []byte("a")
 		x.write(writer, "t", "a", "1")
 		table := x.table(holder, "t")
-		x.cluster.Slow(id, writer+1, leattest.Link{Latency: 20 * time.Millisecond})
+		x.cluster.Slow(id, writer+1, replicationtest.Link{Latency: 20 * time.Millisecond})
 		before := fixture.Bounds(t, table.Topic(), 0)
 		var wg sync.WaitGroup
 		wg.Go(func() { x.write(writer, "t", "a", "2") })
@@ -440,7 +442,7 @@ func TestViewBesideBusyWriters(t *testing.T) {
 		x := newTableFixture(t, true)
 		x.create("t", 3)
 		x.write(0, "t", "0", "0")
-		x.cluster.SlowAll(leattest.Link{Latency: 5 * time.Millisecond})
+		x.cluster.SlowAll(replicationtest.Link{Latency: 5 * time.Millisecond})
 		ctx, stop := context.WithCancel(x.ctx)
 		var writers sync.WaitGroup
 		defer writers.Wait()

@@ -16,6 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // adminCall is a call on the i-th of several objects.
@@ -204,8 +206,8 @@ func topicCosts(t *testing.T, l *leat.Log, prepare func()) map[string]uint64 {
 // testClusterAdminCost changes topics in a shard without other partitions, and then beside many.
 func testClusterAdminCost(t *testing.T) {
 	const others = 2000
-	l := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 1}
+	l := replicationtest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
+		cfg.Cluster = &replication.Config{ShardsPerFactor: 1}
 	})).Node(1)
 	few := topicCosts(t, l, synctest.Wait)
 	fixture.CreateTopic(t, l, "others", leat.TopicConfig{Partitions: others})

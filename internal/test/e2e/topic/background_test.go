@@ -23,7 +23,7 @@ import (
 
 func TestMaintenanceOpensNoPartitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := leat.Config{Machine: seam.Machine{FS: vfs.NewMem()}}
+		cfg := seam.With(leat.Config{}, seam.Machine{FS: vfs.NewMem()})
 		l := fixture.Open(t, cfg)
 		fixture.CreateTopic(t, l, "t", leat.TopicConfig{Partitions: 600, CleanupPolicy: leat.CompactDelete, SegmentBytes: 1, RetentionBytes: 1000, Retention: time.Hour})
 		p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
@@ -60,7 +60,7 @@ func TestMaintenanceReportsErrorsAndContinues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		const interval = 10 * time.Minute
-		cfg := leat.Config{Machine: seam.Machine{FS: fs}, RetentionCheckInterval: -1, CompactionInterval: interval, TailCacheBytes: 1}
+		cfg := seam.With(leat.Config{RetentionCheckInterval: -1, CompactionInterval: interval, TailCacheBytes: 1}, seam.Machine{FS: fs})
 		l := fixture.Open(t, cfg)
 		write := func(l *leat.Log, topic string) {
 			p, err := l.NewProducer()
@@ -181,11 +181,11 @@ func TestLargeCompactionDelaysNoOther(t *testing.T) {
 			defer mu.Unlock()
 			return compactions[topic]
 		}
-		l := fixture.Open(t, leat.Config{CompactionBytesPerSecond: 400, Machine: seam.Machine{CompactionLaneBytes: [2]int64{16 << 10, 128 << 10}}, Hooks: leat.Hooks{Compacted: func(tp leat.TopicPartition, _, _ int64) {
+		l := fixture.Open(t, seam.With(leat.Config{CompactionBytesPerSecond: 400, Hooks: leat.Hooks{Compacted: func(tp leat.TopicPartition, _, _ int64) {
 			mu.Lock()
 			defer mu.Unlock()
 			compactions[tp.Topic]++
-		}}})
+		}}}, seam.Machine{CompactionLaneBytes: [2]int64{16 << 10, 128 << 10}}))
 		compacts := leat.TopicConfig{CleanupPolicy: leat.Compact, SegmentBytes: 1}
 		large := fixture.CreateTopic(t, l, "large", compacts)
 		fixture.CreateTopic(t, l, "small", compacts)
@@ -230,14 +230,14 @@ func TestLargeCompactionDelaysNoOther(t *testing.T) {
 func TestCompactedHookIsSequential(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running, calls, overlaps atomic.Int32
-		l := fixture.Open(t, leat.Config{Machine: seam.Machine{CompactionLaneBytes: [2]int64{4 << 10}}, Hooks: leat.Hooks{Compacted: func(leat.TopicPartition, int64, int64) {
+		l := fixture.Open(t, seam.With(leat.Config{Hooks: leat.Hooks{Compacted: func(leat.TopicPartition, int64, int64) {
 			if running.Add(1) > 1 {
 				overlaps.Add(1)
 			}
 			time.Sleep(time.Second)
 			running.Add(-1)
 			calls.Add(1)
-		}}})
+		}}}, seam.Machine{CompactionLaneBytes: [2]int64{4 << 10}}))
 		var wg sync.WaitGroup
 		for name, versions := range map[string]int{"small": 2, "medium": 8} {
 			topic := fixture.CreateTopic(t, l, name, leat.TopicConfig{CleanupPolicy: leat.Compact})

@@ -11,7 +11,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // The program opens its topics on every node at every stage of the conversion.
@@ -25,7 +26,7 @@ func TestConversionToClusterRaisesNoAlert(t *testing.T) {
 					require.NoError(t, fixture.OnlyError(leat.OpenTable(ctx, l, "rows", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})))
 				}
 				var logged fixture.LogBuffer
-				c := leattest.NewCluster(t, tc.seeds, leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+				c := replicationtest.NewCluster(t, tc.seeds, replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) {
 					if node == 1 {
 						alone := *cfg
 						alone.Cluster = nil
@@ -34,7 +35,7 @@ func TestConversionToClusterRaisesNoAlert(t *testing.T) {
 						declare(l)
 						require.NoError(t, l.Close())
 					}
-					cfg.Cluster = &leat.ClusterConfig{ReplicationFactor: tc.factor, ShardsPerFactor: 2}
+					cfg.Cluster = &replication.Config{ReplicationFactor: tc.factor, ShardsPerFactor: 2}
 					cfg.Logger = slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelWarn}))
 				}))
 				for range 200 {

@@ -17,6 +17,8 @@ import (
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // topicValues has two values for each field of TopicConfig, of which neither is the default if the field has enough values.
@@ -103,7 +105,7 @@ func onEachLog(t *testing.T, test func(t *testing.T, l testLog)) {
 				var l *leat.Log
 				clustered := strings.HasSuffix(kind, "cluster")
 				if clustered {
-					l = leattest.NewCluster(t, 3, config).Node(2)
+					l = replicationtest.NewCluster(t, 3, config).Node(2)
 				} else {
 					l = leattest.New(t, config)
 				}
@@ -239,11 +241,11 @@ func restarter(t *testing.T, clustered bool, logged *fixture.LogBuffer) func(cha
 			if l != nil {
 				require.NoError(t, fixture.Close(l))
 			}
-			l = fixture.Server(fixture.Open(t, change(leat.Config{Machine: seam.Machine{FS: fs}, Logger: logger, ResetDeletionPolicy: reset})))
+			l = fixture.Server(fixture.Open(t, change(seam.With(leat.Config{Logger: logger, ResetDeletionPolicy: reset}, seam.Machine{FS: fs}))))
 			return l
 		}
 	}
-	var c *leattest.Cluster
+	var c *replicationtest.Cluster
 	var configure func(node int, cfg *leat.Config)
 	return func(change func(leat.Config) leat.Config, reset bool) *leat.Log {
 		configure = func(node int, cfg *leat.Config) {
@@ -251,7 +253,7 @@ func restarter(t *testing.T, clustered bool, logged *fixture.LogBuffer) func(cha
 			*cfg = change(*cfg)
 		}
 		if c == nil {
-			c = leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(node int, cfg *leat.Config) { configure(node, cfg) }))
+			c = replicationtest.NewCluster(t, 3, replicationtest.WithNodeConfig(func(node int, cfg *leat.Config) { configure(node, cfg) }))
 			return c.Node(3)
 		}
 		for node := 1; node <= 3; node++ {
@@ -324,7 +326,7 @@ func TestDeclaredFieldsThatApplyOnce(t *testing.T) {
 		restart := restarter(t, true, &logged)
 		start := func(n int) *leat.Log {
 			return restart(func(c leat.Config) leat.Config {
-				c.Groups.OffsetsPartitions, c.Cluster = n, &leat.ClusterConfig{ReplicationFactor: n, ShardsPerFactor: n}
+				c.Groups.OffsetsPartitions, c.Cluster = n, &replication.Config{ReplicationFactor: n, ShardsPerFactor: n}
 				return c
 			}, false)
 		}

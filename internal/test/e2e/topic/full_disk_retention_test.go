@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -25,7 +26,7 @@ func TestRetentionRunsWhileCompactionsLackSpace(t *testing.T) {
 		disk := faultdisk.New(1)
 		disk.SetCapacity(24 << 20)
 		var cfg leat.Config
-		cfg.Dir, cfg.Machine.FS = "/leat", disk.FS()
+		cfg.Dir, seam.Of(&cfg).FS = "/leat", disk.FS()
 		l := fixture.Open(t, cfg)
 		fixture.CreateTopic(t, l, "jobs", leat.TopicConfig{Retention: time.Hour})
 		logs := fixture.CreateTopic(t, l, "logs", leat.TopicConfig{Retention: 100 * time.Minute})

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // steppedClock has a monotonic time, so each Shift is a step.
@@ -24,7 +25,7 @@ func (c *steppedClock) Elapsed() time.Duration { return time.Since(c.start) }
 func TestRebuiltLeaderKeepsRecordsOfAClockThatWasBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := &steppedClock{start: time.Now()}
-		c := leattest.NewCluster(t, 3, leattest.WithClock(clock))
+		c := replicationtest.NewCluster(t, 3, leattest.WithClock(clock))
 		fixture.CreateTopic(t, c.Node(1), "events", leat.TopicConfig{Retention: fixture.Day})
 		time.Sleep(5 * time.Second)
 		leader := c.Leader("events", 0)

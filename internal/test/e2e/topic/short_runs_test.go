@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // runTime is how long a brief program keeps its Log open.
@@ -28,14 +29,14 @@ func briefProgram(t *testing.T, clustered bool, configure func(*leat.Config)) (r
 	if !clustered {
 		fs := vfs.NewMem()
 		return func(fn func(*leat.Log)) {
-			cfg := leat.Config{Machine: seam.Machine{FS: fs}, MemTableBytes: 1 << 20}
+			cfg := seam.With(leat.Config{MemTableBytes: 1 << 20}, seam.Machine{FS: fs})
 			configure(&cfg)
 			l := fixture.Open(t, cfg)
 			fn(fixture.Server(l))
 			require.NoError(t, fixture.Close(l))
 		}
 	}
-	c := leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
+	c := replicationtest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
 		cfg.Logger, cfg.RetentionCheckInterval, cfg.CompactionInterval = nil, 0, 0
 		configure(cfg)
 	}))

@@ -16,11 +16,13 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/store/volume"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 // This test writes 200 MB, applies retention, and checks that the files are deleted.
@@ -116,14 +118,14 @@ func newUnattended(t *testing.T, nodes int, capacity int64) *unattended {
 	}
 	configure := func(id int, c *leat.Config) {
 		fs := u.disks[id-1].FS()
-		c.Dir, c.Clock, c.Machine.FS = "/leat", u.clock, fs
+		c.Dir, c.Clock, seam.Of(c).FS = "/leat", u.clock, fs
 		c.RetentionCheckInterval, c.CompactionInterval, c.Logger = 0, 0, nil
 		if nodes > 1 {
-			c.Cluster = &leat.ClusterConfig{ShardsPerFactor: 2, ReplaceAfter: -1}
+			c.Cluster = &replication.Config{ShardsPerFactor: 2, ReplaceAfter: -1}
 		}
 	}
 	if nodes > 1 {
-		c := leattest.NewCluster(t, nodes, leattest.WithNodeConfig(configure))
+		c := replicationtest.NewCluster(t, nodes, replicationtest.WithNodeConfig(configure))
 		u.node, u.restart = c.Node, func() {
 			for id := 1; id <= nodes; id++ {
 				c.Stop(id)

@@ -11,8 +11,10 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication/replicationtest"
 )
 
 const wrongBy = 365 * fixture.Day
@@ -82,7 +84,7 @@ func withClockedLog(t *testing.T, test func(*testing.T, *clockedLog)) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &clockedLog{t: t, Clock: leattest.NewClock(fixture.Start)}
 		l.cfg = leat.Config{Dir: "log", Clock: l.Clock}
-		l.cfg.Machine.FS, l.cfg.Groups.OffsetsRetention = vfs.NewMem(), fixture.Day
+		seam.Of(&l.cfg).FS, l.cfg.Groups.OffsetsRetention = vfs.NewMem(), fixture.Day
 		l.Log = fixture.Open(t, l.cfg)
 		test(t, l)
 	})
@@ -187,7 +189,7 @@ func TestWrongClockOfOneNodeDeletesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var clocks [4]fakeclock.Shifted
 		clocks[1].Shift(-wrongBy)
-		c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(id int, cfg *leat.Config) { cfg.Clock = &clocks[id] }))
+		c := replicationtest.NewCluster(t, 3, replicationtest.WithNodeConfig(func(id int, cfg *leat.Config) { cfg.Clock = &clocks[id] }))
 		time.Sleep(2 * time.Second)
 		writePerishables(t, c.Node(1))
 		clocks[1].Shift(wrongBy)
