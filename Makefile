@@ -33,7 +33,7 @@ lint:
 	$(call each,. $(filter-out tools,$(MODULES)),$(STATICCHECK) ./...)
 
 # These packages mostly simulate clusters or long periods, and are the slowest under the race detector. The soak runs them.
-RACE_SLOW := /(cmd/leat|console|leattest|mirror|internal/(backup/archive|cluster|store)|internal/test/(archtest|availability|compattest|damage|doctest|seams|torture|unattended|e2e/(aggregate|dialed|encrypt|erase|index|lifecycle|links|remote|roundtrips|sick|table|topic)))$$
+RACE_SLOW := /(cmd/leat|console|mirror|replication/replicationtest|internal/(backup/archive|cluster|store)|internal/test/(archtest|availability|compattest|damage|doctest|seams|torture|unattended|e2e/(aggregate|degraded|dialed|lifecycle|privacy|remote|table|topic)))$$
 
 # The timers of a synctest bubble share one context of the race detector, which crashes if two of them fire in parallel
 # (go.dev/issue/78156). On one CPU they cannot, and the detector still reports accesses that nothing orders.
@@ -78,7 +78,7 @@ E2E := ./internal/test/e2e
 DIALED_LIFECYCLE := $(patsubst %,$(E2E)/lifecycle/%_test.go,callback closed hooks misuse)
 DIALED_TEST := LEAT_E2E_DIAL=1 $(if $(RACE),$(RACE_TEST),go test) -count=1
 dialed:
-	$(DIALED_TEST) -timeout 30m $$(go list $(E2E)/... | grep -Ev '/(dialed|directory|kafka|lifecycle|links|listener|peer|remote|sick)$$')
+	$(DIALED_TEST) -timeout 30m $$(go list $(E2E)/... | grep -Ev '/(degraded|dialed|kafka|lifecycle|remote)$$')
 	$(DIALED_TEST) $(E2E)/lifecycle -run "^($$(sed -n 's/^func \(Test[^(]*\).*/\1/p' $(DIALED_LIFECYCLE) | paste -sd '|' -))$$"
 
 # Each example checks its own outcome.

@@ -1,2 +1,0 @@
-// Package directory tests how several processes use one data directory.
-package directory

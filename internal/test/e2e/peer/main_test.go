@@ -1,9 +1,0 @@
-package peer_test
-
-import (
-	"testing"
-
-	"github.com/leatlog/leat/internal/test/testenv"
-)
-
-func TestMain(m *testing.M) { testenv.Main(m) }
