@@ -7,7 +7,7 @@ STATICCHECK := go tool -modfile=$(CURDIR)/tools/go.mod staticcheck
 # each runs a command ($2) in each of some directories ($1).
 each = @for d in $1; do echo "cd $$d && $2"; (cd $$d && $2) || exit 1; done
 
-.PHONY: test check gofmt tidy vet lint race race-slow adapters quickstart nocluster two-clients soak dialed examples modules fuzz \
+.PHONY: test check gofmt tidy vet lint race race-slow adapters quickstart two-clients soak dialed examples modules fuzz \
 	test-clients test-upgrade check-dashboard check-console check-deploy torture years torture-netns \
 	torture-power torture-stopped scale stored bench results matrix api site
 
@@ -25,12 +25,11 @@ gofmt:
 tidy:
 	$(call each,. $(MODULES),go mod tidy -diff)
 
-# The module tools has no package.
 vet:
-	$(call each,. $(filter-out tools,$(MODULES)),go vet ./...)
+	$(call each,. $(MODULES),go vet ./...)
 
 lint:
-	$(call each,. $(filter-out tools,$(MODULES)),$(STATICCHECK) ./...)
+	$(call each,. $(MODULES),$(STATICCHECK) ./...)
 
 # These packages mostly simulate clusters or long periods, and are the slowest under the race detector. The soak runs them.
 RACE_SLOW := /(cmd/leat|console|mirror|replication/replicationtest|internal/(backup/archive|cluster|store)|internal/test/(archtest|availability|compattest|damage|doctest|seams|torture|unattended|e2e/(aggregate|degraded|dialed|lifecycle|privacy|remote|table|topic)))$$
@@ -48,13 +47,10 @@ race-slow:
 	$(RACE_TEST) -count=1 -timeout 1h $$(go list ./... | grep -E '$(RACE_SLOW)')
 
 adapters:
-	$(call each,$(ADAPTERS),go test ./...)
+	$(call each,$(ADAPTERS) tools,go test ./...)
 
 quickstart:
 	go run ./examples/quickstart
-
-nocluster:
-	go test -count=1 -tags leat_nocluster ./internal/test/nocluster
 
 GATE_SCENARIOS := create,none,zstd,idempotent,from-start,group-classic,group-consumer,commit-resume,share,admin,transactions
 two-clients:
@@ -87,7 +83,7 @@ examples:
 	$(call each,$(patsubst %/example/main.go,%,$(wildcard */example/main.go)),go run ./example)
 
 modules:
-	$(call each,$(filter-out tools,$(MODULES)),go test ./...)
+	$(call each,$(MODULES),go test ./...)
 
 # make fuzz FUZZTIME=10m FUZZJOBS=4 FUZZONLY=recordbatch
 FUZZTIME ?= 5s

@@ -34,7 +34,7 @@
 //   - Keep totals: [OpenAggregate]
 //   - Manage topics: [Log.CreateTopic], [TopicConfig], [Log.Erase]
 //   - Serve Kafka clients: [Log.ServeKafka], [WithKafkaAccess]
-//   - Replicate: [ClusterConfig]
+//   - Replicate: [Config.Cluster] and package replication
 //   - Back up and restore: [RemoteConfig], [Restore], [Log.Checkpoint]
 //   - Monitor: [Log.Alerts], [Log.Metrics], [Health], [Hooks]
 //   - Test a program: [github.com/leatlog/leat/leattest]

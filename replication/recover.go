@@ -2,18 +2,11 @@ package replication
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"time"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/detach"
-	"github.com/leatlog/leat/internal/base/statelog"
-	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/engine/calls"
-	"github.com/leatlog/leat/internal/sim/seam"
-	"github.com/leatlog/leat/internal/store/cryptfs"
 )
 
 // RecoverConfig configures [Recover].
@@ -89,68 +82,4 @@ func Recover(ctx context.Context, cfg leat.Config, what RecoverConfig) (Recovery
 		return Recovery{}, &leat.ConfigError{Property: "Dir", Rule: "must name the directory of a stopped node"}
 	}
 	return detach.Detach(ctx, func() (Recovery, error) { return recoverNode(ctx, &cfg, what) }, nil)
-}
-
-// recoverNode implements Recover.
-func recoverNode(ctx context.Context, cfg *leat.Config, what RecoverConfig) (Recovery, error) {
-	keys, err := cryptfs.LoadKeys(ctx, cfg.Encryption)
-	if err != nil {
-		return Recovery{}, err
-	}
-	machine := seam.Of(cfg)
-	asked := recovery.Config{
-		Dir:     cfg.Dir,
-		Keys:    keys,
-		Lost:    what.Lost,
-		Execute: what.Execute,
-		FS:      machine.FS,
-		RaftFS:  raftFS(machine, nil),
-		Network: machine.Network,
-		Clock:   cfg.Clock,
-		Logger:  statelog.OrDefault(cfg.Logger),
-	}
-	if asked.Clock == nil {
-		asked.Clock = base.SystemClock{}
-	}
-	for i, report := range what.Others {
-		other, err := recovery.ParseRemains(report)
-		if err != nil {
-			return Recovery{}, &leat.ConfigError{Property: fmt.Sprintf("RecoverConfig.Others[%d]", i), Value: fmt.Sprintf("%.20q", report), Rule: "must be a Recovery.Report: " + err.Error()}
-		}
-		asked.Others = append(asked.Others, other)
-	}
-	found, err := recovery.Recover(ctx, asked)
-	if err != nil {
-		return Recovery{}, fmt.Errorf("leat: %w", err)
-	}
-	return recoveryOf(found)
-}
-
-func recoveryOf(found *recovery.Report) (r Recovery, err error) {
-	names := func(partitions []recovery.RemainingPartition) (all []leat.TopicPartition) {
-		for _, p := range partitions {
-			all = append(all, leat.TopicPartition{Topic: p.Topic, Partition: p.Partition})
-		}
-		return all
-	}
-	numbers := func(nodes []base.NodeID) (all []uint64) {
-		for _, n := range nodes {
-			all = append(all, uint64(n))
-		}
-		return all
-	}
-	r = Recovery{Node: uint64(found.Node), First: uint64(found.First), Next: numbers(found.Next), Copy: found.Copy,
-		LostPartitions: names(found.Gone), EmptiedPartitions: names(found.Anew), SkippedPartitions: names(found.Several),
-		OtherSurvivors: numbers(found.Left)}
-	for _, s := range found.Shards {
-		for _, p := range s.Partitions {
-			has := RemainingPartition{TopicPartition: leat.TopicPartition{Topic: p.Topic, Partition: p.Partition}, Records: p.Records}
-			if p.NewestMs != -1 {
-				has.Newest = time.UnixMilli(p.NewestMs)
-			}
-			r.Partitions = append(r.Partitions, has)
-		}
-	}
-	r.Report, err = json.Marshal(found)
-	return r, err
 }

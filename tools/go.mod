@@ -1,5 +1,5 @@
-// The tools of the Makefile, in a module of their own so that none of their
-// dependencies shows up in the library's go.mod.
+// The tools of the Makefile, and leatfix, in a module of their own so that none of
+// their dependencies shows up in the library's go.mod.
 module github.com/leatlog/leat/tools
 
 go 1.27.0

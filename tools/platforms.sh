@@ -31,6 +31,12 @@ scenarios() {
 	fi
 }
 
+# without_engine prints the flag of the go command that replaces the cluster engine, which needs 64 bits, by a stub.
+without_engine() {
+	echo '{"Replace": {"replication/engine.go": "tools/testdata/engine_32bit.go", "replication/listeners.go": ""}}' >"$work/overlay.json"
+	echo "-overlay=$work/overlay.json"
+}
+
 case $target in
 wine)
 	need wine
@@ -54,17 +60,18 @@ arm64)
 	;;
 arm)
 	need qemu-arm
-	GOARCH=arm go build -tags leat_nocluster -o "$work/platform" ./internal/test/platform
+	GOARCH=arm go build "$(without_engine)" -o "$work/platform" ./internal/test/platform
 	scenarios qemu-arm ./platform "$@"
 	;;
 386)
 	export GOARCH=386
+	overlay=$(without_engine)
 	# Every package whose tests build without dragonboat, except those that check the repository or build the command.
 	# Their tests of clusters skip themselves.
-	packages=$(go list -tags leat_nocluster -test -f '{{.ImportPath}} {{join .Deps " "}}' "${@:-./...}" |
-		awk '!/lni\/dragonboat/ && sub(/\.test$/, "", $1) { print $1 }' | grep -Ev '/(apitest|archtest|doctest|globals|deploy|dashboard|examples/cluster)$')
+	packages=$(go list "$overlay" -test -f '{{.ImportPath}} {{join .Deps " "}}' "${@:-./...}" |
+		awk '!/lni\/dragonboat/ && sub(/\.test$/, "", $1) { print $1 }' | grep -Ev '/(apitest|archtest|doctest|globals|deploy|dashboard|examples/cluster|replicationtest)$')
 	# shellcheck disable=SC2086 # one argument for each package
-	go test -tags leat_nocluster -vet=off -count=1 -timeout 20m $packages
+	go test "$overlay" -vet=off -count=1 -timeout 20m $packages
 	;;
 *)
 	echo "usage: tools/platforms.sh wine|arm64|arm|386" >&2

@@ -25,7 +25,7 @@ part_modules() {
 	local module
 	for module in */go.mod internal/test/*/go.mod internal/test/clients/*/go.mod; do
 		module=${module%/go.mod}
-		[[ $module == tools ]] || go_test "module-${module//\//-}" "cd $module && $soak go test -count=1 -timeout 20m -skip '$exclusive'"
+		go_test "module-${module//\//-}" "cd $module && $soak go test -count=1 -timeout 20m -skip '$exclusive'"
 	done
 	step examples "make examples"
 }

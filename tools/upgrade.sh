@@ -38,7 +38,6 @@ build() {
 	if [[ -n $1 ]]; then
 		tree=$work/tree
 		git worktree add --quiet --detach "$tree" "$1"
-		install -D "$updater/main.go" "$tree/$updater/main.go"
 	fi
 	go build -C "$tree" -o "$2" ./cmd/leat
 	go build -C "$tree" -o "$2-updater" "./$updater"

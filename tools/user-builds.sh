@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the quickstart as a user's module whose dependencies differ from leat's, with the remedies that the
-# troubleshooting page gives. dragonboat compiles only with the Pebble commit that it pins.
+# Builds programs as users' modules whose dependencies differ from leat's. A standalone program needs no remedy. A clustered
+# one needs that of the troubleshooting page, because dragonboat compiles only with the Pebble commit that it pins.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -11,32 +11,55 @@ pinned=$(go list -m -f '{{.Version}}' $pebble)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# new_module NAME creates a module that requires the working tree, and enters it.
+# new_module NAME EXAMPLE creates a module with the code of an example and a test. It requires the working tree.
 new_module() {
 	echo "== $1"
 	mkdir "$work/$1"
 	cd "$work/$1"
-	cp "$root"/examples/quickstart/*.go "$root/go.sum" .
-	rm -f ./*_test.go
+	cp "$root/examples/$2"/*.go "$root/go.sum" .
+	cat >main_test.go <<-END
+		package main
+
+		import (
+			"testing"
+
+			"$leat/leattest"
+		)
+
+		func TestReady(t *testing.T) {
+			if err := leattest.New(t).Ready(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	END
 	go mod init app
 	go mod edit -require "$leat@v0.0.0" -replace "$leat=$root"
 	go mod tidy
 }
 
-# A program that uses Pebble v1 itself leaves out clustering.
-new_module pebble-v1
+# upgrade_all is "go get -u -t ./...". That command would look for a newer leat, which is not published, so this
+# upgrades the packages of other modules that the program, its test and leat import.
+upgrade_all() {
+	local imports
+	imports=$(go list -deps -test -f '{{if .Module}}{{.ImportPath}} {{.Module.Path}}{{end}}' . | awk -v leat="$leat" 'NF == 2 && $2 != leat && $2 != "app" { print $1 }')
+	# shellcheck disable=SC2086 # one argument for each package
+	go get -u $imports
+}
+
+new_module pebble-v1 quickstart
 printf 'package main\n\nimport _ "%s"\n' $pebble >pebble.go
 go get $pebble@v1.1.5
 go mod tidy
-go run -tags leat_nocluster .
+go run .
 
-# A program that upgrades everything pins Pebble again. The working tree is not published, so instead of
-# "go get -u ./...", which would look for a newer leat, upgrade the packages that leat imports.
-new_module upgraded
-imports=$(go list -deps -f "{{if and .Module (eq .Module.Path \"$leat\")}}{{join .Imports \"\\n\"}}{{end}}" . |
-	grep -E '^[^/]+\.' | grep -v "^$leat" | sort -u)
-# shellcheck disable=SC2086 # one argument for each package
-go get -u $imports
+new_module upgraded quickstart
+upgrade_all
+go mod tidy
+go run .
+go test .
+
+new_module upgraded-cluster cluster
+upgrade_all
 go mod edit -replace "$pebble=$pebble@$pinned"
 go mod tidy
 go run .

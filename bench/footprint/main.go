@@ -37,12 +37,14 @@ func measurements() (all []measurement) {
 			all = append(all, measurement{name + "jetstream", "jetstream", 0, steps})
 		}
 	}
-	for _, load := range []string{"hundred", "hundred-sync", "empty", "cluster"} {
+	for _, load := range []string{"hundred", "hundred-sync", "empty"} {
 		for _, system := range []string{"leat", "jetstream"} {
 			all = append(all, measurement{"Idle/load=" + load + "/system=" + system, system, 0, []string{load}})
 		}
 	}
-	return all
+	return append(all,
+		measurement{"Idle/load=cluster/system=leat", "leatcluster", 0, []string{"cluster"}},
+		measurement{"Idle/load=cluster/system=jetstream", "jetstream", 0, []string{"cluster"}})
 }
 
 func main() {
@@ -67,16 +69,16 @@ func run(ctx context.Context, only string, rounds int) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	for _, b := range []struct{ name, program, tags string }{{"leat", "leat", ""}, {"leat-nocluster", "leat", "leat_nocluster"}, {"jetstream", "jetstream", ""}} {
-		binary := filepath.Join(dir, b.name)
-		if _, err := output(ctx, "go", "build", "-tags", b.tags, "-o", binary, "github.com/leatlog/leat/bench/footprint/"+b.program); err != nil {
+	for _, program := range []string{"leat", "leatcluster", "jetstream"} {
+		binary := filepath.Join(dir, program)
+		if _, err := output(ctx, "go", "build", "-o", binary, "github.com/leatlog/leat/bench/footprint/"+program); err != nil {
 			return err
 		}
 		info, err := os.Stat(binary)
 		if err != nil {
 			return err
 		}
-		fmt.Printf("BenchmarkBinary/system=%s 1 %.1f MiB\n", b.name, float64(info.Size())/(1<<20))
+		fmt.Printf("BenchmarkBinary/system=%s 1 %.1f MiB\n", program, float64(info.Size())/(1<<20))
 	}
 	for range rounds {
 		for _, m := range measurements() {

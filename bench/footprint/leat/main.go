@@ -8,16 +8,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/bench/footprint/load"
-	"github.com/leatlog/leat/replication"
 )
 
 const topicName = "t"
 
-func main() { load.Main(load.System{Open: open, Cluster: cluster}) }
+func main() { load.Main(load.System{Open: open}) }
 
 type log struct {
 	*leat.Log
@@ -102,24 +99,6 @@ func (l *log) Work(ctx context.Context, n int) error {
 		return nil
 	}
 	return err
-}
-
-func cluster(ctx context.Context, dirs, addrs []string) error {
-	seeds := make(map[uint64]string)
-	for i := range dirs {
-		seeds[uint64(i+1)] = addrs[i]
-	}
-	var nodes errgroup.Group
-	for i, dir := range dirs {
-		nodes.Go(func() error {
-			l, err := leat.Open(ctx, leat.Config{Dir: dir, Cluster: &replication.Config{NodeID: uint64(i + 1), RaftAddr: addrs[i], ClientAddr: addrs[len(dirs)+i], Seeds: seeds}})
-			if err == nil {
-				_, err = openTopic(ctx, l, leat.TopicConfig{Partitions: load.Partitions})
-			}
-			return err
-		})
-	}
-	return nodes.Wait()
 }
 
 func openTopic(ctx context.Context, l *leat.Log, cfg leat.TopicConfig) (*leat.Topic, error) {

@@ -3,7 +3,6 @@
 //   - Links to repository files and headings must resolve, including those that source files and releases have.
 //   - Go snippets must compile, and complete programs must print the documented output.
 //   - The Go files and packages that pages name must exist, and the architecture must name the internal packages.
-//   - Markdown and Go files must avoid a short list of nonstandard phrases.
 //   - Every warning and error that leat logs must have an entry in the message catalog, and the text of every
 //     entry must be in the source.
 //
