@@ -177,7 +177,8 @@ type Config struct {
 type machineSlot = seam.Slot
 
 // Cluster is the type of Config.Cluster. Its only implementation is [replication.Config], so that only programs that
-// import that package build the Raft library. A nil *replication.Config means a standalone Log.
+// import that package build the Raft library. A nil *replication.Config means a standalone Log too, although the
+// interface then does not equal nil; replication.ConfigOf returns the pointer.
 //
 // [replication.Config]: https://pkg.go.dev/github.com/leatlog/leat/replication#Config
 type Cluster interface {

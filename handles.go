@@ -24,7 +24,14 @@ func producerOf(p *Producer) *produce.Producer    { return p.inner.(*produce.Pro
 func consumerOf(c *Consumer) *consume.Consumer    { return c.inner.(*consume.Consumer) }
 func memberOf(g *ConsumerGroup) *member.Member    { return g.inner.(*member.Member) }
 func workerOf(w *Worker) *worker.Worker           { return w.inner.(*worker.Worker) }
-func txOf(tx *Tx) *update.Tx                      { return tx.inner.(*update.Tx) }
+
+// txOf returns a transaction that has ended for a Tx that no Update or View has passed to its function.
+func txOf(tx *Tx) *update.Tx {
+	if state, ok := tx.inner.(*update.Tx); ok {
+		return state
+	}
+	return new(update.Tx)
+}
 
 // tableOf returns nil for a Table that the Log has not returned, so that a Tx can reject it.
 func tableOf(t *Table) *table.Table {

@@ -2,12 +2,16 @@ package leat
 
 import (
 	"context"
+	"net"
 
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/cluster/plug"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
+	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/policy"
 	"github.com/leatlog/leat/internal/topic/produce"
@@ -21,6 +25,7 @@ type host struct{ in *instance }
 
 var (
 	_ engine.Host  = host{}
+	_ plug.Host    = host{}
 	_ produce.Host = host{}
 )
 
@@ -87,6 +92,22 @@ func (h host) ExistingCoordinator() *coordinator.Coordinator {
 func (h host) GroupTopics() coordinator.Topics { return coordhost.Topics{Catalog: h.in.catalog} }
 func (h host) Transactions(ctx context.Context, create bool) (*txn.Coordinator, error) {
 	return h.in.transactions.Local(ctx, create)
+}
+
+// SetEngine implements plug.Host.
+func (h host) SetEngine(e engine.Engine) *access.Book {
+	h.in.setEngine(e)
+	return h.in.accessCache
+}
+
+// EnsureAdmin implements plug.Host.
+func (h host) EnsureAdmin(ctx context.Context, o *kafka.Options) error {
+	return h.in.ensureAdmin(ctx, o)
+}
+
+// ServeKafka implements plug.Host.
+func (h host) ServeKafka(ctx context.Context, ln net.Listener, name string, inherited *access.Policy, configure func(*kafka.Options)) error {
+	return h.in.serveKafka(ctx, ln, name, inherited, []KafkaOption{configure})
 }
 
 // Workers implements engine.Host. It may be called while the engine opens, like DropJob.

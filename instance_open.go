@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 
-	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/base/detach"
@@ -21,11 +19,9 @@ import (
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/directory/dirlock"
 	"github.com/leatlog/leat/internal/directory/readonly"
-	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/engine/local"
 	"github.com/leatlog/leat/internal/group/groupconfig"
-	"github.com/leatlog/leat/internal/kafka"
 	"github.com/leatlog/leat/internal/queue/deadletter"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/standalone"
@@ -263,14 +259,6 @@ func (in *instance) openNode(ctx context.Context, node plug.Node, m local.Machin
 		TopicDefaults: in.cfg.TopicDefaults.internal(),
 		Remote:        in.remote,
 		Policy:        in.policy,
-		SetEngine: func(e engine.Engine) *access.Book {
-			in.setEngine(e)
-			return in.accessCache
-		},
-		EnsureAdmin: in.ensureAdmin,
-		ServeKafka: func(ctx context.Context, ln net.Listener, name string, inherited *access.Policy, configure func(*kafka.Options)) error {
-			return in.serveKafka(ctx, ln, name, inherited, []KafkaOption{configure})
-		},
 	})
 	return err
 }

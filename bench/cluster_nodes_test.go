@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/procs"
+	"github.com/leatlog/leat/replication"
 )
 
 // clusterChild is the name of the child process that runs one leat node.
@@ -32,7 +33,7 @@ func runClusterNode(c *procs.Child) (err error) {
 		return err
 	}
 	cfg := leatNode(req.Dir, req.ID, req.Raft, req.Client, req.Seeds)
-	cfg.Cluster.Join = req.Join
+	replication.ConfigOf(cfg.Cluster).Join = req.Join
 	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 	defer cancel()
 	l, err := leat.Open(ctx, cfg)

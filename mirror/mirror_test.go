@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/mirror"
 	"github.com/leatlog/leat/replication/replicationtest"
 )
@@ -154,6 +155,7 @@ func TestMirrorsOnClusterNodes(t *testing.T) {
 	t.Parallel()
 	for _, exactlyOnce := range []bool{false, true} {
 		t.Run(fmt.Sprint("exactly-once=", exactlyOnce), func(t *testing.T) {
+			testenv.GateRuns(t, "exactly-once=true")
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				// Both topics are on the cluster, so that a node's failure hits the source and the target.
@@ -238,6 +240,7 @@ func TestSilentTargetBrokerEndsTheRound(t *testing.T) {
 
 func TestUnavailableTargetPartitionStopsNoOther(t *testing.T) {
 	inBothModes(t, func(t *testing.T, w *world) {
+		testenv.GateRuns(t, "exactly-once")
 		c := replicationtest.NewCluster(t, 3)
 		fixture.CreateTopic(t, c.Node(1), "out", leat.TopicConfig{Partitions: 3, ReplicationFactor: 1, DedicatedShards: 3})
 		w.source.create("in", leat.TopicConfig{Partitions: 3})

@@ -108,6 +108,7 @@ func TestTrafficWhilePaused(t *testing.T) {
 func TestTrafficOfTrickle(t *testing.T) {
 	testenv.SkipUnderRace(t, "it is slow, and measures only traffic")
 	inBothModes(t, func(t *testing.T, w *world) {
+		testenv.GateRuns(t, "exactly-once")
 		const partitions = 500
 		w.source.create("in", leat.TopicConfig{Partitions: partitions, CleanupPolicy: leat.Compact})
 		byMirror, byConsumer := &meter{site: w.source}, &meter{site: w.source}

@@ -292,7 +292,8 @@ func (c *RemoveBroker) apply(img *Image, _ *Result) *Error {
 		}
 	}
 	if len(shards) > 0 {
-		return reject(HasReplicas, "node %d has replicas of %s (%s); drain it first", c.Node, plural(len(shards), "shard"), join10(shards))
+		return reject(HasReplicas, `node %d has replicas of %s (%s); drain it first, as with "leat cluster drain %[1]d"`,
+			c.Node, plural(len(shards), "shard"), join10(shards))
 	}
 	changed := *b
 	changed.Removed, changed.Fenced, changed.Draining, changed.Replaced = true, true, false, false

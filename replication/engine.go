@@ -54,7 +54,7 @@ func (n node) Open(ctx context.Context, l plug.Log) (plug.Inherits, error) {
 	if err != nil {
 		return nil, err
 	}
-	users := l.SetEngine(e)
+	users := l.Host.SetEngine(e)
 	l.Remote.AttachCluster(e.Parts.Checkpointer.Read)
 	if opened := l.Seam.Opened; opened != nil {
 		opened(e)

@@ -75,7 +75,7 @@ func (ls *listeners) declare(ctx context.Context, name string) (*clientauth.List
 			return nil, err
 		}
 	}
-	if err := ls.log.EnsureAdmin(ctx, &o); err != nil {
+	if err := ls.log.Host.EnsureAdmin(ctx, &o); err != nil {
 		return nil, err
 	}
 	auth, err := ls.authentication(name, o)
@@ -111,7 +111,7 @@ func (ls *listeners) serve(ctx context.Context, name string, ln net.Listener) er
 	}
 	configure := func(o *kafka.Options) { *o = kafka.Apply(*o, opts) }
 	return auth.Serve(ctx, ln, func(ctx context.Context, ln net.Listener, inherited *access.Policy) error {
-		return ls.log.ServeKafka(ctx, ln, name, inherited, configure)
+		return ls.log.Host.ServeKafka(ctx, ln, name, inherited, configure)
 	})
 }
 

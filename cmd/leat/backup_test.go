@@ -103,7 +103,7 @@ func TestServeBucketSettings(t *testing.T) {
 		"--bucket URL --bucket-interval 2h":                                     "--bucket-interval = ",
 		"--bucket URL --bucket-retention 1h" + node:                             "does not apply to a cluster node",
 		"--bucket URL --bucket-read-only" + node:                                "does not apply to a cluster node",
-		"--bucket URL --bucket-read-only --bucket-take-over":                    "combined with --bucket-read-only",
+		"--bucket URL --bucket-read-only --bucket-take-over":                    "combined with ReadOnly (--bucket-read-only)",
 		"--bucket URL --bucket-key-file " + testenv.File(t, "key", "hunter2\n"): "line 1 is not a key",
 	} {
 		stderr := failLeat(t, exitUsage, append([]string{"serve", "--check", "--dir", "data"}, strings.Fields(strings.Replace(args, "URL", url, 1))...)...)
@@ -166,7 +166,7 @@ func serveAndReplace(t *testing.T, url string) (key string) {
 	require.Eventually(t, func() bool {
 		return !parse[leat.BackupInfo](t, mustLeat(t, "", "backup", "list", url, "--bucket-key-file", key, "--json")).Closed
 	}, time.Minute, 10*time.Millisecond)
-	require.Contains(t, rejected(with(t.TempDir())...), "set --bucket-take-over once. For a copy, set --bucket-read-only or")
+	require.Contains(t, rejected(with(t.TempDir())...), "(--bucket-take-over) once. For a copy, set ReadOnly (--bucket-read-only) or")
 	require.Contains(t, mustLeat(t, "", "backup", "restore", url, newDir, "--bucket-key-file", key), "--bucket-key-file "+key+" --bucket-take-over")
 	successor, s := startServe(t, with(newDir, "--bucket-take-over")...)
 	require.EqualValues(t, 1, produceOne(t, s.Listen, "t", "second").Offset)

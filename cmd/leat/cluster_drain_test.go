@@ -60,7 +60,7 @@ func TestClusterDrainRemove(t *testing.T) {
 		}
 		require.Len(t, status(), 4)
 		require.Positive(t, status()[4].Replicas)
-		require.Contains(t, c.fail("cluster", "remove", "4"), `hint: run "leat cluster drain 4" first`)
+		require.Contains(t, c.fail("cluster", "remove", "4"), `drain it first, as with "leat cluster drain 4"`)
 		require.Contains(t, c.fail("cluster", "remove", "9"), "BROKER_ID_NOT_REGISTERED")
 		require.Contains(t, c.fail("cluster", "drain", "9"), "node 9 is not in the cluster")
 

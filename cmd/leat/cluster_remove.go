@@ -61,27 +61,7 @@ func removeNode(ctx context.Context, client *kgo.Client, node int32) error {
 		return err
 	}
 	resp := result.(*kmsg.UnregisterBrokerResponse)
-	err = annotate(kerr.ErrorForCode(resp.ErrorCode), wire.String(resp.ErrorMessage), "node %d", node)
-	if errors.Is(err, kerr.InvalidRequest) && hasReplicas(ctx, client, node) { // the code has other causes
-		err = cli.Hintf(err, "run \"leat cluster drain %d\" first", node)
-	}
-	return err
-}
-
-// hasReplicas reports whether a node is known to store a partition. It also works for a node that is down.
-func hasReplicas(ctx context.Context, client *kgo.Client, node int32) bool {
-	metadata, err := kadm.NewClient(client).Metadata(ctx)
-	if err != nil {
-		return false // the broker's message is enough
-	}
-	for _, topic := range metadata.Topics {
-		for _, p := range topic.Partitions {
-			if slices.Contains(p.Replicas, node) {
-				return true
-			}
-		}
-	}
-	return false
+	return annotate(kerr.ErrorForCode(resp.ErrorCode), wire.String(resp.ErrorMessage), "node %d", node)
 }
 
 // mayBeRemoved returns an error for a running Kafka broker. A leat cluster rejects the removal of a

@@ -309,7 +309,7 @@ func TestReplacedMachineAdviceHasNoCircle(t *testing.T) {
 		c.must("a\n", "produce", "t")
 		c.Kill(3)
 		time.Sleep(15 * time.Second)
-		requireMessage(t, c.fail("cluster", "remove", "3"), `run "leat cluster drain 3" first`)
+		requireMessage(t, c.fail("cluster", "remove", "3"), `drain it first, as with "leat cluster drain 3"`)
 		const remedy = `run "leat cluster drain 3 --cancel", and start the node with its id, its addresses and an empty directory`
 		requireMessage(t, c.must("", "cluster", "drain", "3", "--wait=false"), remedy)
 		requireMessage(t, c.must("", "cluster", "status"), "down, draining", remedy)

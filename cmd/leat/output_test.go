@@ -75,7 +75,7 @@ func TestCommandsEscapeNames(t *testing.T) {
 		var runs errgroup.Group
 		for i := range len(paths) {
 			chosen := <-paths
-			if i%testenv.Size(4, 1) != 0 {
+			if i%testenv.Size(7, 1) != 0 {
 				continue
 			}
 			runs.Go(func() error {

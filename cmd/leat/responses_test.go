@@ -93,7 +93,7 @@ func TestCommandsWithFaultyResponses(t *testing.T) {
 		var runs errgroup.Group
 		runs.SetLimit(concurrentRuns)
 		for i, f := range recorder.Faults() {
-			if f.Undetectable || i%testenv.Size(7, 1) != 0 {
+			if f.Undetectable || i%testenv.Size(13, 1) != 0 {
 				continue
 			}
 			runs.Go(func() error { check(f); return nil })

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/wire/properties"
+	"github.com/leatlog/leat/replication"
 )
 
 func TestServeErrorsNameFlags(t *testing.T) {
@@ -27,37 +28,37 @@ func TestServeErrorsNameFlags(t *testing.T) {
 		"--group-max-members -1":                        "--group-max-members = ",
 		"--group-session-timeout -1s":                   "--group-session-timeout = ",
 		"--group-heartbeat-interval 1h":                 "--group-heartbeat-interval = ",
-		"--group-min-session-timeout 1h":                "to --group-max-session-timeout,",
-		"--max-connections -1":                          "--max-connections must",
-		"--max-connections-per-address -1":              "--max-connections-per-address must",
-		"--max-in-flight -1":                            "--max-in-flight must",
-		"--max-fetch-sessions -1":                       "--max-fetch-sessions must",
-		"--max-memory-bytes 1":                          "--max-memory-bytes must be at least --max-request-bytes and --max-fetch-bytes",
-		"--idle-timeout -1s":                            "--idle-timeout must",
-		"--request-timeout -1s":                         "--request-timeout must",
-		admin + "--super-user User:Join":                `--super-user: "User:Join" must`,
-		admin + "--certificate-names x":                 "--certificate-names: ",
-		admin + "--sasl-enabled-mechanisms OAUTHBEARER": "--sasl-enabled-mechanisms: OAUTHBEARER needs --token-keys\n",
-		node:                                               "or, with --join, some",
-		node + "--seeds 2=127.0.0.1:3":                     `--seeds = "[2]": must include node 1, unless --join is set`,
+		"--group-min-session-timeout 1h":                "to MaxSessionTimeout (--group-max-session-timeout),",
+		"--max-connections -1":                          "(--max-connections) must",
+		"--max-connections-per-address -1":              "(--max-connections-per-address) must",
+		"--max-in-flight -1":                            "(--max-in-flight) must",
+		"--max-fetch-sessions -1":                       "(--max-fetch-sessions) must",
+		"--max-memory-bytes 1":                          "(--max-memory-bytes) must be at least RequestBytes (--max-request-bytes) and FetchBytes (--max-fetch-bytes)",
+		"--idle-timeout -1s":                            "(--idle-timeout) must",
+		"--request-timeout -1s":                         "(--request-timeout) must",
+		admin + "--super-user User:Join":                `(--super-user): "User:Join" must`,
+		admin + "--certificate-names x":                 "(--certificate-names): ",
+		admin + "--sasl-enabled-mechanisms OAUTHBEARER": "(--sasl-enabled-mechanisms): OAUTHBEARER needs Tokens (--token-keys)",
+		node:                                               "or, with Join (--join), some",
+		node + "--seeds 2=127.0.0.1:3":                     `--seeds = "[2]": must include node 1, unless Join (--join) is set`,
 		node + "--seeds 1=Seeds":                           `--seeds[1] = "Seeds": must be host:port`,
-		node + "--seeds 1=127.0.0.1:3":                     "node 1 in --seeds,",
-		seeded + "--advertise :1":                          "use --raft-listen and --listen to",
+		node + "--seeds 1=127.0.0.1:3":                     "node 1 in Seeds (--seeds),",
+		seeded + "--advertise :1":                          "use RaftListen (--raft-listen) and ClientListen (--listen) to",
 		seeded + "--replication-factor 65":                 "--replication-factor = ",
 		seeded + "--shards-per-factor 1025":                "--shards-per-factor = ",
-		seeded + "--node-session-timeout 1ms":              "must be more than --node-heartbeat-interval",
-		seeded + "--replace-after 1ms":                     "must be more than --node-session-timeout",
+		seeded + "--node-session-timeout 1ms":              "must be more than HeartbeatInterval (--node-heartbeat-interval)",
+		seeded + "--replace-after 1ms":                     "must be more than SessionTimeout (--node-session-timeout)",
 		seeded + "--cluster-id " + strings.Repeat("x", 65): "--cluster-id = ",
 	} {
 		stderr := failLeat(t, exitUsage, strings.Fields("serve --in-memory --listen 127.0.0.1:0 "+args)...)
 		require.Contains(t, stderr, want, args)
-		require.NotRegexp(t, `[a-z]{2}[A-Z]|\w\.[A-Z]`, stderr, "a Go name")
 	}
 }
 
 func TestSettingsNameExistingFields(t *testing.T) {
 	type roots struct {
 		leat.Config
+		Cluster     replication.Config
 		KafkaLimits leat.KafkaLimits
 		KafkaAccess leat.KafkaAccess
 	}

@@ -87,7 +87,7 @@ func TestServeRejectsInvalidListeners(t *testing.T) {
 		a + "--listener a.tls=true":           "can only be false",
 		a + "--listener a.authorize=perhaps":  "--listener a.authorize: ",
 		a + "--listener a.tls-cert=x":         `listener "a": TLS requires both`,
-		a + "--listener a.max-connections=-1": "--max-connections must",
+		a + "--listener a.max-connections=-1": "(--max-connections) must",
 		"--listener a.listen=:3 --node-id 1 --raft-listen 127.0.0.1:2 --seeds 1=127.0.0.1:2": `--listener = "a": must advertise`,
 	} {
 		r := leatIn(t, testContext(t), "", strings.Fields("serve --check --in-memory "+args)...)

@@ -230,7 +230,7 @@ func TestServeRejectsInvalidFlags(t *testing.T) {
 		{"--in-memory --log-level loud", exitUsage, "debug, info, warn or error"},
 		{"--in-memory --log-format xml", exitUsage, "text or json"},
 		{"--in-memory --cache-bytes 1ZB", exitUsage, "is not a number of bytes"},
-		{"--in-memory --max-connections -1", exitUsage, "--max-connections must be at least 1"},
+		{"--in-memory --max-connections -1", exitUsage, "(--max-connections) must be at least 1"},
 		{"--in-memory --advertise nowhere", exitUsage, "advertise"},
 		{"--in-memory --tls-cert " + certFile, exitUsage, "both --tls-cert and --tls-key"},
 		{"--in-memory --tls-cert " + certFile + " --tls-key " + certFile, exitFailed, "with key"},

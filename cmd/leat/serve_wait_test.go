@@ -46,7 +46,7 @@ func TestServeWaitsForDirectoryAndAddress(t *testing.T) {
 	mustLeat(t, "a\n", "produce", "t", "--create", "--brokers", addr)
 
 	r := leatIn(t, testContext(t), "", "serve", "--dir", dir, "--listen", "127.0.0.1:0")
-	require.Contains(t, r.stderr, "wait for it with --wait-for-lock")
+	require.Contains(t, r.stderr, "wait for it with Config.WaitForLock (--wait-for-lock)")
 	for listen, message := range map[string]string{addr: "waiting for an address", "127.0.0.1:0": "waiting for the directory lock"} {
 		canceled := runInBackground(t, "serve", "--dir", dir, "--listen", listen, "--wait-for-lock")
 		canceled.stderr.Await(t, message)

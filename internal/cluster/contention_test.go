@@ -90,6 +90,7 @@ func repeat(t *testing.T, goroutines int, do func(g int) error) (stop func() []i
 func TestHotRowKeepsItsRate(t *testing.T) {
 	t.Parallel()
 	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
+		testenv.GateRuns(t, "one-phase")
 		c := newContendedCluster(t, 1, path)
 		measure := func(callers int, do func(id int) error) (perSecond float64, total int, calls []int) {
 			start := time.Now()
@@ -134,6 +135,7 @@ func TestHotRowKeepsItsRate(t *testing.T) {
 func TestHotRowStaysOnNodeForSeveralCommits(t *testing.T) {
 	t.Parallel()
 	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
+		testenv.GateRuns(t, "one-phase")
 		c := newContendedCluster(t, 1, path)
 		c.SlowAll(replicationtest.Link{Latency: time.Millisecond})
 		for _, callers := range []int{3, 6} {
@@ -159,6 +161,7 @@ func TestHotRowStaysOnNodeForSeveralCommits(t *testing.T) {
 func TestSlowUpdateIsNotOvertakenByOtherNodes(t *testing.T) {
 	t.Parallel()
 	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
+		testenv.GateRuns(t, "one-phase")
 		c := newContendedCluster(t, 1, path)
 		follower := 1 + c.leader%3
 		put := func(id int) error {

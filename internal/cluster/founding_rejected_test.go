@@ -53,7 +53,7 @@ func nodeConfig(t testing.TB, id uint64, dir string, seeds map[uint64]string) le
 func TestFoundingRejectsUnconvertibleDirectory(t *testing.T) {
 	t.Parallel()
 	for want, cfg := range map[string]leat.TopicConfig{
-		`max.message.bytes of topic "t" is 20000000, above the cluster limit of 16773120: open the directory without Config.Cluster and lower the value`: {MaxMessageBytes: 20_000_000},
+		`max.message.bytes of topic "t" is 20000000, above the cluster limit of 16773120: open the directory without Config.Cluster (--node-id) and lower the value`: {MaxMessageBytes: 20_000_000},
 	} {
 		dir := standaloneDir(t, cfg)
 		_, err := leat.Open(t.Context(), nodeConfig(t, 1, dir, map[uint64]string{1: addrtest.Free(t)}))

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -126,13 +127,14 @@ func TestStartWithOutdatedSeeds(t *testing.T) {
 		"removed": {prepare: removeFourth, seeds: map[uint64]string{4: "node4:7001"}, join: true,
 			warning: "node 4 at node4:7001 was removed", empty: "start those nodes, or correct Seeds"},
 		"removed and now another cluster": {prepare: func(c *movingCluster) { removeFourth(c); c.reuseAddress(4, "node4") },
-			seeds: map[uint64]string{4: "node4:7001"}, join: true, warning: "the seed at node4:7001 belongs to cluster", empty: "correct ClusterID or Seeds"},
+			seeds: map[uint64]string{4: "node4:7001"}, join: true, warning: "the seed at node4:7001 belongs to cluster", empty: "correct ClusterID (--cluster-id) or Seeds (--seeds)"},
 		"another cluster with the same ids": {prepare: func(c *movingCluster) { c.reuseAddress(1, "other") }, seeds: map[uint64]string{1: "other:7001"},
-			warning: "node 1 is at node1:7001, not other:7001", moved: "node 1 at other:7001 (another cluster", empty: "correct ClusterID or Seeds"},
+			warning: "node 1 is at node1:7001, not other:7001", moved: "node 1 at other:7001 (another cluster", empty: "correct ClusterID (--cluster-id) or Seeds (--seeds)"},
 		"unknown nodes": {seeds: map[uint64]string{8: "node8:7001"}, join: true,
 			warning: "no other seed is a member", empty: "start those nodes, or correct Seeds"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			testenv.GateRuns(t, "removed", "another cluster with the same ids", "unknown nodes")
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				c := newSmallCluster(t, 1)
@@ -438,7 +440,7 @@ func TestEmptyDirectoryTakesIDOnlyOnRequest(t *testing.T) {
 				})
 				if !tc.accepted {
 					require.ErrorContains(t, err, "node 3 is at node3:7001, not other:7001")
-					require.ErrorContains(t, err, "set MovedFrom to node3:7001")
+					require.ErrorContains(t, err, "set MovedFrom (--moved-from) to node3:7001")
 					require.NoError(t, c.start(3))
 					require.NotContains(t, logged.take(), "stale data directory")
 					c.stop(3)

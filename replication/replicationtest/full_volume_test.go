@@ -251,6 +251,7 @@ func TestFollowerCatchesUpOnTableWithoutSpace(t *testing.T) {
 		"compressed": {codec: leat.Snappy},
 	} {
 		t.Run(name, func(t *testing.T) {
+			testenv.GateRuns(t, "restarted")
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				v := newVolumeCluster(t, 1, 128<<20, 128<<20, 8<<20)

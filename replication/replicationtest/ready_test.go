@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/simcluster"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/replication"
 )
@@ -76,6 +77,7 @@ func TestRollingRestartGatedOnReadinessKeepsQuorum(t *testing.T) {
 	t.Parallel()
 	for name, stop := range map[string]func(c *Cluster, id int){"stop": (*Cluster).Stop, "wipe": func(c *Cluster, id int) { c.Stop(id); c.Wipe(id) }} {
 		t.Run(name, func(t *testing.T) {
+			testenv.GateRuns(t, "stop")
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				c := newProbedCluster(t, 3)

@@ -57,3 +57,15 @@ func TestLogReportsFaultBeginAndEnd(t *testing.T) {
 		require.Equal(t, "level=INFO msg=\"resolved: odd\" lasted=1m0s times=3\nlevel=WARN msg=odd err=down", logged())
 	})
 }
+
+func TestWaitsRememberOnlyWaiting(t *testing.T) {
+	var waits Waits
+	logger, stop := waits.Watch(slog.New(slog.DiscardHandler))
+	Waiting(logger.With("node", 1), slog.LevelInfo, "lock is held", "dir", "data")
+	logger.Warn("retention is waiting for a queue")
+	require.Equal(t, "lock is held; dir: data", waits.Last())
+
+	stop()
+	Waiting(logger, slog.LevelInfo, "too late")
+	require.Equal(t, "lock is held; dir: data", waits.Last())
+}

@@ -68,7 +68,7 @@ type Inherits func() (inherits bool, changed <-chan struct{})
 
 // Log is a Log that has opened its store, and has no engine yet.
 type Log struct {
-	Host    engine.Host
+	Host    Host
 	Machine local.Machine
 	Seam    *seam.Machine
 	// InMemory and TopicDefaults are as in leat.Config.
@@ -76,11 +76,16 @@ type Log struct {
 	TopicDefaults topicconfig.Config
 	Remote        *remote.Service
 	Policy        *policy.Keeper
+}
 
-	// SetEngine gives the Log its engine, and returns its users and ACLs. The functions below need the engine.
-	SetEngine func(engine.Engine) *access.Book
+// Host has the methods of a Log. They are in an interface, so that the linker leaves the Kafka listener out of a program
+// that neither serves it nor forms a cluster.
+type Host interface {
+	engine.Host
+	// SetEngine gives the Log its engine, and returns its users and ACLs. The methods below need the engine.
+	SetEngine(engine.Engine) *access.Book
 	// EnsureAdmin stores the initial admin user of a listener.
-	EnsureAdmin func(context.Context, *kafka.Options) error
+	EnsureAdmin(context.Context, *kafka.Options) error
 	// ServeKafka serves a listener with a name, the policy that it has inherited, if any, and the options that configure sets.
-	ServeKafka func(ctx context.Context, ln net.Listener, name string, inherited *access.Policy, configure func(*kafka.Options)) error
+	ServeKafka(ctx context.Context, ln net.Listener, name string, inherited *access.Policy, configure func(*kafka.Options)) error
 }

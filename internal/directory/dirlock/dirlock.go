@@ -78,8 +78,8 @@ func Advise(err error) error {
 	if !errors.Is(err, db.ErrLocked) || errors.As(err, new(*waitError)) {
 		return err
 	}
-	return fmt.Errorf(`%w, or wait for it with Config.WaitForLock; Dial and commands such as "leat console --dir" reach a running Log that has `+
-		"Config.Socket, and commands lock a stopped one while they read it", err)
+	return fmt.Errorf(`%w, or wait for it with Config.WaitForLock (--wait-for-lock); Dial and commands such as "leat console --dir" reach a running Log that has `+
+		"Config.Socket (--socket), and commands lock a stopped one while they read it", err)
 }
 
 // poll uses the system clock, because the other process does not follow the Log's.

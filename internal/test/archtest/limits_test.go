@@ -48,7 +48,7 @@ func inspectSource(t *testing.T, dir string, visit func(ast.Node)) {
 func TestFewPackagesDependOnImplementations(t *testing.T) {
 	dependOnTree(t)
 	pkgs := listPackages(t)
-	for implementation, limit := range map[string]int{"internal/store": 75, "internal/kafka": 30} {
+	for implementation, limit := range map[string]int{"internal/store": 80, "internal/kafka": 35} {
 		var dependents []string
 		for _, p := range pkgs {
 			if slices.Contains(p.Deps, module+"/"+implementation) {

@@ -24,7 +24,7 @@ var tiers = []struct {
 		"internal/store/...", "internal/directory/dirlock", "internal/directory/readonly",
 		"internal/kafka", "internal/access/clientauth", "internal/coordinator/coordapi",
 	}},
-	{"replication", []string{"replication"}},
+	{"Raft", []string{"internal/multiraft"}},
 	{"upkeep", []string{
 		"internal/engine/local", "internal/sim/seam", "internal/backup/...", "internal/queue/share",
 		"internal/topic/maintenance", "internal/topic/policy", "internal/topic/erasure",
@@ -56,11 +56,11 @@ var owners = []struct {
 	{
 		dependency: "github.com/cockroachdb/pebble",
 		from:       []string{"internal/store", "internal/store/cryptfs", "internal/store/db", "internal/store/diskfs", "internal/store/inuse", "internal/store/integrity", "internal/store/kv", "internal/store/overlay", "internal/store/purge", "internal/store/salvage", "internal/store/tuning", "internal/store/vlog", "internal/store/volume", "internal/sim/faultdisk", "internal/sim/plaintext", "internal/test/scale"},
-		inTests:    []string{"", "cmd/leat", "internal/backup", "internal/test/damage", "internal/test/e2e/...", "replication"}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
+		inTests:    []string{"", "cmd/leat", "internal/backup", "internal/test/damage", "internal/test/e2e/...", "internal/multiraft"}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
 	},
 	{
 		dependency: "github.com/lni/dragonboat",
-		from:       []string{"replication"},
+		from:       []string{"internal/multiraft"},
 	},
 	{
 		dependency: "github.com/minio/minio-go",

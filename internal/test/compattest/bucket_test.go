@@ -35,7 +35,10 @@ func TestRestoreReleaseBuckets(t *testing.T) {
 	require.NotEmpty(t, archives)
 	for _, archive := range archives {
 		name := strings.TrimSuffix(archive, ".tar.zst")
-		t.Run(filepath.ToSlash(strings.TrimPrefix(name, "testdata"+string(filepath.Separator))), func(t *testing.T) { checkBucket(t, name) })
+		t.Run(filepath.ToSlash(strings.TrimPrefix(name, "testdata"+string(filepath.Separator))), func(t *testing.T) {
+			testenv.GateRuns(t, "08a06da/buckets/plain", "08a06da/buckets/encrypted", "cf791dd/buckets/plain", "cf791dd/buckets/encrypted")
+			checkBucket(t, name)
+		})
 	}
 }
 

@@ -71,6 +71,7 @@ func TestOpenReleaseDirectoriesAsFirstNode(t *testing.T) {
 			continue
 		}
 		t.Run(filepath.Base(filepath.Dir(archive))+"/"+name, func(t *testing.T) {
+			testenv.GateRuns(t, "854814c/standalone", "27ad065/backup", "cf791dd/standalone")
 			synctest.Test(t, func(t *testing.T) {
 				a, want := readContents(t, strings.TrimSuffix(archive, ".tar.zst")+".jsonl.zst")
 				a.Nodes = map[uint64]string{1: host + ":7001"}

@@ -186,7 +186,8 @@ func build(t *testing.T, programs, fragments []snippet) string {
 		prefix+"/fragments", &imported, &cases)
 
 	executable := filepath.Join(t.TempDir(), "snippets.exe")
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s", "-overlay", writeOverlay(t, sources), "-o", executable, "./"+snippetsDir)
+	unoptimized := "-gcflags=./" + snippetsDir + "/...=-N -l"
+	cmd := exec.CommandContext(t.Context(), "go", "build", unoptimized, "-ldflags=-s", "-overlay", writeOverlay(t, sources), "-o", executable, "./"+snippetsDir)
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

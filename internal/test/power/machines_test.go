@@ -65,7 +65,7 @@ func runNode(c *procs.Child) error {
 		cfg.Cluster = &replication.Config{NodeID: uint64(id), RaftAddr: raft[id-1], ClientAddr: clients[id-1], Seeds: make(map[uint64]string),
 			HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, ShardsPerFactor: shards}
 		for i, addr := range raft {
-			cfg.Cluster.Seeds[uint64(i+1)] = addr
+			replication.ConfigOf(cfg.Cluster).Seeds[uint64(i+1)] = addr
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)

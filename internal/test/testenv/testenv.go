@@ -10,9 +10,9 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"runtime"
 	"runtime/debug"
 	"strconv"
+	"strings"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -44,7 +44,6 @@ func Main(m *testing.M, leaks ...goleak.Option) {
 	if !Soak() && flag.Lookup("test.bench").Value.String() == "" {
 		debug.SetGCPercent(gateGCPercent)
 		debug.SetMemoryLimit(gateMemoryLimit)
-		runtime.GOMAXPROCS(1)
 	}
 	goleak.VerifyTestMain(m, leaks...)
 }
@@ -81,6 +80,18 @@ func SoakOnly(t testing.TB, reason string) {
 	if !Soak() {
 		t.Skipf("needs %s=1: %s", soakEnv, reason)
 	}
+}
+
+// GateRuns leaves the repetitions of a scenario to the soak. In the gate, it skips the subtest t unless the name of t ends
+// with one of names.
+func GateRuns(t testing.TB, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if strings.HasSuffix(t.Name(), "/"+strings.ReplaceAll(name, " ", "_")) {
+			return
+		}
+	}
+	SoakOnly(t, "repeats the scenario")
 }
 
 // NeedsCluster skips the test on a 32-bit platform, which has no clustering.

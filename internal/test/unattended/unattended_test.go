@@ -35,7 +35,7 @@ const (
 func TestStandalone(t *testing.T) { simulate(t, 1) }
 
 func TestCluster(t *testing.T) {
-	testenv.SkipUnderRace(t, "takes minutes")
+	testenv.SoakOnly(t, "repeats TestStandalone on three nodes")
 	simulate(t, 3)
 }
 

@@ -26,7 +26,7 @@ var otherFlags = map[string]string{
 	"TopicDefaults.RowTTL":            "--topic-default leat.row.ttl.ms",
 }
 
-// withFlag starts the text of err, which may be nil, with the flag whose value the library has rejected, if any.
+// withFlag returns err, which may be nil, with the flag whose value the library has rejected, if any.
 func withFlag(err error) error {
 	rejected, ok := errors.AsType[*leat.ConfigError](err)
 	if !ok {
@@ -34,10 +34,14 @@ func withFlag(err error) error {
 	}
 	field, _, _ := strings.Cut(rejected.Property, "[") // without the key of a map, as in Cluster.Seeds[1]
 	flag := cmp.Or(otherFlags[field], properties.FlagOf(field))
-	if flag == "" {
+	switch {
+	case flag == "":
 		return err
+	case err != error(rejected): // the text around it says more
+		return fmt.Errorf("%s: %w", flag, err)
 	}
-	return fmt.Errorf("%s: %w", flag, err)
+	key := rejected.Property[len(field):]
+	return fmt.Errorf("%s%s = %s: %s%.0w", flag, key, base.QuoteShort(rejected.Value), rejected.Rule, err)
 }
 
 // IsInvalidSetting reports whether a server has failed because of its settings, so that a restart

@@ -28,6 +28,7 @@ func TestWithFlag(t *testing.T) {
 		require.EqualError(t, err, want+cause.Error())
 		require.ErrorIs(t, err, cause)
 	}
+	require.EqualError(t, withFlag(&leat.ConfigError{Property: "Cluster.Seeds[1]", Value: "x", Rule: "must be valid"}), `--seeds[1] = "x": must be valid`)
 	require.NoError(t, withFlag(nil))
 }
 
@@ -36,7 +37,7 @@ func TestFlagsInMessagesExist(t *testing.T) {
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	new(Config).addFlags(flags)
 	texts := slices.Collect(maps.Values(otherFlags))
-	afterField := regexp.MustCompile(`[A-Z]\w+ \((--[^)]+)\)`)
+	afterField := regexp.MustCompile(`[A-Z]\w+ \((--[-a-z]+(?:, --[-a-z]+)*)\)`)
 	for _, pattern := range []string{"*.go", "replication/*.go", "internal/*/*.go", "internal/*/*/*.go"} {
 		files, err := filepath.Glob("../../../../" + pattern)
 		require.NoError(t, err)

@@ -168,9 +168,12 @@ func (c *Config) Run(ctx context.Context, p *cli.Process) (err error) {
 	}
 	r := Ready{Listen: c.listen, Advertise: c.advertise, Dir: c.dir}
 	var serveClients func(ctx context.Context, log *leat.Log, ready func()) error
-	cfg.Cluster, err = c.ClusterConfig()
+	node, err := c.ClusterConfig()
 	if err != nil {
 		return err
+	}
+	if node != nil { // an interface that holds a nil pointer is not nil
+		cfg.Cluster = node
 	}
 	var releaseBucket func()
 	cfg.Remote, releaseBucket, err = c.remoteConfig()

@@ -20,15 +20,16 @@ import (
 )
 
 func main() {
-	config := leat.Config{Cluster: &replication.Config{Seeds: make(map[uint64]string)}}
+	node := &replication.Config{Seeds: make(map[uint64]string)}
+	config := leat.Config{Cluster: node}
 	flag.StringVar(&config.Dir, "dir", "", "data directory")
-	flag.StringVar(&replication.ConfigOf(config.Cluster).ClientAddr, "listen", "", "client address")
-	flag.StringVar(&replication.ConfigOf(config.Cluster).RaftAddr, "raft-listen", "", "Raft address")
-	flag.Uint64Var(&replication.ConfigOf(config.Cluster).NodeID, "node-id", 0, "node id")
+	flag.StringVar(&node.ClientAddr, "listen", "", "client address")
+	flag.StringVar(&node.RaftAddr, "raft-listen", "", "Raft address")
+	flag.Uint64Var(&node.NodeID, "node-id", 0, "node id")
 	seeds := flag.String("seeds", "", "1=ADDR,2=ADDR,..., in order")
 	flag.Parse()
 	for i, seed := range strings.Split(*seeds, ",") {
-		_, replication.ConfigOf(config.Cluster).Seeds[uint64(i+1)], _ = strings.Cut(seed, "=")
+		_, node.Seeds[uint64(i+1)], _ = strings.Cut(seed, "=")
 	}
 	if err := run(config); err != nil {
 		log.Fatal(err)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 func TestFailedFoldStopsBeforeItsRecord(t *testing.T) {
@@ -122,6 +123,7 @@ func TestFailingVersionIsNotDeleted(t *testing.T) {
 
 func TestLargeRowsAreCommittedInParts(t *testing.T) {
 	everywhere(t, func(s *site) {
+		testenv.GateRuns(s, "standalone")
 		open := func(version, size int) *leat.Aggregate[string, string] {
 			a, err := leat.OpenAggregate(s.ctx, s.events, "large", leat.StringCodec(), leat.StringCodec(),
 				func(r record) []string { return []string{r.Key, r.Key} },

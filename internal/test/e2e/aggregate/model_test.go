@@ -29,7 +29,10 @@ func TestAggregateMatchesAPlainFold(t *testing.T) {
 		if testenv.Soak() {
 			seed += testenv.Seed() << 8
 		}
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { newModel(t, seed).run() }) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			testenv.GateRuns(t, "0", "2", "3", "4") // each topology, and both kinds of writers
+			synctest.Test(t, func(t *testing.T) { newModel(t, seed).run() })
+		})
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/replication"
 	"github.com/leatlog/leat/replication/replicationtest"
@@ -34,6 +35,7 @@ func TestCopyingReplicasMakesNoNodeSick(t *testing.T) {
 		"replaced disk":             {3, func(c *cluster) { c.Wipe(3); c.Start(3) }},
 	} {
 		t.Run(name, func(t *testing.T) {
+			testenv.GateRuns(t, "replaced disk")
 			run(t, func(t *testing.T, c *cluster) {
 				_, err := c.Node(1).CreateTopic(c.ctx, "spread", leat.TopicConfig{Partitions: partitions, Spread: true})
 				require.NoError(t, err)

@@ -127,7 +127,7 @@ func TestKafkaAccessInvalidConfig(t *testing.T) {
 		`duplicate user "a"`:                  {Users: []leat.KafkaUser{{Name: "a", Password: "1"}, {Name: "a", Password: "2"}}},
 		`Rules[0]: invalid resource "orders"`: {Rules: []leat.KafkaRule{{User: "a", Operation: "read", Resource: "orders"}}},
 		`Rules[0]: unknown operation "reed"`:  {Rules: []leat.KafkaRule{{User: "a", Operation: "reed", Resource: "topic:a"}}},
-		"field Tokens: ":                      {Tokens: &leat.KafkaTokens{Keys: "/there/is/no/such.json"}},
+		"field Tokens (--token-keys): ":       {Tokens: &leat.KafkaTokens{Keys: "/there/is/no/such.json"}},
 	} {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		require.NoError(t, err)

@@ -287,8 +287,7 @@ func TestJoinWithoutTLSNeedsSuperuser(t *testing.T) {
 		}
 		_, err = open(2, "", "")
 		require.ErrorContains(t, err, "no superuser's password")
-		require.ErrorContains(t, err, "KafkaAccess.Admin")
-		require.NotContains(t, err.Error(), "--admin", "the command puts the flag in place of the field")
+		require.ErrorContains(t, err, "KafkaAccess.Admin (--admin)")
 		second, err := open(2, "root", "r00t")
 		require.NoError(t, err)
 		require.NoError(t, second.Close())

@@ -119,7 +119,7 @@ func TestRedeployFailsNoRequest(t *testing.T) {
 }
 
 func TestManualShowsTheTestedRecipe(t *testing.T) {
-	source, err := os.ReadFile("redeploy_recipe_test.go")
+	source, err := os.ReadFile("directory_redeploy_recipe_test.go")
 	require.NoError(t, err)
 	page, err := os.ReadFile("../../../../docs/how-to/redeploy.md")
 	require.NoError(t, err)

@@ -418,7 +418,7 @@ func hungCalls() map[string]func(h *hungCall) error {
 func TestHungCallsCoverTheAPI(t *testing.T) {
 	var api string
 	for section := range strings.SplitSeq("\n"+string(prepared(os.ReadFile("../../../../docs/api.txt"))), "\npackage ") {
-		if strings.HasPrefix(section, "leat ") || strings.HasPrefix(section, "mirror ") {
+		if name, _, _ := strings.Cut(section, " "); name == "leat" || name == "mirror" || name == "replication" {
 			api += section
 		}
 	}

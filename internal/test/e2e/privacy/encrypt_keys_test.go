@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 func TestWrongKeyChangesNothing(t *testing.T) {
@@ -142,7 +143,7 @@ func TestPowerLossInFirstOpenAndInRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for fsync, more := 1, true; more; fsync++ {
 			more = false
-			for _, percent := range []int{0, 50, 100} {
+			for _, percent := range testenv.Size([]int{50}, []int{0, 50, 100}) {
 				disk := faultdisk.New(uint64(fsync))
 				more = crashInOpen(t, disk, keys(1), fsync, percent) || more
 				l := open(t, onDisk(disk, keys(1)))

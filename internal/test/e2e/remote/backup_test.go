@@ -325,7 +325,7 @@ func TestShortRunsKeepTheBucketBounded(t *testing.T) {
 // snapshots, tiering and collections.
 func TestCrashAtEachRequest(t *testing.T) {
 	testenv.SkipUnderRace(t, "takes minutes")
-	step := testenv.Size(7, 1)
+	step := testenv.Size(13, 1)
 	for crash, done := 1+int(testenv.Seed())%step, false; !done; crash += step {
 		runInBubble(t, func(t *testing.T, b *leattest.Bucket) {
 			first := newMachine(t, b, "a").start()

@@ -55,6 +55,7 @@ func TestQueriesMatchAFullScan(t *testing.T) {
 	for _, mode := range []string{"standalone", "dialed", "cluster"} {
 		for n := range testenv.Size[uint64](2, 40) {
 			t.Run(fmt.Sprint(mode, "/", n), func(t *testing.T) {
+				testenv.GateRuns(t, "standalone/0", "dialed/1", "cluster/1")
 				synctest.Test(t, func(t *testing.T) {
 					m := &model{t: t, rng: rand.New(rand.NewPCG(testenv.Seed(), n)), partitions: 1 + 2*int(n%2), dialed: mode == "dialed", dir: t.TempDir()}
 					if mode == "cluster" {

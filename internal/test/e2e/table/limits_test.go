@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/replication/replicationtest"
 )
@@ -25,7 +26,10 @@ func onEachLog(t *testing.T, fn func(t *testing.T, l *leat.Log)) {
 		"cluster":        func(t *testing.T) *leat.Log { return replicationtest.NewCluster(t, 3).Node(1) },
 		"dialed cluster": func(t *testing.T) *leat.Log { return replicationtest.NewCluster(t, 3).DialLog() },
 	} {
-		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { fn(t, open(t)) }) })
+		t.Run(name, func(t *testing.T) {
+			testenv.GateRuns(t, "standalone", "dialed", "cluster")
+			synctest.Test(t, func(t *testing.T) { fn(t, open(t)) })
+		})
 	}
 }
 

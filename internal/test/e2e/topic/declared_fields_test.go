@@ -98,6 +98,7 @@ type testLog struct {
 func onEachLog(t *testing.T, test func(t *testing.T, l testLog)) {
 	for _, kind := range []string{"standalone", "dialed", "cluster", "dialed cluster"} {
 		t.Run(kind, func(t *testing.T) {
+			testenv.GateRuns(t, "standalone", "dialed", "cluster")
 			synctest.Test(t, func(t *testing.T) {
 				var logged fixture.LogBuffer
 				logger, bucket := slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelWarn})), leattest.NewBucket()

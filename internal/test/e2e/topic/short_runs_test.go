@@ -209,7 +209,7 @@ func TestShortRunsAlertWhenWorkIsOverdue(t *testing.T) {
 					require.Less(t, runs, 5, "there is no alert")
 					alert = alertsAfterRun()
 				}
-				require.Regexp(t, "^"+job+" is overdue.* raise "+limit+"$", alert)
+				require.Regexp(t, "^"+job+" is overdue.* raise "+limit+` \(--[a-z-]+\)$`, alert)
 				require.Contains(t, logged.String(), `msg="background work is overdue" alert="`+job)
 
 				rate = 1 << 30

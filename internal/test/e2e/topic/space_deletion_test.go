@@ -17,7 +17,7 @@ import (
 // The table is several times as large as the free space, and its keys arrive in no order, so every sstable has some of
 // the expired rows. A tombstone takes as much space as such a row.
 func TestExpiryOfSmallRowsFreesFullDisk(t *testing.T) {
-	testenv.SkipUnderRace(t, "writes 300,000 rows")
+	testenv.SoakOnly(t, "writes 300,000 rows")
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachines(t, 1)
 		m.short = []int{1}

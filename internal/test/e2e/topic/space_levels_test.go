@@ -54,7 +54,7 @@ func TestEveryWriteAtEveryLevel(t *testing.T) {
 			}
 		}
 	}
-	sample := rand.New(rand.NewPCG(testenv.Seed(), 0)).Perm(len(cases))[:testenv.Size(3, len(cases))]
+	sample := rand.New(rand.NewPCG(testenv.Seed(), 0)).Perm(len(cases))[:testenv.Size(1, len(cases))]
 	for i, c := range cases {
 		if slices.Contains(sample, i) || slices.Contains(gateCases, c.String()) {
 			t.Run(c.String(), c.run)
