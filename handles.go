@@ -10,12 +10,13 @@ import (
 	"github.com/leatlog/leat/internal/tx/update"
 )
 
-// The exported types are handles: each keeps its state in a field "inner" of type any, and a function here returns it.
+// Log and the types that its methods lead to are handles: each keeps its state in a field "inner" of type any, and a function here returns it.
 //
 // The compiler instantiates the generic methods of every type that a package can reach through fields and methods, even
 // unexported ones. With typed fields, each package of a program that names *leat.Log would compile over a thousand of them
 // again. The signature of a function is read only by its callers, so these are functions and not methods.
-// TestHandlesAreCheapToName in internal/test/archtest checks the result.
+// TestHandlesAreCheapToName in internal/test/archtest checks the result. A package that names a generic type, such as Index,
+// compiles its methods anyway, so those types hide nothing.
 
 func instanceOf(l *Log) *instance                 { return l.inner.(*instance) }
 func topicOf(t *Topic) *catalog.Topic             { return t.inner.(*catalog.Topic) }

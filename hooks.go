@@ -208,7 +208,7 @@ func (in *instance) reportDamage() {
 // locks here that the Log's methods need.
 func (in *instance) storageFailed(err error) {
 	in.failed.Do(func() {
-		if errors.Is(err, db.ErrSalvageDue) && in.engineOpened.CompareAndSwap(false, true) {
+		if errors.Is(err, db.ErrSalvageDue) && in.started.CompareAndSwap(false, true) {
 			return // Open starts again, and the program never sees this Log
 		}
 		if h := in.cfg.Hooks.StorageFailed; h != nil {

@@ -101,10 +101,10 @@ type localParts struct {
 	authentication         clientauth.Declarations // for ServeKafka
 	inheritsAuthentication plug.Inherits
 
-	engineOpened atomic.Bool // set by Open, or by an earlier stop for a damaged file
-	failed       sync.Once
-	failedHook   sync.WaitGroup // running StorageFailed and DataDamaged hooks
-	damages      damageReporter
+	started    atomic.Bool // set by start, or by an earlier stop for a damaged file
+	failed     sync.Once
+	failedHook sync.WaitGroup // running StorageFailed and DataDamaged hooks
+	damages    damageReporter
 }
 
 // child is a producer, consumer or group member, closed with its Log.

@@ -1,11 +1,9 @@
 package leat
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
@@ -14,15 +12,10 @@ import (
 	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/plug"
-	"github.com/leatlog/leat/internal/coordinator/coordhost"
-	"github.com/leatlog/leat/internal/dial/client"
-	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/directory/dirlock"
 	"github.com/leatlog/leat/internal/directory/readonly"
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/engine/local"
-	"github.com/leatlog/leat/internal/group/groupconfig"
-	"github.com/leatlog/leat/internal/queue/deadletter"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/standalone"
 	"github.com/leatlog/leat/internal/store"
@@ -97,7 +90,7 @@ func openOnce(ctx context.Context, given Config) (_ *Log, err error) {
 	in.policy = in.newPolicy(policyOf(&given))
 	in.shares = in.newShareManager()
 	if err := in.openEngine(ctx); err != nil {
-		in.calls.Offload.Close()
+		in.calls.Offload.Close() // the engine is the first to have given it goroutines
 		in.shares.Close()
 		return nil, errors.Join(in.mapError(err), in.remote.Close(), in.store.Close())
 	}
@@ -226,6 +219,7 @@ func (in *instance) openEngine(ctx context.Context) error {
 		Shares:  in.shares,
 		Offload: in.calls.Offload,
 	}
+	// A directory that is a backup must first become that of a Log, also if a cluster is going to start from it.
 	if err := standalone.Restore(ctx, host{in}, m, in.cfg.clustered()); err != nil {
 		return err
 	}
@@ -250,6 +244,8 @@ func (in *instance) openStandalone(ctx context.Context, m local.Machine) error {
 	return in.policy.Declare(ctx, e)
 }
 
+// openNode lets package replication open the cluster engine. It hands that to setEngine through host.SetEngine, because the
+// Log needs its engine before the node serves clients.
 func (in *instance) openNode(ctx context.Context, node plug.Node, m local.Machine) (err error) {
 	in.inheritsAuthentication, err = node.Open(ctx, plug.Log{
 		Host:          host{in},
@@ -263,9 +259,10 @@ func (in *instance) openNode(ctx context.Context, node plug.Node, m local.Machin
 	return err
 }
 
-// start starts the background work and the socket of a Log that has all its parts.
+// start starts the background work and the socket of a Log that has all its parts. Close waits for the functions of calls.Go.
+// It ends calls.Stopping() before it flushes the producers, and calls.Context() afterwards.
 func (in *instance) start(ctx context.Context, simulatedDisk bool) error {
-	if !in.engineOpened.CompareAndSwap(false, true) {
+	if !in.started.CompareAndSwap(false, true) {
 		// The store has stopped for a damaged file while the engine was opening; see storageFailed.
 		return db.ErrSalvageDue
 	}
@@ -294,31 +291,4 @@ func (in *instance) start(ctx context.Context, simulatedDisk bool) error {
 		return err
 	}
 	return in.cfg.Socket.open(ctx, in.log)
-}
-
-// dialLog implements Dial for a valid config.
-func dialLog(ctx context.Context, cfg *DialConfig) (*Log, error) {
-	own := Config{Dir: strings.Join(cfg.Addrs, ","), Logger: cfg.Logger, Clock: cfg.Clock, Hooks: cfg.Hooks, MemoryBudget: cfg.MemoryBudget, IndexBytes: cfg.IndexBytes}
-	in := newInstance(seam.With(own, seam.DialMachine(ctx)).withDefaults())
-	c, err := client.Connect(ctx, client.Options{Host: host{in}, Catalog: in.catalog, Guard: in.clock, Memory: in.memory, Closing: in.calls.Stopping().Done(),
-		Options: session.Options{Addrs: cfg.Addrs, Dial: cfg.connect, SASL: cfg.SASL, ClientID: cmp.Or(cfg.ClientID, "leat"), Logger: in.cfg.Logger, Wait: cfg.Wait}})
-	if err != nil {
-		return nil, err
-	}
-	s := c.Server()
-	in.cfg.Groups.SessionTimeout, in.cfg.Groups.HeartbeatInterval = s.SessionTimeout, s.HeartbeatInterval
-	in.connection, in.calls.Outages = c, c.OnOutage
-	in.admin = &catalog.Admin{Catalog: in.catalog, Calls: in.calls, Topics: c, Sync: c.Sync, ServerAutoCreates: func() bool { return c.Server().AutoCreate },
-		HasBucket: true} // the server checks
-	in.groups = coordhost.NewGroups(coordhost.GroupOptions{Config: (*groupconfig.Config)(&in.cfg.Groups), Backend: c, Configs: c, Dialed: true})
-	in.setBackend(c, c)
-	in.deadLetters = deadletter.NewMover(deadletter.Options{Topics: in.admin, Updates: in.updates}) // for the topic of Process
-	in.opened.Store(true)
-	return in.log, nil
-}
-
-// connection is the part of client.Client that a dialed Log uses outside its backend.
-type connection interface {
-	State() session.State
-	Disconnect(cause error)
 }

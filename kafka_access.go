@@ -185,7 +185,7 @@ type KafkaDenial struct {
 // WithKafkaAccess enables authentication and authorization. The listener fails to start if no user
 // who can manage users and ACLs would be able to authenticate.
 //
-// On a listener in ClusterConfig, or on any listener of a standalone Log, it secures the whole Log, its checkpoints and its backups:
+// On a listener in replication.Config, or on any listener of a standalone Log, it secures the whole Log, its checkpoints and its backups:
 // listeners without the option inherit these settings, even while running. Users, PlainUsers, Rules, Tokens, Login,
 // ScramKeys, Allow and mandatory client certificates cannot be inherited. ServeKafka or Open then
 // returns [ErrAuthenticationRequired], and a running node rejects all clients.

@@ -26,7 +26,8 @@ import (
 	"github.com/leatlog/leat/internal/store/db"
 )
 
-// Only this file and listeners.go import the cluster engine. tools/platforms.sh relies on that.
+// Only this file and listeners.go import the cluster engine, so that tools/platforms.sh can leave it out of the tests on a
+// 32-bit platform.
 
 // The two limits must be equal, or this does not compile.
 var _ [engine.ClusterBatchBytesMax]struct{} = [core.MaxBatchBytes]struct{}{}
@@ -168,9 +169,6 @@ func recoverNode(ctx context.Context, cfg *leat.Config, what RecoverConfig) (Rec
 		Network: machine.Network,
 		Clock:   cfg.Clock,
 		Logger:  statelog.OrDefault(cfg.Logger),
-	}
-	if asked.Clock == nil {
-		asked.Clock = base.SystemClock{}
 	}
 	for i, report := range what.Others {
 		other, err := recovery.ParseRemains(report)

@@ -67,9 +67,6 @@ func (ls *listeners) declare(ctx context.Context, name string) (*clientauth.List
 		return nil, err
 	}
 	o := kafka.Apply(kafka.Options{}, opts)
-	if o.Access != nil && o.NoAuthentication {
-		return nil, &leat.ConfigError{Property: "Cluster.Kafka", Value: "WithKafkaNoAuthentication", Rule: "must not be combined with WithKafkaAccess"}
-	}
 	if o.Access != nil && ls.users.Secret() == "" {
 		if err := ls.engine.Core.AwaitFounders(ctx); err != nil {
 			return nil, err

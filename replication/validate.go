@@ -65,6 +65,8 @@ func (c *Config) validate() error {
 	case c.kafkaOptions().TLS != nil:
 		return bad("Kafka", "WithKafkaTLS", "must not be used: nodes also connect to ClientAddr, so set Cluster.TLS, whose ClientAuth and "+
 			"ClientCAs control client certificates")
+	case c.kafkaOptions().Access != nil && c.kafkaOptions().NoAuthentication:
+		return bad("Kafka", "WithKafkaNoAuthentication", "must not be combined with WithKafkaAccess")
 	case c.RaftAddr == c.ClientAddr:
 		return bad("ClientAddr", c.ClientAddr, "must differ from RaftAddr (--raft-advertise)")
 	case c.ReplicationFactor < 0 || c.ReplicationFactor > topicconfig.ReplicationFactorMax:
@@ -74,7 +76,7 @@ func (c *Config) validate() error {
 	case c.HeartbeatInterval != 0 && c.HeartbeatInterval < brokerHeartbeatMin:
 		return bad("HeartbeatInterval", c.HeartbeatInterval.String(), "must be at least 50ms")
 	case cmp.Or(c.SessionTimeout, defaultBrokerSession) <= cmp.Or(c.HeartbeatInterval, defaultBrokerHeartbeat):
-		return bad("SessionTimeout", c.SessionTimeout.String(), "must be more than HeartbeatInterval (--node-heartbeat-interval)")
+		return bad("SessionTimeout", c.withDefaults().SessionTimeout.String(), "must be more than HeartbeatInterval (--node-heartbeat-interval)")
 	case c.ReplaceAfter > 0 && c.ReplaceAfter <= cmp.Or(c.SessionTimeout, defaultBrokerSession):
 		return bad("ReplaceAfter", c.ReplaceAfter.String(), "must be more than SessionTimeout (--node-session-timeout), or negative for never")
 	case c.CloseTimeout < 0:

@@ -177,7 +177,7 @@ func serveAndReplace(t *testing.T, url string) (key string) {
 		return status != http.StatusOK
 	}, time.Minute, 10*time.Millisecond)
 	require.Equal(t, exitFailed, old.end(t, syscall.SIGTERM))
-	require.NotContains(t, old.diagnostics(), "RemoteConfig")
+	require.Contains(t, old.diagnostics(), "--bucket-take-over")
 	require.Contains(t, rejected(with(oldDir)...), "another writer")
 	require.Zero(t, successor.end(t, syscall.SIGTERM), successor.diagnostics())
 	mustLeat(t, "", "backup", "verify", url, "--bucket-key-file", key)

@@ -67,7 +67,7 @@ func TestFoundingRejectsUnconvertibleDirectory(t *testing.T) {
 	cfg := nodeConfig(t, 2, dir, map[uint64]string{1: addrtest.Free(t)})
 	replication.ConfigOf(cfg.Cluster).Join = true
 	_, err := leat.Open(t.Context(), cfg)
-	require.ErrorContains(t, err, "Join requires an empty directory: open an empty directory instead")
+	require.ErrorContains(t, err, "Join (--join) requires an empty directory: open an empty directory instead")
 	requireStandalone(t, dir)
 
 	// The other seeds are down.

@@ -16,7 +16,7 @@ import (
 
 // Machine is the environment of a Log. Zero values select the operating system's.
 type Machine struct {
-	// FS is the file system of the Log's directory.
+	// FS is the file system of the Log's directory. Open replaces it with its views for InMemory, Encryption and ReadOnly.
 	FS db.FS
 	// ApartBytes, DelaySync and HoldCompactions are passed to db.Options.
 	ApartBytes      int

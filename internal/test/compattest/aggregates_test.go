@@ -348,6 +348,7 @@ func (m *metered) checkMirror(l *leat.Log) {
 	stop()
 	require.NoError(m, running.Wait())
 	require.NoError(m, err)
+	time.Sleep(time.Second) // Flush does not wait for the markers of the last transaction
 	require.Equal(m, m.values(edge, "sales"), m.values(l, "copied"))
 }
 

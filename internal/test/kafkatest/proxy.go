@@ -1,6 +1,7 @@
 package kafkatest
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"io"
@@ -158,11 +159,12 @@ func relay(from io.Reader, to io.Writer, change func(frame []byte) []byte) {
 		if _, err := io.ReadFull(from, size[:]); err != nil {
 			return
 		}
-		frame := make([]byte, binary.BigEndian.Uint32(size[:]))
-		if _, err := io.ReadFull(from, frame); err != nil {
+		// The buffer grows with the bytes that arrive. The CLI probes a silent broker with TLS, whose first bytes read as 369 MB.
+		var body bytes.Buffer
+		if _, err := io.CopyN(&body, from, int64(binary.BigEndian.Uint32(size[:]))); err != nil {
 			return
 		}
-		frame = change(frame)
+		frame := change(body.Bytes())
 		if frame == nil {
 			return
 		}

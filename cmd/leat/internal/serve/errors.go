@@ -16,7 +16,7 @@ import (
 )
 
 // A message of the library that advises a setting names both its field and its flag. Only the Property of a
-// leat.ConfigError is a bare field, so this file adds its flag.
+// leat.ConfigError is a bare field, so withFlag replaces it.
 
 // otherFlags has the flags for the Properties that are not the path of a field in properties.Settings.
 var otherFlags = map[string]string{
@@ -34,14 +34,13 @@ func withFlag(err error) error {
 	}
 	field, _, _ := strings.Cut(rejected.Property, "[") // without the key of a map, as in Cluster.Seeds[1]
 	flag := cmp.Or(otherFlags[field], properties.FlagOf(field))
-	switch {
-	case flag == "":
+	if flag == "" {
 		return err
-	case err != error(rejected): // the text around it says more
-		return fmt.Errorf("%s: %w", flag, err)
 	}
 	key := rejected.Property[len(field):]
-	return fmt.Errorf("%s%s = %s: %s%.0w", flag, key, base.QuoteShort(rejected.Value), rejected.Rule, err)
+	reworded := fmt.Sprintf("%s%s = %s: %s", flag, key, base.QuoteShort(rejected.Value), rejected.Rule)
+	text := strings.Replace(err.Error(), rejected.Error(), reworded, 1) // keeps what the callers have added around it
+	return fmt.Errorf("%s%.0w", text, err)
 }
 
 // IsInvalidSetting reports whether a server has failed because of its settings, so that a restart

@@ -18,17 +18,16 @@ import (
 
 func TestWithFlag(t *testing.T) {
 	for property, want := range map[string]string{
-		"MemTableBytes":    "--memtable-bytes: ",
-		"Cluster.Seeds[1]": "--seeds: ",
-		"Cluster.TLS":      "--tls-cert, --tls-key, --raft-tls-ca: ",
-		"retention.ms":     "",
+		"MemTableBytes":    `--memtable-bytes`,
+		"Cluster.Seeds[1]": `--seeds[1]`,
+		"Cluster.TLS":      `--tls-cert, --tls-key, --raft-tls-ca`,
+		"retention.ms":     `leat: invalid config: "retention.ms"`,
 	} {
 		cause := fmt.Errorf("listener: %w", &leat.ConfigError{Property: property, Value: "Seeds", Rule: "must be valid"})
 		err := withFlag(cause)
-		require.EqualError(t, err, want+cause.Error())
+		require.EqualError(t, err, "listener: "+want+` = "Seeds": must be valid`)
 		require.ErrorIs(t, err, cause)
 	}
-	require.EqualError(t, withFlag(&leat.ConfigError{Property: "Cluster.Seeds[1]", Value: "x", Rule: "must be valid"}), `--seeds[1] = "x": must be valid`)
 	require.NoError(t, withFlag(nil))
 }
 

@@ -84,7 +84,7 @@ func (c *Config) kafkaOptions(t *tls.Config) []leat.KafkaOption {
 	return o
 }
 
-// clusterKafkaOptions is kafkaOptions for a cluster node, whose ClusterConfig already sets TLS and
+// clusterKafkaOptions is kafkaOptions for a cluster node, whose replication.Config already sets TLS and
 // the client addresses.
 func (c *Config) clusterKafkaOptions() []leat.KafkaOption {
 	clients := *c

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // A worn disk, or a file system with checksums, returns an error instead of corrupt bytes.
@@ -32,7 +33,8 @@ func TestScrubReportsAndSkipsBadSector(t *testing.T) {
 			return nil
 		}))
 		l := fixture.Open(t, cfg)
-		fixture.Produce(t, l, "first", 0, strings.Repeat("v", 2000))
+		value := string(testenv.Noise(2000))
+		fixture.Produce(t, l, "first", 0, value)
 		require.NoError(t, fixture.Store(l).Flush())
 		bySize := func(a, b string) int {
 			return cmp.Compare(prepared(disk.FS().Stat(a)).Size(), prepared(disk.FS().Stat(b)).Size())
@@ -51,7 +53,7 @@ func TestScrubReportsAndSkipsBadSector(t *testing.T) {
 		l = fixture.Open(t, cfg)
 		time.Sleep(15 * time.Minute)
 		require.Empty(t, l.Alerts())
-		require.Equal(t, []string{strings.Repeat("v", 2000)}, fixture.CommittedValues(t, l, "first"))
+		require.Equal(t, []string{value}, fixture.CommittedValues(t, l, "first"))
 	})
 }
 
