@@ -171,9 +171,11 @@ type Config struct {
 	// Cluster makes the Log a cluster node. Set it to a *replication.Config. If nil, the Log is standalone.
 	Cluster Cluster
 
+	//lint:ignore U1000 package seam reaches it through its promoted method
 	machineSlot // lets leat's tests substitute the disk and the network
 }
 
+//lint:ignore U1000 see Config
 type machineSlot = seam.Slot
 
 // Cluster is the type of Config.Cluster. Its only implementation is [replication.Config], so that only programs that

@@ -81,7 +81,7 @@ func TestCloseBeforeServing(t *testing.T) {
 	require.NoError(t, ls.Bind())
 	log := leattest.New(t)
 	ls.Serve(func(ctx context.Context, _ string, ln net.Listener) error {
-		<-ctx.Done() // serving begins only once it is told to stop
+		<-ctx.Done() // serving begins only after the cancellation
 		return log.ServeKafka(ctx, ln)
 	})
 	require.NoError(t, ls.Close())
