@@ -32,7 +32,7 @@ func main() {
 // run rewrites the packages that match the patterns in dir, with their tests.
 func run(out io.Writer, dir string, patterns []string) error {
 	if len(patterns) == 0 {
-		return errors.New("name the packages to rewrite, for example ./...")
+		return errors.New("name the packages to rewrite; ./... stands for all")
 	}
 	// Once leat is upgraded, the program no longer compiles. So all types come from source, and type errors are expected.
 	cfg := &packages.Config{Mode: packages.LoadAllSyntax, Dir: dir, Tests: true, Fset: token.NewFileSet()}
