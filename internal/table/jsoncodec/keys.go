@@ -22,25 +22,25 @@ func (l *layout) describe(enclosing []*layout, exact bool) string {
 		return "recursive"
 	}
 	enclosing = append(enclosing, l)
-	switch kind := l.Kind(); {
+	switch kind := l.Type.Kind(); {
 	case l.Type == reflect.TypeFor[time.Time]():
 		return "time"
 	case l.encodesItself && exact:
-		return l.String()
+		return l.Type.String()
 	case l.encodesItself:
 		return "custom"
 	case kind == reflect.Pointer && exact:
 		return "*" + l.elem.describe(enclosing, exact)
 	case kind == reflect.Pointer:
 		return l.elem.describe(enclosing, exact)
-	case kind == reflect.Slice && l.elem.Kind() == reflect.Uint8:
+	case kind == reflect.Slice && l.elem.Type.Kind() == reflect.Uint8:
 		return "bytes"
 	case kind == reflect.Slice:
 		return "[]" + l.elem.describe(enclosing, exact)
 	case kind == reflect.Array:
-		return fmt.Sprintf("[%d]%s", l.Len(), l.elem.describe(enclosing, exact))
+		return fmt.Sprintf("[%d]%s", l.Type.Len(), l.elem.describe(enclosing, exact))
 	case kind == reflect.Map && exact:
-		return fmt.Sprintf("map[%v]%s", l.Key().Kind(), l.elem.describe(enclosing, exact))
+		return fmt.Sprintf("map[%v]%s", l.Type.Key().Kind(), l.elem.describe(enclosing, exact))
 	case kind == reflect.Map:
 		return "map " + l.elem.describe(enclosing, exact)
 	case kind == reflect.Struct:

@@ -14,7 +14,8 @@ import (
 
 // use is a type at one place in a value. JSON calls the methods of its pointer only if it is addressable.
 type use struct {
-	reflect.Type
+	// Type is not embedded: its promoted MethodByName would make the linker keep every exported method of the program.
+	Type        reflect.Type
 	addressable bool
 }
 
@@ -73,24 +74,24 @@ func (s *survey) visit(t use) *layout {
 	}
 	l := &layout{use: t}
 	s.seen[t] = l
-	if m := methodOf(use{t.Type, true}, unmarshalers); m != nil && t.Kind() != reflect.Pointer { // a decoded value is addressable
+	if m := methodOf(use{t.Type, true}, unmarshalers); m != nil && t.Type.Kind() != reflect.Pointer { // a decoded value is addressable
 		mayIgnoreMembers := m.name != "UnmarshalText" && t.Type != reflect.TypeFor[time.Time]()
 		s.decodesItself = s.decodesItself || mayIgnoreMembers
 		s.unread = cmp.Or(s.unread, m.checkPromoted(t.Type, nil))
 	}
-	switch kind, m := t.Kind(), methodOf(t, marshalers); {
+	switch kind, m := t.Type.Kind(), methodOf(t, marshalers); {
 	case kind == reflect.Interface:
 		s.hasInterface = true
 	case kind == reflect.Pointer:
-		l.elem = s.visit(use{t.Elem(), true})
+		l.elem = s.visit(use{t.Type.Elem(), true})
 	case m != nil:
 		l.encodesItself = true
 		s.omission = cmp.Or(s.omission, m.checkPromoted(t.Type, nil))
 	case kind == reflect.Slice, kind == reflect.Array:
-		l.elem = s.visit(use{t.Elem(), kind == reflect.Slice || t.addressable})
+		l.elem = s.visit(use{t.Type.Elem(), kind == reflect.Slice || t.addressable})
 	case kind == reflect.Map:
-		s.visit(use{Type: t.Key()})
-		l.elem = s.visit(use{Type: t.Elem()})
+		s.visit(use{Type: t.Type.Key()})
+		l.elem = s.visit(use{Type: t.Type.Elem()})
 	case kind == reflect.Struct:
 		s.visitStruct(l)
 	}
@@ -99,7 +100,7 @@ func (s *survey) visit(t use) *layout {
 
 func (s *survey) visitStruct(l *layout) {
 	fields := fieldsOf(field{use: l.use}, nil)
-	if l.Size() > 0 && !slices.ContainsFunc(fields, func(f field) bool { return f.role == stored || f.role == skipped }) {
+	if l.Type.Size() > 0 && !slices.ContainsFunc(fields, func(f field) bool { return f.role == stored || f.role == skipped }) {
 		s.omits("would store %v as {}, because it has no exported fields: export them, implement json.Marshaler, "+
 			"or use a pointer if only that implements it", l.Type)
 	}
@@ -152,7 +153,7 @@ func (l *layout) member(name string) (_ *layout, declared bool) {
 	switch {
 	case l == nil:
 		return nil, false
-	case l.Kind() == reflect.Pointer:
+	case l.Type.Kind() == reflect.Pointer:
 		return l.elem.member(name)
 	}
 	i := slices.IndexFunc(l.members, func(f field) bool { return f.name == name })
@@ -169,17 +170,17 @@ func (l *layout) member(name string) (_ *layout, declared bool) {
 // embed parent.
 func fieldsOf(parent field, enclosing []reflect.Type) (fields []field) {
 	enclosing = append(enclosing, parent.Type)
-	for sf := range parent.Fields() {
+	for sf := range parent.Type.Fields() {
 		tag := sf.Tag.Get("json")
 		name, options, _ := strings.Cut(tag, ",")
 		f := field{use: use{sf.Type, parent.addressable}, name: cmp.Or(name, sf.Name), options: options}
 		f.path = strings.TrimPrefix(parent.path+"."+sf.Name, ".")
 		f.index = slices.Concat(parent.index, sf.Index)
 		inner := f
-		if f.Kind() == reflect.Pointer {
-			inner.use = use{f.Elem(), true}
+		if f.Type.Kind() == reflect.Pointer {
+			inner.use = use{f.Type.Elem(), true}
 		}
-		isStruct := inner.Kind() == reflect.Struct
+		isStruct := inner.Type.Kind() == reflect.Struct
 		switch {
 		case tag == "-":
 			f.role = skipped
@@ -209,11 +210,11 @@ func fieldsOf(parent field, enclosing []reflect.Type) (fields []field) {
 
 // eachInterface calls fn with the value of each interface that JSON encodes as a part of v.
 func (l *layout) eachInterface(v reflect.Value, fn func(any)) {
-	isLeaf := func(l *layout) bool { return l.elem == nil && l.members == nil && l.Kind() != reflect.Interface }
+	isLeaf := func(l *layout) bool { return l.elem == nil && l.members == nil && l.Type.Kind() != reflect.Interface }
 	if !v.IsValid() || isLeaf(l) || (l.elem != nil && isLeaf(l.elem)) {
 		return
 	}
-	switch l.Kind() {
+	switch l.Type.Kind() {
 	case reflect.Interface:
 		fn(v.Interface())
 	case reflect.Pointer:
@@ -261,7 +262,7 @@ var unmarshalers = []marshaler{
 // methodOf returns the candidate that JSON calls for t, or nil.
 func methodOf(t use, candidates []marshaler) *marshaler {
 	for i, m := range candidates {
-		if t.Implements(m.iface) || (t.addressable && reflect.PointerTo(t.Type).Implements(m.iface)) {
+		if t.Type.Implements(m.iface) || (t.addressable && reflect.PointerTo(t.Type).Implements(m.iface)) {
 			return &candidates[i]
 		}
 	}

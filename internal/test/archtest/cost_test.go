@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -72,10 +73,16 @@ func TestNamingTheStoreCompilesNoPebbleGenerics(t *testing.T) {
 	assert.False(t, instantiates(module+"/internal/store", "store.Store"))
 }
 
-func TestQuickstartLinksNoListener(t *testing.T) {
+// One call of a reflect method with a variable name, anywhere, makes the linker keep every exported method, and so the listener.
+func TestProgramOfReadmeLinksNoListener(t *testing.T) {
 	dependOnTree(t)
-	program := filepath.Join(t.TempDir(), "quickstart")
-	goLines(t, "build", "-ldflags=-s", "-o", program, "./examples/quickstart")
+	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
+	require.NoError(t, err)
+	_, source, _ := strings.Cut(string(readme), "```go\n")
+	source, _, _ = strings.Cut(source, "```")
+	flag, path := overlay(t, source)
+	program := filepath.Join(t.TempDir(), "readme")
+	goLines(t, "build", flag, "-ldflags=-s", "-o", program, path)
 	binary, err := os.ReadFile(program)
 	require.NoError(t, err)
 	links := func(functions string) bool { return bytes.Contains(binary, []byte("leat/internal/"+functions)) }
