@@ -3,7 +3,8 @@
 //
 //	go run github.com/leatlog/leat/tools/leatfix@latest ./...
 //
-// It prints the name of each file that it changes, and changes nothing if it is repeated.
+// It prints the name of each file that it changes, and changes nothing if it is repeated. In the files of another platform or
+// build tag it only replaces names, so repeat it with that GOOS or with GOFLAGS=-tags=NAME.
 package main
 
 import (
@@ -31,8 +32,8 @@ func main() {
 
 // run rewrites the packages that match the patterns in dir, with their tests.
 func run(out io.Writer, dir string, patterns []string) error {
-	if len(patterns) == 0 {
-		return errors.New("name the packages to rewrite; ./... stands for all")
+	if len(patterns) == 0 || strings.HasPrefix(patterns[0], "-") {
+		return errors.New(`usage: "leatfix ./..." in the directory of the program's go.mod`)
 	}
 	// Once leat is upgraded, the program no longer compiles. So all types come from source, and type errors are expected.
 	cfg := &packages.Config{Mode: packages.LoadAllSyntax, Dir: dir, Tests: true, Fset: token.NewFileSet()}
@@ -43,6 +44,7 @@ func run(out io.Writer, dir string, patterns []string) error {
 	if err := checkLoaded(pkgs); err != nil {
 		return err
 	}
+	changed := 0
 	done := make(map[string]bool) // a package and its variant for tests share files
 	for _, pkg := range pkgs {
 		files, err := filesOf(cfg.Fset, pkg)
@@ -61,8 +63,12 @@ func run(out io.Writer, dir string, patterns []string) error {
 			if err := save(cfg.Fset, file, name); err != nil {
 				return err
 			}
+			changed++
 			fmt.Fprintln(out, name)
 		}
+	}
+	if changed == 0 {
+		fmt.Fprintln(out, "nothing to rewrite")
 	}
 	return nil
 }
@@ -74,7 +80,11 @@ func checkLoaded(pkgs []*packages.Package) error {
 	}
 	for pkg := range packages.Postorder(pkgs) {
 		for _, e := range pkg.Errors {
-			if e.Kind != packages.TypeError {
+			switch e.Kind {
+			case packages.TypeError:
+			case packages.ListError:
+				return fmt.Errorf("%s; run the command in the directory of the program's go.mod", e.Msg)
+			default:
 				return e
 			}
 		}

@@ -37,11 +37,11 @@ func TestRewrite(t *testing.T) {
 		require.NoError(t, err)
 		assert.Equal(t, text, string(got), name)
 	}
-	assert.Len(t, strings.Fields(changed.String()), 4)
+	assert.Len(t, strings.Fields(changed.String()), 5)
 
 	changed.Reset()
 	require.NoError(t, run(&changed, dir, []string{"./..."}))
-	assert.Empty(t, changed.String(), "a second run")
+	assert.Equal(t, "nothing to rewrite\n", changed.String(), "a second run")
 }
 
 func TestSyntaxErrorChangesNothing(t *testing.T) {

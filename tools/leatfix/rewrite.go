@@ -45,6 +45,7 @@ type rewriter struct {
 	info    *types.Info       // has no entries for a file that the build excludes
 	imports map[string]string // path by local name
 	needed  map[string]string // local name by path, for the packages that the changes refer to
+	renamed bool              // a field has a new name
 }
 
 // rewrite changes a file, and reports whether there was anything to change.
@@ -59,7 +60,7 @@ func rewrite(fset *token.FileSet, file *ast.File, scope *types.Scope, info *type
 		r.imports[name] = imported
 	}
 	astutil.Apply(file, nil, r.visit)
-	if len(r.needed) == 0 {
+	if len(r.needed) == 0 && !r.renamed {
 		return false
 	}
 	for imported, name := range r.needed {
@@ -84,6 +85,9 @@ func explicitName(name, imported string) string {
 }
 
 func (r *rewriter) visit(c *astutil.Cursor) bool {
+	if id, ok := c.Node().(*ast.Ident); ok {
+		r.renameEmbedded(id)
+	}
 	e, ok := c.Node().(*ast.SelectorExpr)
 	if !ok {
 		return true
@@ -96,6 +100,26 @@ func (r *rewriter) visit(c *astutil.Cursor) bool {
 		c.Replace(&ast.CallExpr{Fun: r.refer(configOf, e.Pos()), Args: []ast.Expr{e}})
 	}
 	return true
+}
+
+// renameEmbedded follows an embedded leat.ClusterConfig, whose field has the name of the type.
+func (r *rewriter) renameEmbedded(id *ast.Ident) {
+	field, ok := r.info.Uses[id].(*types.Var)
+	if ok && field.Embedded() && id.Name == "ClusterConfig" && isLeatOrUnknown(field.Type()) {
+		id.Name = "Config"
+		r.renamed = true
+	}
+}
+
+// isLeatOrUnknown reports whether t, or what it points to, is a type of leat, or one that the upgrade has removed.
+func isLeatOrUnknown(t types.Type) bool {
+	if pointer, ok := t.(*types.Pointer); ok {
+		t = pointer.Elem()
+	}
+	if named, ok := t.(*types.Named); ok {
+		return named.Obj().Pkg().Path() == leat
+	}
+	return t == types.Typ[types.Invalid]
 }
 
 // symbolOf returns the name that e selects from an imported package, or the zero symbol.
