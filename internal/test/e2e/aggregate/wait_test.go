@@ -41,6 +41,7 @@ func TestSyncEndsWhenOnlyMarkersArrive(t *testing.T) {
 		requireWaitsForAbort(s, func() error { return s.syncError(a) })
 		require.Equal(s, int64(5), s.count(a))
 
+		time.Sleep(time.Second) // a reader can see a commit before its writer has counted it
 		before := s.log.Metrics()
 		time.Sleep(20 * time.Second)
 		require.Equal(s, before.Update, s.log.Metrics().Update)
