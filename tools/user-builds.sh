@@ -38,10 +38,11 @@ new_module() {
 }
 
 # upgrade_all is "go get -u -t ./...". That command would look for a newer leat, which is not published, so this
-# upgrades the packages of other modules that the program, its test and leat import.
+# upgrades the packages of other modules that leat imports for the program and its test, with their dependencies.
 upgrade_all() {
 	local imports
-	imports=$(go list -deps -test -f '{{if .Module}}{{.ImportPath}} {{.Module.Path}}{{end}}' . | awk -v leat="$leat" 'NF == 2 && $2 != leat && $2 != "app" { print $1 }')
+	imports=$(go list -deps -test -f "{{if and .Module (eq .Module.Path \"$leat\")}}{{join .Imports \"\n\"}}{{end}}" . |
+		grep -E '^[^/]+\.' | grep -v "^$leat" | sort -u)
 	# shellcheck disable=SC2086 # one argument for each package
 	go get -u $imports
 }
