@@ -60,15 +60,20 @@ func (in *instance) declareListener(ctx context.Context, addr net.Addr, opts []K
 	}
 	tcp, _ := addr.(*net.TCPAddr)
 	_, unix := addr.(*net.UnixAddr)
-	local := unix || tcp != nil && tcp.IP.IsLoopback()
+	local := unix || (tcp != nil && tcp.IP.IsLoopback())
 	if !local && clientauth.HasTLSAlone(o.Security()) {
 		return nil, fmt.Errorf("%w (%s): %s", ErrInsecureListener, addr, clientauth.TLSAloneRule)
 	}
 	if err := in.ensureAdmin(ctx, &o); err != nil { // first, so that a listener that nobody could log in to locks nobody out
 		return nil, err
 	}
-	auth, err := clientauth.NewListener(clientauth.Options{Kafka: o.Security(), Declarations: in.authentication, Changed: in.engine.ConfigsChanged,
-		Logger: in.cfg.Logger, Detached: true})
+	auth, err := clientauth.NewListener(clientauth.Options{
+		Kafka:        o.Security(),
+		Declarations: in.authentication,
+		Changed:      in.engine.ConfigsChanged,
+		Logger:       in.cfg.Logger,
+		Detached:     true,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -161,13 +166,31 @@ func (in *instance) newKafkaBackend(listener string) kafka.Backend {
 		settings, defaults = node.Properties(), node.DefaultProperties()
 	}
 	return kafkabackend.New(kafkabackend.Options{
-		Admin: in.admin, Calls: in.calls, Engine: in.engine, Store: in.store, Book: in.accessCache, Clock: in.cfg.Clock, Guard: in.clock, ProducerIDs: in.producerIDs,
-		Groups: in.groups, GroupConfig: (*groupconfig.Config)(&in.cfg.Groups), Transactions: in.transactions,
-		Maintenance: in.maintenance, Tables: in.tables, Queues: in.queueAdmin, DeadLetters: in.deadLetters, Operator: &in.operations,
-		Remote: in.remote, Alerts: in.log.Alerts, Authentication: func() access.Authentication { return in.authentication.Required("") },
-		Dir: in.cfg.Dir, ReadOnly: in.cfg.ReadOnly, DisableTopicDeletion: in.cfg.DisableTopicDeletion,
-		Policy: in.policy, Settings: func() map[string]string { return brokerProperties(in.effectiveConfig(), settings) },
-		DefaultSettings: brokerProperties(Config{Dir: in.cfg.Dir}.withDefaults(), defaults),
+		Admin:                in.admin,
+		Calls:                in.calls,
+		Engine:               in.engine,
+		Store:                in.store,
+		Book:                 in.accessCache,
+		Clock:                in.cfg.Clock,
+		Guard:                in.clock,
+		ProducerIDs:          in.producerIDs,
+		Groups:               in.groups,
+		GroupConfig:          (*groupconfig.Config)(&in.cfg.Groups),
+		Transactions:         in.transactions,
+		Maintenance:          in.maintenance,
+		Tables:               in.tables,
+		Queues:               in.queueAdmin,
+		DeadLetters:          in.deadLetters,
+		Operator:             &in.operations,
+		Remote:               in.remote,
+		Alerts:               in.log.Alerts,
+		Authentication:       func() access.Authentication { return in.authentication.Required("") },
+		Dir:                  in.cfg.Dir,
+		ReadOnly:             in.cfg.ReadOnly,
+		DisableTopicDeletion: in.cfg.DisableTopicDeletion,
+		Policy:               in.policy,
+		Settings:             func() map[string]string { return brokerProperties(in.effectiveConfig(), settings) },
+		DefaultSettings:      brokerProperties(Config{Dir: in.cfg.Dir}.withDefaults(), defaults),
 	}, listener)
 }
 
@@ -197,7 +220,9 @@ func brokerProperties(cfg Config, node iter.Seq2[string, string]) map[string]str
 // effectiveConfig returns the Log's config with the deletion policy in force.
 func (in *instance) effectiveConfig() Config {
 	c, p := in.cfg, in.policy.Effective()
-	c.TopicDefaults, c.Groups.OffsetsRetention, c.ProducerIDExpiration = publicTopicConfig(&p.Topics), p.OffsetsRetention, p.ProducerIDExpiration
+	c.TopicDefaults = publicTopicConfig(&p.Topics)
+	c.Groups.OffsetsRetention = p.OffsetsRetention
+	c.ProducerIDExpiration = p.ProducerIDExpiration
 	c.RetentionCheckInterval, c.CompactionInterval = p.RetentionInterval, p.CompactionInterval
 	return c.withDefaults()
 }
@@ -223,9 +248,23 @@ func (in *instance) ensureAdmin(ctx context.Context, o *kafka.Options) error {
 }
 
 func (in *instance) dialServerOptions() server.Options {
-	return server.Options{Engine: in.engine, Store: in.store, Topics: in.admin, Operator: &in.operations, Groups: in.groups, Updates: in.updates,
-		Workers: in.workers, Shares: in.shares, Calls: in.calls, Guard: in.clock, Logger: in.cfg.Logger, Ready: in.log.Ready,
-		GroupConfig: (*groupconfig.Config)(&in.cfg.Groups), ReadOnly: in.cfg.ReadOnly, DisableTopicDeletion: in.cfg.DisableTopicDeletion}
+	return server.Options{
+		Engine:               in.engine,
+		Store:                in.store,
+		Topics:               in.admin,
+		Operator:             &in.operations,
+		Groups:               in.groups,
+		Updates:              in.updates,
+		Workers:              in.workers,
+		Shares:               in.shares,
+		Calls:                in.calls,
+		Guard:                in.clock,
+		Logger:               in.cfg.Logger,
+		Ready:                in.log.Ready,
+		GroupConfig:          (*groupconfig.Config)(&in.cfg.Groups),
+		ReadOnly:             in.cfg.ReadOnly,
+		DisableTopicDeletion: in.cfg.DisableTopicDeletion,
+	}
 }
 
 // serveSocket serves the directory's sockets. Close waits for their removal before it unlocks the directory.

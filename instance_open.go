@@ -134,7 +134,13 @@ func claimDirectory(ctx context.Context, c *Config) (*dirlock.Lock, error) {
 	if !c.WaitForLock && !c.ReadOnly && keys == nil {
 		return nil, nil
 	}
-	lock, err := dirlock.Acquire(ctx, dirlock.Options{FS: seam.Of(c).FS, Dir: c.Dir, Wait: c.WaitForLock, Shared: c.ReadOnly, Logger: c.Logger})
+	lock, err := dirlock.Acquire(ctx, dirlock.Options{
+		FS:     seam.Of(c).FS,
+		Dir:    c.Dir,
+		Wait:   c.WaitForLock,
+		Shared: c.ReadOnly,
+		Logger: c.Logger,
+	})
 	if err != nil {
 		return nil, err
 	}

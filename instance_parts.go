@@ -47,15 +47,26 @@ import (
 
 func (in *instance) newRemote() (*remote.Service, error) {
 	cfg := &in.cfg
-	return remote.New(remote.Options{Config: remoteConfigOf(cfg.Remote), Clustered: cfg.clustered(), FS: seam.Of(cfg).FS, Dir: cfg.Dir,
-		Clock: cfg.Clock, Guard: in.clock, Logger: cfg.Logger, Labels: &in.labels, Calls: in.calls, RetentionInterval: cfg.RetentionCheckInterval,
-		EndBackup: cfg.EndBackup, Memory: in.memory,
-		Every: func(job string, d time.Duration, pass func(context.Context) bool) { in.maintenance.Every(job, d, pass) },
+	return remote.New(remote.Options{
+		Config:            remoteConfigOf(cfg.Remote),
+		Clustered:         cfg.clustered(),
+		FS:                seam.Of(cfg).FS,
+		Dir:               cfg.Dir,
+		Clock:             cfg.Clock,
+		Guard:             in.clock,
+		Logger:            cfg.Logger,
+		Labels:            &in.labels,
+		Calls:             in.calls,
+		RetentionInterval: cfg.RetentionCheckInterval,
+		EndBackup:         cfg.EndBackup,
+		Memory:            in.memory,
+		Every:             func(job string, d time.Duration, pass func(context.Context) bool) { in.maintenance.Every(job, d, pass) },
 		OnFailure: func(err error, lag time.Duration) {
 			if h := cfg.Hooks.BackupFailed; h != nil {
 				in.hook(func() { h(err, lag) })
 			}
-		}})
+		},
+	})
 }
 
 func (in *instance) newPolicy(o policy.Options) *policy.Keeper {

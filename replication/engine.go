@@ -197,9 +197,16 @@ func recoveryOf(found *recovery.Report) (r Recovery, err error) {
 		}
 		return all
 	}
-	r = Recovery{Node: uint64(found.Node), First: uint64(found.First), Next: numbers(found.Next), Copy: found.Copy,
-		LostPartitions: names(found.Gone), EmptiedPartitions: names(found.Anew), SkippedPartitions: names(found.Several),
-		OtherSurvivors: numbers(found.Left)}
+	r = Recovery{
+		Node:              uint64(found.Node),
+		First:             uint64(found.First),
+		Next:              numbers(found.Next),
+		Copy:              found.Copy,
+		LostPartitions:    names(found.Gone),
+		EmptiedPartitions: names(found.Anew),
+		SkippedPartitions: names(found.Several),
+		OtherSurvivors:    numbers(found.Left),
+	}
 	for _, s := range found.Shards {
 		for _, p := range s.Partitions {
 			has := RemainingPartition{TopicPartition: leat.TopicPartition{Topic: p.Topic, Partition: p.Partition}, Records: p.Records}

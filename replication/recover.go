@@ -66,8 +66,8 @@ type RemainingPartition struct {
 // operator's decision: a program cannot distinguish lost nodes from unreachable ones. See
 // [the procedure].
 //
-// cfg is the Open config of a surviving node, which must not be open. Call Recover without Execute
-// first to inspect the state.
+// cfg is the Open config of a surviving node, which must not be open. Only its Dir, Encryption, Clock and Logger
+// are used. Call Recover without Execute first to inspect the state.
 //
 // Recover fails if a lost node still responds, or if no shard on this node needs the lost nodes for
 // its quorum. It returns a [*leat.ConfigError], a [*leat.DirectoryError], [leat.ErrLocked] or a descriptive error,

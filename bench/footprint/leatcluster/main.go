@@ -22,7 +22,12 @@ func cluster(ctx context.Context, dirs, addrs []string) error {
 	var nodes errgroup.Group
 	for i, dir := range dirs {
 		nodes.Go(func() error {
-			l, err := leat.Open(ctx, leat.Config{Dir: dir, Cluster: &replication.Config{NodeID: uint64(i + 1), RaftAddr: addrs[i], ClientAddr: addrs[len(dirs)+i], Seeds: seeds}})
+			l, err := leat.Open(ctx, leat.Config{Dir: dir, Cluster: &replication.Config{
+				NodeID:     uint64(i + 1),
+				RaftAddr:   addrs[i],
+				ClientAddr: addrs[len(dirs)+i],
+				Seeds:      seeds,
+			}})
 			if err == nil {
 				_, err = l.CreateTopic(ctx, "events", leat.TopicConfig{Partitions: load.Partitions})
 			}

@@ -197,7 +197,12 @@ func (l *listener) listenFlag() string { return "--listener " + l.name + ".liste
 // clusterListeners returns the additional listeners of a cluster node.
 func (c *Config) clusterListeners() (all []replication.KafkaListener) {
 	for _, l := range c.extra {
-		all = append(all, replication.KafkaListener{Name: l.name, Addr: cmp.Or(l.advertise, l.listen), Listen: l.listen, Kafka: l.kafkaOptions(l.tlsConfig)})
+		all = append(all, replication.KafkaListener{
+			Name:   l.name,
+			Addr:   cmp.Or(l.advertise, l.listen),
+			Listen: l.listen,
+			Kafka:  l.kafkaOptions(l.tlsConfig),
+		})
 	}
 	return all
 }
