@@ -43,12 +43,9 @@ func (c *Config) validate() error {
 		byAddr[c.Seeds[n]] = n
 	}
 	for _, a := range addrs {
-		host, port, err := net.SplitHostPort(a.value)
-		if err != nil {
-			return bad(a.field, a.value, "must be host:port")
-		}
-		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-			return bad(a.field, a.value, "must have a port from 1 to 65535, because it is advertised to other nodes")
+		host, ok := hostOf(a.value)
+		if !ok {
+			return bad(a.field, a.value, "must be host:port with a port from 1 to 65535")
 		}
 		if host == "" && (a.field == "RaftAddr" || a.field == "ClientAddr") {
 			return bad(a.field, a.value, "must have a host that other nodes can reach; use RaftListen (--raft-listen) and ClientListen (--listen) to listen on all interfaces")
@@ -56,7 +53,7 @@ func (c *Config) validate() error {
 		if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() && !strings.HasSuffix(a.field, "Listen") {
 			return bad(a.field, a.value, "must be an address that other nodes can reach; use RaftListen (--raft-listen) and ClientListen (--listen) to listen on all interfaces")
 		}
-		if a.field != "ClientAddr" && !c.isSecure(a.field == "ClientListen") && !isLoopbackHost(host) {
+		if a.field != "ClientAddr" && !c.isSecure(a.field == "ClientListen") && !base.IsLoopback(a.value) {
 			return bad(a.field, a.value, "must be a loopback address unless TLS or Insecure (--insecure) is set: plaintext traffic can be read and "+
 				"modified in transit")
 		}
@@ -90,7 +87,7 @@ func (c *Config) validate() error {
 // validateAuthentication returns a *ConfigError if ClientListen is a network address with TLS alone.
 func (c *Config) validateAuthentication() error {
 	listen := cmp.Or(c.ClientListen, c.ClientAddr)
-	if host, _ := hostOf(listen); c.TLS == nil || isLoopbackHost(host) {
+	if c.TLS == nil || base.IsLoopback(listen) {
 		return nil
 	}
 	o := kafka.Apply(kafka.Options{Insecure: c.Insecure}, c.Kafka)
@@ -133,13 +130,6 @@ func (c *Config) isSecure(clients bool) bool {
 	return c.TLS != nil || c.Insecure || clients && c.kafkaOptions().Insecure
 }
 
-// isLoopbackHost reports whether host is a loopback address. localhost is the only name accepted,
-// because other names may later resolve differently.
-func isLoopbackHost(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
-}
-
 // listenersMax limits Config.Listeners.
 const listenersMax = 16
 
@@ -157,7 +147,7 @@ func (c *Config) validateListeners() error {
 		}
 		listen := cmp.Or(l.Listen, l.Addr)
 		host, advertisable := hostOf(l.Addr)
-		bound, bindable := hostOf(listen)
+		_, bindable := hostOf(listen)
 		o := kafka.Apply(kafka.Options{Insecure: c.Insecure}, l.Kafka)
 		switch {
 		case !listenerName.MatchString(l.Name):
@@ -170,9 +160,9 @@ func (c *Config) validateListeners() error {
 			return bad("must listen on host:port with a port from 1 to 65535, not on %q", listen)
 		case o.Advertised != "" && o.Advertised != l.Addr:
 			return bad("must not use WithKafkaAdvertised; set Addr")
-		case o.TLS == nil && !o.Insecure && !isLoopbackHost(bound):
+		case o.TLS == nil && !o.Insecure && !base.IsLoopback(listen):
 			return bad("must listen on a loopback address unless it has TLS or Insecure (--insecure) is set: plaintext traffic can be read and modified in transit")
-		case clientauth.HasTLSAlone(o.Security()) && !isLoopbackHost(bound):
+		case clientauth.HasTLSAlone(o.Security()) && !base.IsLoopback(listen):
 			return bad("is not on a loopback address: %s", clientauth.TLSAloneRule)
 		case o.Access != nil && o.NoAuthentication:
 			return bad("must not combine WithKafkaNoAuthentication (--no-authentication) with WithKafkaAccess (authentication flags)")

@@ -13,6 +13,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 
 	"github.com/leatlog/leat/internal/access/localuser"
+	"github.com/leatlog/leat/internal/base"
 )
 
 // dial connects to a peer and performs the handshake. The connection is tracked; the caller must
@@ -25,7 +26,7 @@ func (t *Transport) dial(ctx context.Context, name string, p purpose) (*conn, er
 	if !isAddress(addr) {
 		return nil, fmt.Errorf("replication: peer address %q is not host:port", addr)
 	}
-	if t.cfg.TLS == nil && !t.cfg.Insecure && !isLoopback(addr) {
+	if t.cfg.TLS == nil && !t.cfg.Insecure && !base.IsLoopback(addr) {
 		return nil, fmt.Errorf("replication: %s: %w", addr, ErrInsecure)
 	}
 	ctx, cancel := context.WithTimeout(ctx, t.timeouts.dial)
@@ -161,7 +162,7 @@ var errOtherUser = errors.New("without TLS, a Raft port on loopback admits only 
 // checkUser returns an error if only the loopback address protects this node, and another user is at the other end of c.
 func (c *conn) checkUser() error {
 	cfg := &c.t.cfg
-	if cfg.TLS != nil || cfg.AnyUser || !isLoopback(cfg.ListenAddr) {
+	if cfg.TLS != nil || cfg.AnyUser || !base.IsLoopback(cfg.ListenAddr) {
 		return nil
 	}
 	err := localuser.Stranger(c.raw)

@@ -51,20 +51,6 @@ func (TCP) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return d.DialContext(ctx, "tcp", addr)
 }
 
-// isLoopback reports whether addr (host:port) is a loopback address. Hostnames other than localhost
-// never are, because their resolution may change.
-func isLoopback(addr string) bool {
-	host, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		return false
-	}
-	if host == "localhost" {
-		return true
-	}
-	ip := net.ParseIP(host)
-	return ip != nil && ip.IsLoopback()
-}
-
 // isAddress reports whether addr has the form host:port and fits in a handshake.
 func isAddress(addr string) bool {
 	if len(addr) > maxAddressBytes {

@@ -127,7 +127,7 @@ func (c *TransportConfig) validate() error {
 		return fmt.Errorf("replication: SnapshotBytesPerSecond %d is negative", c.SnapshotBytesPerSecond)
 	}
 	for _, addr := range []string{c.ListenAddr, c.RaftAddr} {
-		if c.TLS == nil && !c.Insecure && addr != "" && !isLoopback(addr) {
+		if c.TLS == nil && !c.Insecure && addr != "" && !base.IsLoopback(addr) {
 			return fmt.Errorf("replication: %s: %w", addr, ErrInsecure)
 		}
 	}

@@ -32,6 +32,24 @@ func TestConfigOf(t *testing.T) {
 	require.Nil(t, replication.ConfigOf((*replication.Config)(nil)))
 }
 
+// A node must not join its cluster before it finds that it cannot start its listener.
+func TestValidateRejectsInvalidNode(t *testing.T) {
+	const raft = "127.0.0.1:7001"
+	for rule, change := range map[string]func(c *replication.Config){
+		"must be host:port with a port from 1 to 65535": func(c *replication.Config) { c.ClientAddr = "127.0.0.1:0" },
+		"must be an address that other nodes can reach": func(c *replication.Config) { c.ClientAddr = "0.0.0.0:9092" },
+		"must differ from RaftAddr":                     func(c *replication.Config) { c.ClientAddr = raft },
+		"must not be combined with WithKafkaAccess": func(c *replication.Config) {
+			c.Kafka = []leat.KafkaOption{leat.WithKafkaAccess(leat.KafkaAccess{}), leat.WithKafkaNoAuthentication()}
+		},
+	} {
+		node := &replication.Config{NodeID: 1, RaftAddr: raft, ClientAddr: "localhost:9092", Seeds: map[uint64]string{1: raft}}
+		require.NoError(t, leat.Config{Dir: "node", Cluster: node}.Validate())
+		change(node)
+		require.ErrorContains(t, leat.Config{Dir: "node", Cluster: node}.Validate(), rule)
+	}
+}
+
 func TestSalvageOfNodeNeedsCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 1)

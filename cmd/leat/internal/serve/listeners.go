@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/cmd/leat/internal/cli"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -120,7 +121,7 @@ func (c *Config) loadListeners() error {
 // around the main listener's protection nor keep the server from starting.
 func (c *Config) obstacleTo(l *listener) string {
 	host, _, _ := net.SplitHostPort(l.listen) // validated with the file
-	exposed := isLoopbackAddr(c.listen) && !isLoopbackAddr(l.listen) && !c.insecure && (!l.tls.isSet() || !l.identifiesClients())
+	exposed := base.IsLoopback(c.listen) && !base.IsLoopback(l.listen) && !c.insecure && (!l.tls.isSet() || !l.identifiesClients())
 	switch {
 	case exposed, c.tls.isSet() && !l.tls.isSet(), c.access.isOn() && !l.access.isOn(), c.identifiesClients() && !l.identifiesClients():
 		return fmt.Sprintf("it is less protected than the main listener; to serve it, set --listener %s.insecure=true", l.name)

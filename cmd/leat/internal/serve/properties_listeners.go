@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
+	"github.com/leatlog/leat/internal/base"
 )
 
 // kafkaListener is an element of listeners.
@@ -135,20 +136,14 @@ func (b *kafkaBroker) chooseMain(in []settings.Setting) error {
 func (b *kafkaBroker) isHiddenFromNodes() bool {
 	hosts := make(map[string]bool)
 	for _, voter := range b.list("controller.quorum.voters") {
-		if _, addr, _ := strings.Cut(voter, "@"); !isLoopbackAddr(addr) {
+		if _, addr, _ := strings.Cut(voter, "@"); !base.IsLoopback(addr) {
 			host, _, _ := net.SplitHostPort(addr) // validated with the seeds
 			hosts[host] = true
 		}
 	}
 	advertised, _ := b.addresses("advertised.listeners") // listen reports the error
 	i := slices.IndexFunc(advertised, named(b.clients.name))
-	return len(hosts) > 1 && i >= 0 && isLoopbackAddr(advertised[i].addr) && !b.own["listen"] && !b.own["advertise"] && !b.own["seeds"]
-}
-
-// isLoopbackAddr reports whether host:port names the local host. It does not resolve names.
-func isLoopbackAddr(addr string) bool {
-	host, _, _ := net.SplitHostPort(addr) // an invalid address has no host
-	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
+	return len(hosts) > 1 && i >= 0 && base.IsLoopback(advertised[i].addr) && !b.own["listen"] && !b.own["advertise"] && !b.own["seeds"]
 }
 
 // translatedListener holds the Kafka properties of an additional listener, as flag settings and as
