@@ -202,8 +202,8 @@ func recoveryOf(found *recovery.Report) (r Recovery, err error) {
 		First:             uint64(found.First),
 		Next:              numbers(found.Next),
 		Copy:              found.Copy,
-		LostPartitions:    names(found.Gone),
-		EmptiedPartitions: names(found.Anew),
+		LostPartitions:    names(found.LostPartitions),
+		EmptiedPartitions: names(found.EmptiedPartitions),
 		SkippedPartitions: names(found.Several),
 		OtherSurvivors:    numbers(found.Left),
 	}

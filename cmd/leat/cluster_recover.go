@@ -125,11 +125,11 @@ func writeRecovery(w io.Writer, r *recovery.Report, now time.Time) {
 		row(w, s.Shard, records, formatTimestamp(newest, now), partitionNames(s.Partitions))
 	}
 	fmt.Fprintf(w, "\nRecords acknowledged after these times may have been lost with %s.\n", recovery.NodeList(r.Lost))
-	if len(r.Gone) > 0 {
-		fmt.Fprintf(w, "No replica survives of %s.\n", partitionNames(r.Gone))
+	if len(r.LostPartitions) > 0 {
+		fmt.Fprintf(w, "No replica survives of %s.\n", partitionNames(r.LostPartitions))
 	}
-	if len(r.Anew) > 0 {
-		fmt.Fprintf(w, "These partitions restart empty: %s.\n", partitionNames(r.Anew))
+	if len(r.EmptiedPartitions) > 0 {
+		fmt.Fprintf(w, "These partitions restart empty: %s.\n", partitionNames(r.EmptiedPartitions))
 	}
 	if len(r.Several) > 0 {
 		fmt.Fprintf(w, "Several replicas survive of %s, and these partitions cannot be recovered: read them with a library "+

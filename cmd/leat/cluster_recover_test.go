@@ -23,7 +23,7 @@ func TestPrintRecovery(t *testing.T) {
 			{Shard: 16, Partitions: []recovery.RemainingPartition{{Topic: "orders", Records: 3, NewestMs: at(90 * time.Second)}, {Topic: "orders", Partition: 6, NewestMs: -1}}},
 			{Shard: 17, Partitions: []recovery.RemainingPartition{{Topic: "a", Records: 7, NewestMs: at(26 * time.Hour)}, {Topic: "b", Partition: 2, NewestMs: -1}}},
 		}},
-		Gone: []recovery.RemainingPartition{{Topic: "orders", Partition: 1}},
+		LostPartitions: []recovery.RemainingPartition{{Topic: "orders", Partition: 1}},
 	}
 	var out bytes.Buffer
 	a := newApp(nil, &out, nil, nil)
@@ -46,7 +46,7 @@ func TestPrintRecovery(t *testing.T) {
 		"a copy of the original directory is in data-before\n", show())
 
 	// The cluster still has a metadata quorum.
-	r.Copy, r.First, r.Runs, r.Left, r.Gone, r.Next = "", 1, true, nil, nil, []base.NodeID{3, 5}
+	r.Copy, r.First, r.Runs, r.Left, r.LostPartitions, r.Next = "", 1, true, nil, nil, []base.NodeID{3, 5}
 	r.Shards, r.Several = r.Shards[1:2], []recovery.RemainingPartition{{Topic: "b", Partition: 4}}
 	require.Equal(t, "SHARD  RECORDS  NEWEST RECORD                    PARTITIONS\n"+
 		"16     3        2026-12-20 20:58:30 (1m30s ago)  orders 0,6\n\n"+

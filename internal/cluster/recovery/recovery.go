@@ -113,11 +113,11 @@ type Report struct {
 	// Goes lists the shards that continue from this node's replica. Its other replicas are behind
 	// those of other survivors, and will be rebuilt.
 	Goes []base.ShardID `json:"goes_on"`
-	// Gone lists the partitions without a surviving replica.
-	Gone []RemainingPartition `json:"gone"`
-	// Anew lists the partitions that restart empty, because the surviving replica of their shard
+	// LostPartitions lists the partitions without a surviving replica.
+	LostPartitions []RemainingPartition `json:"gone"`
+	// EmptiedPartitions lists the partitions that restart empty, because the surviving replica of their shard
 	// predates them.
-	Anew []RemainingPartition `json:"anew"`
+	EmptiedPartitions []RemainingPartition `json:"anew"`
 	// Runs is set if the metadata has its quorum. Shards then lists only the shards without a
 	// quorum whose last replica is on this node. Next lists the nodes with the last replicas of
 	// other such shards, and Several the partitions without a quorum that have more than one

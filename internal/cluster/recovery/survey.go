@@ -181,7 +181,7 @@ func (r *recovery) findLast(majority []base.NodeID) error {
 			here = here || len(all) > 0
 		case len(all) == 0:
 		case len(left) == 0:
-			f.Gone = append(f.Gone, all...)
+			f.LostPartitions = append(f.LostPartitions, all...)
 		case len(left) == 1:
 			f.Next = append(f.Next, left[0].Node)
 		default:
@@ -252,7 +252,7 @@ func (r *recovery) survey() error {
 			r.cfg.Logger.Warn("replica is corrupt and cannot be recovered", "shard", s.ID, "err", err)
 			if f.Runs { // otherwise compare lists them, if no other node has the shard
 				for _, ref := range img.PartitionsOf(s.ID) {
-					f.Gone = append(f.Gone, RemainingPartition{Topic: img.TopicByID(ref.Topic).Name, Partition: ref.Number, NewestMs: -1})
+					f.LostPartitions = append(f.LostPartitions, RemainingPartition{Topic: img.TopicByID(ref.Topic).Name, Partition: ref.Number, NewestMs: -1})
 				}
 			}
 			continue
@@ -372,9 +372,9 @@ func (r *recovery) compare() error {
 			p := RemainingPartition{Topic: img.TopicByID(ref.Topic).Name, Partition: ref.Number, NewestMs: -1}
 			switch {
 			case !ok:
-				f.Gone = append(f.Gone, p)
+				f.LostPartitions = append(f.LostPartitions, p)
 			case !slices.ContainsFunc(k.Partitions, func(o RemainingPartition) bool { return o.Topic == p.Topic && o.Partition == p.Partition }):
-				f.Anew = append(f.Anew, p)
+				f.EmptiedPartitions = append(f.EmptiedPartitions, p)
 			}
 		}
 	}

@@ -31,7 +31,7 @@ func TestRecoverReleaseClustersFromQuorumLoss(t *testing.T) {
 					Dir: filepath.Join(dir, strconv.FormatUint(left, 10)), Lost: lost, Execute: true,
 					Network: faultnet.New(1).Node(host).Process(), // no other node is reachable
 				})
-				if err != nil || len(r.Gone) > 0 {
+				if err != nil || len(r.LostPartitions) > 0 {
 					t.Fatalf("%+v, %v", r, err)
 				}
 				a.Nodes = map[uint64]string{left: a.Nodes[left]}
