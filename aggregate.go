@@ -93,8 +93,11 @@ func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK,
 	}
 	if values.json != nil {
 		if lossy := values.json.PartlyUnexported(); lossy != nil {
-			return nil, &ConfigError{Property: "values", Value: lossy.String(),
-				Rule: `must have no unexported field, which JSON would reset at each commit: export it, or tag it json:"-"`}
+			return nil, &ConfigError{
+				Property: "values",
+				Value:    lossy.String(),
+				Rule:     `must have no unexported field, which JSON would reset at each commit: export it, or tag it json:"-"`,
+			}
 		}
 	}
 	decode := func(r *engine.Record) (TypedRecord[SK, SV], error) {
@@ -107,10 +110,26 @@ func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK,
 	skip := func(err error) bool { return cfg.Skip != nil && cfg.Skip(err.(*DecodeError)) }
 	shape, _ := keyshape.Parse(keys.shape) // zero for a codec without a shape
 	open, err := instanceOf(source.topic.log).openAggregate(ctx, aggregate.Options{
-		Name: name, Version: cmp.Or(cfg.Version, 1), Source: topicOf(source.topic), KeyShape: keys.shape, ValueShape: values.valueShape(),
-		Interval: cmp.Or(cfg.Interval, 100*time.Millisecond), AllowMissingHistory: cfg.AllowMissingHistory, AllowChangedFunctions: cfg.AllowChangedFunctions,
-		Folder: &aggregate.Functions[TypedRecord[SK, SV], K, V]{Decode: decode, Skip: skip, Rows: rows, Fold: fold, Expires: cfg.Expires,
-			ValueCodec: values.shape, EncodeKey: keys.Encode, KeyShape: shape, EncodeValue: values.Encode, DecodeValue: values.decodeToRewrite},
+		Name:                  name,
+		Version:               cmp.Or(cfg.Version, 1),
+		Source:                topicOf(source.topic),
+		KeyShape:              keys.shape,
+		ValueShape:            values.valueShape(),
+		Interval:              cmp.Or(cfg.Interval, 100*time.Millisecond),
+		AllowMissingHistory:   cfg.AllowMissingHistory,
+		AllowChangedFunctions: cfg.AllowChangedFunctions,
+		Folder: &aggregate.Functions[TypedRecord[SK, SV], K, V]{
+			Decode:      decode,
+			Skip:        skip,
+			Rows:        rows,
+			Fold:        fold,
+			Expires:     cfg.Expires,
+			ValueCodec:  values.shape,
+			EncodeKey:   keys.Encode,
+			KeyShape:    shape,
+			EncodeValue: values.Encode,
+			DecodeValue: values.decodeToRewrite,
+		},
 	})
 	if err != nil {
 		return nil, err

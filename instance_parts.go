@@ -76,7 +76,11 @@ func (in *instance) newPolicy(o policy.Options) *policy.Keeper {
 
 // newShareManager is called before the engine exists. The Manager calls its functions only after initQueues.
 func (in *instance) newShareManager() *share.Manager {
-	return share.NewManager(share.Options{Clock: in.cfg.Clock, Logger: in.cfg.Logger, Labels: &in.labels, Memory: in.memory,
+	return share.NewManager(share.Options{
+		Clock:  in.cfg.Clock,
+		Logger: in.cfg.Logger,
+		Labels: &in.labels,
+		Memory: in.memory,
 		Config: func(group string) (sharetype.Config, <-chan struct{}) {
 			return queueadmin.ShareConfig(in.engine, group)
 		},
@@ -87,7 +91,8 @@ func (in *instance) newShareManager() *share.Manager {
 		},
 		MoveDead: func(ctx context.Context, group string, from base.TopicPartition, m queue.Member, dead []queue.Delivery) error {
 			return in.deadLetters.Move(ctx, group, from, m, dead)
-		}})
+		},
+	})
 }
 
 // setEngine creates the components that depend on the engine.
@@ -100,8 +105,15 @@ func (in *instance) setEngine(e engine.Engine) {
 	}
 	in.engine = e
 	in.initAccess(e)
-	in.admin = &catalog.Admin{Catalog: in.catalog, Calls: in.calls, Topics: e, Members: e, AutoCreate: in.cfg.AutoCreateTopics,
-		HasBucket: in.remote.HasBucket(), Protector: aggregate.Protector(in.aggregateEnv)}
+	in.admin = &catalog.Admin{
+		Catalog:    in.catalog,
+		Calls:      in.calls,
+		Topics:     e,
+		Members:    e,
+		AutoCreate: in.cfg.AutoCreateTopics,
+		HasBucket:  in.remote.HasBucket(),
+		Protector:  aggregate.Protector(in.aggregateEnv),
+	}
 	in.groups = in.newGroups(e)
 	in.transactions = in.newTransactions(e)
 	in.setBackend(e, &in.operations)
@@ -129,9 +141,19 @@ func (in *instance) newGroups(e engine.Engine) *coordhost.Groups {
 	if !in.cfg.ReadOnly {
 		settings = in.store
 	}
-	return coordhost.NewGroups(coordhost.GroupOptions{Config: (*groupconfig.Config)(&in.cfg.Groups), Admin: in.admin, Settings: settings,
-		Backend: e, Configs: e, Labels: &in.labels, OffsetsRetention: in.policy.OffsetsRetention, Shares: in.newSharePartitions(e),
-		Clock: in.cfg.Clock, Guard: in.clock, Logger: in.cfg.Logger})
+	return coordhost.NewGroups(coordhost.GroupOptions{
+		Config:           (*groupconfig.Config)(&in.cfg.Groups),
+		Admin:            in.admin,
+		Settings:         settings,
+		Backend:          e,
+		Configs:          e,
+		Labels:           &in.labels,
+		OffsetsRetention: in.policy.OffsetsRetention,
+		Shares:           in.newSharePartitions(e),
+		Clock:            in.cfg.Clock,
+		Guard:            in.clock,
+		Logger:           in.cfg.Logger,
+	})
 }
 
 func (in *instance) newSharePartitions(e engine.Engine) *queueadmin.SharePartitions {
@@ -139,8 +161,15 @@ func (in *instance) newSharePartitions(e engine.Engine) *queueadmin.SharePartiti
 }
 
 func (in *instance) newTransactions(e engine.Engine) *coordhost.Transactions {
-	return coordhost.NewTransactions(in.admin, txn.Options{Logs: e.TransactionLog, NewProducerID: in.producerIDs.Next,
-		MaxTimeout: in.cfg.MaxTransactionTimeout, Labels: &in.labels, Clock: in.cfg.Clock, Guard: in.clock, Logger: in.cfg.Logger})
+	return coordhost.NewTransactions(in.admin, txn.Options{
+		Logs:          e.TransactionLog,
+		NewProducerID: in.producerIDs.Next,
+		MaxTimeout:    in.cfg.MaxTransactionTimeout,
+		Labels:        &in.labels,
+		Clock:         in.cfg.Clock,
+		Guard:         in.clock,
+		Logger:        in.cfg.Logger,
+	})
 }
 
 // setBackend creates the components that a dialed Log has too.
@@ -155,9 +184,22 @@ func (in *instance) setBackend(b engine.Backend, o operations.Operator) {
 
 // newTables returns the set that serves the reads of the Log's tables.
 func (in *instance) newTables() *table.Set {
-	return table.NewSet(table.Options{Calls: in.calls, Catalog: in.catalog, Clock: in.cfg.Clock, Guard: in.clock, Logger: in.cfg.Logger, Labels: &in.labels,
-		Memory: in.memory, View: in.backend.Rows, StaleView: in.backend.StaleRows, Clustered: in.backend.LocksReads,
-		ReadAt: in.readAt, Notice: in.operator.AggregateNotice, Fetched: in.metrics.fetch.Fetched, Delivered: in.metrics.fetch.Delivered})
+	return table.NewSet(table.Options{
+		Calls:     in.calls,
+		Catalog:   in.catalog,
+		Clock:     in.cfg.Clock,
+		Guard:     in.clock,
+		Logger:    in.cfg.Logger,
+		Labels:    &in.labels,
+		Memory:    in.memory,
+		View:      in.backend.Rows,
+		StaleView: in.backend.StaleRows,
+		Clustered: in.backend.LocksReads,
+		ReadAt:    in.readAt,
+		Notice:    in.operator.AggregateNotice,
+		Fetched:   in.metrics.fetch.Fetched,
+		Delivered: in.metrics.fetch.Delivered,
+	})
 }
 
 // newIndexes returns the set that holds the Log's indexes.
@@ -168,45 +210,99 @@ func (in *instance) newIndexes() *index.Set {
 		}
 		return in.failure()
 	}
-	return index.NewSet(index.Options{Failure: failure, Calls: in.calls, Logger: in.cfg.Logger, LimitBytes: cmp.Or(in.cfg.IndexBytes, int64(in.memory)/2),
-		Fetched: in.metrics.fetch.Fetched})
+	return index.NewSet(index.Options{
+		Failure:    failure,
+		Calls:      in.calls,
+		Logger:     in.cfg.Logger,
+		LimitBytes: cmp.Or(in.cfg.IndexBytes, int64(in.memory)/2),
+		Fetched:    in.metrics.fetch.Fetched,
+	})
 }
 
 // newUpdates returns the runner of the Log's transactions. It needs the engine and the tables.
 func (in *instance) newUpdates() *update.Runner {
 	return update.NewRunner(update.Options{
-		Committer: in.backend, Tables: in.tables, Catalog: in.catalog,
-		Buffers: &txbuf.Factory{Host: host{in}, Clock: in.cfg.Clock, Guard: in.clock, Metrics: &in.metrics.produce},
-		Calls:   in.calls, Callouts: &in.callouts, Labels: &in.labels, Clock: in.cfg.Clock, Logger: in.cfg.Logger,
-		Allocate: allocateTx, MergeWindow: seam.Of(&in.cfg).MergeWindow,
+		Committer:     in.backend,
+		Tables:        in.tables,
+		Catalog:       in.catalog,
+		Buffers:       &txbuf.Factory{Host: host{in}, Clock: in.cfg.Clock, Guard: in.clock, Metrics: &in.metrics.produce},
+		Calls:         in.calls,
+		Callouts:      &in.callouts,
+		Labels:        &in.labels,
+		Clock:         in.cfg.Clock,
+		Logger:        in.cfg.Logger,
+		Allocate:      allocateTx,
+		MergeWindow:   seam.Of(&in.cfg).MergeWindow,
 		IsLeaderError: func(err error) bool { return errors.As(err, new(*LeaderError)) },
 	})
 }
 
 func (in *instance) newWorkers() *worker.Set {
-	return worker.NewSet(worker.Options{Topics: in.admin, Registry: in.operator, Queues: in.backend, Configs: in.backend, Leads: in.backend.Leads,
-		Clustered: in.cfg.clustered() || in.dialed(), Updates: in.updates, Calls: in.calls, Callouts: &in.callouts, Labels: &in.labels, Clock: in.cfg.Clock,
-		Logger: in.cfg.Logger, Memory: in.memory, Panicked: in.callbackPanicked, SetHandles: setJobHandles})
+	return worker.NewSet(worker.Options{
+		Topics:     in.admin,
+		Registry:   in.operator,
+		Queues:     in.backend,
+		Configs:    in.backend,
+		Leads:      in.backend.Leads,
+		Clustered:  in.cfg.clustered() || in.dialed(),
+		Updates:    in.updates,
+		Calls:      in.calls,
+		Callouts:   &in.callouts,
+		Labels:     &in.labels,
+		Clock:      in.cfg.Clock,
+		Logger:     in.cfg.Logger,
+		Memory:     in.memory,
+		Panicked:   in.callbackPanicked,
+		SetHandles: setJobHandles,
+	})
 }
 
 // initQueues creates the components of queues. It needs the Log's topics, groups and transactions.
 func (in *instance) initQueues(e engine.Engine) {
 	in.queueAdmin = &queueadmin.Admin{Catalog: in.catalog, Queues: e, Configs: e, Members: e, Groups: in.groups, DeleteGroup: in.log.DeleteGroup}
 	in.queueMaintainer = &queueadmin.Maintainer{Catalog: in.catalog, Store: in.store, Queues: e, Configs: e, Members: e, Leads: e.Leads, Logger: in.cfg.Logger}
-	in.deadLetters = deadletter.NewMover(deadletter.Options{Topics: in.admin, Admin: in.queueAdmin, Queues: e, Configs: e, Updates: in.updates,
-		Access: in.accessCache, Calls: in.calls, Logger: in.cfg.Logger, Consumers: in.consumerEnv()})
+	in.deadLetters = deadletter.NewMover(deadletter.Options{
+		Topics:    in.admin,
+		Admin:     in.queueAdmin,
+		Queues:    e,
+		Configs:   e,
+		Updates:   in.updates,
+		Access:    in.accessCache,
+		Calls:     in.calls,
+		Logger:    in.cfg.Logger,
+		Consumers: in.consumerEnv(),
+	})
 }
 
 // newSchedules needs the Log's topics, tables and transactions.
 func (in *instance) newSchedules() *schedule.Service {
-	return schedule.New(schedule.Options{Topics: in.admin, Tables: in.tables, Updates: in.updates, Configs: in.engine, Members: in.engine,
-		Access: in.accessCache, Leads: in.engine.Leads, Calls: in.calls, Labels: &in.labels, Clock: in.cfg.Clock, Guard: in.clock, Logger: in.cfg.Logger})
+	return schedule.New(schedule.Options{
+		Topics:  in.admin,
+		Tables:  in.tables,
+		Updates: in.updates,
+		Configs: in.engine,
+		Members: in.engine,
+		Access:  in.accessCache,
+		Leads:   in.engine.Leads,
+		Calls:   in.calls,
+		Labels:  &in.labels,
+		Clock:   in.cfg.Clock,
+		Guard:   in.clock,
+		Logger:  in.cfg.Logger,
+	})
 }
 
 func (in *instance) newMaintenance(e engine.Engine) *maintenance.Manager {
 	cfg := &in.cfg
 	return maintenance.New(maintenance.Options{
-		Catalog: in.catalog, Calls: in.calls, Store: in.store, Engine: e, Clock: cfg.Clock, Guard: in.clock, Logger: cfg.Logger, Labels: &in.labels,
+		Catalog:                  in.catalog,
+		Calls:                    in.calls,
+		Store:                    in.store,
+		Engine:                   e,
+		Clock:                    cfg.Clock,
+		Guard:                    in.clock,
+		Logger:                   cfg.Logger,
+		Labels:                   &in.labels,
 		ReadOnly:                 cfg.ReadOnly,
 		RetentionInterval:        cfg.RetentionCheckInterval,
 		CompactionInterval:       cfg.CompactionInterval,
@@ -229,17 +325,37 @@ func (in *instance) newMaintenance(e engine.Engine) *maintenance.Manager {
 }
 
 func (in *instance) newErasure(e engine.Engine) *erasure.Service {
-	return erasure.New(erasure.Options{Catalog: in.catalog, Calls: in.calls, Store: in.store, Engine: e, Maintenance: in.maintenance,
-		Queues: in.queueMaintainer, Policy: in.policy, Positions: in.readerPositions, Clock: in.cfg.Clock, Logger: in.cfg.Logger, Labels: &in.labels,
+	return erasure.New(erasure.Options{
+		Catalog:     in.catalog,
+		Calls:       in.calls,
+		Store:       in.store,
+		Engine:      e,
+		Maintenance: in.maintenance,
+		Queues:      in.queueMaintainer,
+		Policy:      in.policy,
+		Positions:   in.readerPositions,
+		Clock:       in.cfg.Clock,
+		Logger:      in.cfg.Logger,
+		Labels:      &in.labels,
 		AwaitAggregates: func(ctx context.Context, report progress.Reporter, patience time.Duration) error {
 			return aggregate.Await(ctx, in.aggregateEnv(), report, patience)
-		}})
+		},
+	})
 }
 
 func (in *instance) newOperations(e engine.Engine) operations.Local {
-	return operations.Local{Topics: in.admin, Calls: in.calls, Engine: e, Maintenance: in.maintenance, Remote: in.remote, Queues: in.queueAdmin,
+	return operations.Local{
+		Topics:      in.admin,
+		Calls:       in.calls,
+		Engine:      e,
+		Maintenance: in.maintenance,
+		Remote:      in.remote,
+		Queues:      in.queueAdmin,
 		Jobs:        &jobadmin.Admin{Queues: in.queueAdmin, DeadLetters: in.deadLetters, Logger: in.cfg.Logger},
-		DeadLetters: in.deadLetters, Schedules: in.schedules, Aggregates: in.aggregateEnv}
+		DeadLetters: in.deadLetters,
+		Schedules:   in.schedules,
+		Aggregates:  in.aggregateEnv,
+	}
 }
 
 // The functions below collect what the objects of a program need, such as a consumer. They run for each such object.
@@ -250,8 +366,14 @@ func (in *instance) consumerEnv() consume.Env {
 
 func (in *instance) memberEnv() member.Env {
 	return member.Env{
-		Env: in.consumerEnv(), Groups: in.groups, Config: (*groupconfig.Config)(&in.cfg.Groups), Committer: in.backend,
-		Clock: in.cfg.Clock, Labels: &in.labels, Callouts: &in.callouts, Counters: &in.metrics.members,
+		Env:       in.consumerEnv(),
+		Groups:    in.groups,
+		Config:    (*groupconfig.Config)(&in.cfg.Groups),
+		Committer: in.backend,
+		Clock:     in.cfg.Clock,
+		Labels:    &in.labels,
+		Callouts:  &in.callouts,
+		Counters:  &in.metrics.members,
 		NewLostError: func(group, id string, lost []base.TopicPartition, cause error) error {
 			return &MemberLostError{Group: group, Member: id, Partitions: publicPartitions(lost), Err: cause}
 		},
@@ -263,11 +385,24 @@ func (in *instance) groupAdmin() *groupadmin.Admin {
 }
 
 func (in *instance) processEnv() process.Env {
-	return process.Env{Member: in.memberEnv(), Updates: in.updates, Topics: in.admin, DeadLetters: in.deadLetters,
-		Counters: &in.metrics.process, Panicked: in.callbackPanicked}
+	return process.Env{
+		Member:      in.memberEnv(),
+		Updates:     in.updates,
+		Topics:      in.admin,
+		DeadLetters: in.deadLetters,
+		Counters:    &in.metrics.process,
+		Panicked:    in.callbackPanicked,
+	}
 }
 
 func (in *instance) aggregateEnv() aggregate.Env {
-	return aggregate.Env{Env: in.memberEnv(), Topics: in.admin, GroupAdmin: in.groupAdmin(), Tables: in.tables, Updates: in.updates, Guard: in.clock,
-		NoElection: seam.Of(&in.cfg).NoElection}
+	return aggregate.Env{
+		Env:        in.memberEnv(),
+		Topics:     in.admin,
+		GroupAdmin: in.groupAdmin(),
+		Tables:     in.tables,
+		Updates:    in.updates,
+		Guard:      in.clock,
+		NoElection: seam.Of(&in.cfg).NoElection,
+	}
 }
