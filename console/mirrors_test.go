@@ -96,6 +96,7 @@ func TestRunningMirror(t *testing.T) {
 		go func() { ran <- m.Run(ctx) }()
 		defer func() { stop(); require.NoError(t, <-ran) }()
 		require.NoError(t, m.Flush(ctx))
+		time.Sleep(time.Second) // Flush does not wait for the markers of the last transaction
 
 		v := visitInMemory(t, newConsole(t, source, console.WithSharedTemplates()))
 		require.Contains(t, words(v.see("group?name=leat-mirror.m")), "Deletions Error sales 0 all-sales now 0 – none")
