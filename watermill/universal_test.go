@@ -23,7 +23,7 @@ func byPayload(_ string, m *message.Message) []byte { return m.Payload }
 func universal(t *testing.T, features tests.Features, pub leatwatermill.PublisherConfig, sub leatwatermill.SubscriberConfig, logs ...*leat.Log) {
 	features.ForceShort = features.ForceShort || !testenv.Soak()
 	features.Persistent = true
-	sub.NackDelay = time.Millisecond
+	sub.NackDelay = -1 // the suite nacks a message so often that any doubling delay can exceed its timeout
 	sub.Topic = leat.TopicConfig{Partitions: 8}
 	var created atomic.Uint32 // tests run in parallel
 	next := func() *leat.Log { return logs[int(created.Add(1))%len(logs)] }
