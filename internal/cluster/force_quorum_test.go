@@ -89,7 +89,7 @@ func TestRecoverShardsFromLastReplicas(t *testing.T) {
 			found, err := c.recover(id, lost, true)
 			require.NoError(t, err)
 			require.True(t, found.Runs)
-			require.Empty(t, found.Gone)
+			require.Empty(t, found.LostPartitions)
 			require.NotEmpty(t, found.Goes)
 			require.NotEmpty(t, found.Copy)
 			require.NoError(t, c.start(id))

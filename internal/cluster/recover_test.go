@@ -56,7 +56,7 @@ func TestRecoverSingleSurvivor(t *testing.T) {
 			}
 		}
 		require.EqualValues(t, 500, records)
-		require.Empty(t, found.Gone)
+		require.Empty(t, found.LostPartitions)
 		require.EqualValues(t, 1, found.First)
 		found, err = c.recover(1, []uint64{2, 3}, true)
 		require.NoError(t, err)
@@ -114,7 +114,7 @@ func TestRecoverSurvivorThatJoinedLate(t *testing.T) {
 }
 
 func countGone(r *recovery.Report, topic string) (n int) {
-	for _, p := range slices.Concat(r.Gone, r.Anew) {
+	for _, p := range slices.Concat(r.LostPartitions, r.EmptiedPartitions) {
 		if p.Topic == topic {
 			n++
 		}
@@ -144,7 +144,7 @@ func TestRecoverSeveralSurvivors(t *testing.T) {
 		four, err = c.recover(4, lost, true, five)
 		require.NoError(t, err)
 		require.EqualValues(t, 5, four.First)
-		require.NotEmpty(t, five.Gone)
+		require.NotEmpty(t, five.LostPartitions)
 		require.NoError(t, c.start(4, 5))
 		// All other partitions match their more up-to-date replica.
 		left, want := []int32(nil), int64(0)

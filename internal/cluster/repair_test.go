@@ -190,7 +190,7 @@ func TestLostReplicaIsNoSurvivor(t *testing.T) {
 		report, err := recovery.Recover(c.ctx, recovery.Config{Dir: simcluster.Dir, Lost: []uint64{1, 3}, FS: m.FS, RaftFS: multiraft.NewFS(m.FS), Network: m.Network})
 		require.NoError(t, err)
 		require.Equal(t, []base.ShardID{raftmeta.MetadataShard}, report.Goes)
-		require.Len(t, report.Gone, 1)
+		require.Len(t, report.LostPartitions, 1)
 	})
 }
 
