@@ -88,7 +88,7 @@ func TestMirrorAlerts(t *testing.T) {
 	testenv.SoakOnly(t, "needs Prometheus")
 	p := startPrometheus(t, prometheusProgram(t), map[string][]string{"mirrors": {startMirrors(t)}})
 	firing := map[string][]string{ // by the first metric of the alert
-		"leat_mirror_failing_partitions":           {"missing", "paused"},
+		"leat_mirror_failing_partitions":           {"deletions", "missing", "paused"},
 		"leat_mirror_lag_unknown_partitions":       {"missing", "stopped"},
 		"leat_mirror_lag_records":                  {"paused"},
 		"leat_mirror_lost_records":                 {"lost"},
