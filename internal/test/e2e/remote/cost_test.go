@@ -24,6 +24,7 @@ type billed struct {
 	leat.Bucket
 	puts, gets, lists, manifests, snapshotBytes atomic.Int64
 	deletes, readBytes, listedBytes             atomic.Int64
+	listedLogNames                              atomic.Int64
 	link                                        *thinLink // if set, it carries the listings
 }
 
@@ -70,6 +71,9 @@ func (b *billed) List(ctx context.Context, prefix string) iter.Seq2[string, erro
 		began, size := time.Now(), bucket.PageSize(ctx)
 		send := func(err error) bool {
 			b.lists.Add(1)
+			if prefix == "log/" {
+				b.listedLogNames.Add(int64(len(page)))
+			}
 			for left := nameBytes * len(page); left > 0 && err == nil; left -= packetBytes {
 				if b.listedBytes.Add(int64(min(left, packetBytes))); b.link != nil {
 					err = b.link.carry(ctx, min(left, packetBytes), began)
@@ -246,9 +250,9 @@ func TestListingsDoNotGrowWithAPostponedLog(t *testing.T) {
 			m.trickle(26, 5*time.Minute)
 		}
 		m.trickle(600, 2*time.Second)
-		cost.listedBytes.Store(0)
+		cost.listedLogNames.Store(0)
 		m.trickle(24, 10*time.Minute)
-		require.Less(t, cost.listedBytes.Load(), int64(250_000))
+		require.InDelta(t, 400, cost.listedLogNames.Load(), 150, "four verifications list about 100 names each, of more than 600")
 
 		damage(t, b, names(t, b, "log/")[333], true)
 		time.Sleep(fixture.Day)
