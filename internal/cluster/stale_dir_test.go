@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/sim/seam"
@@ -147,24 +148,43 @@ func TestStaleDirectoryRejectedWithoutQuorum(t *testing.T) {
 	})
 }
 
+// firstFounder returns a node of a new cluster whose age no peer knows, because they were still starting when it was announced.
+func (i *diskCluster) firstFounder() int {
+	i.t.Helper()
+	for id := range i.logs {
+		known := false
+		for peer := range i.logs {
+			n, _ := i.nodes.Load(peer)
+			if peer != id && n.(*cluster.Node).Parts.Joiner.Ages.Known(base.NodeID(id)).Age > 0 {
+				known = true
+			}
+		}
+		if !known {
+			return id
+		}
+	}
+	return 3 // the founders were ready at the same instant
+}
+
 // A node's disk was replaced. Its old directory returns while the new one is stopped and has the only replica of a shard.
 func TestOldDirectoryDoesNotDiscardDataOfItsReplacement(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newDiskCluster(t, 3, nil)
-		c.stop(3)
-		old := c.disks[3].Save()
-		c.disks[3].Wipe()
-		require.NoError(t, c.start(3))
-		_, err := c.logs[1].CreateTopic(t.Context(), "single", leat.TopicConfig{Partitions: 3, ReplicationFactor: 1, Spread: true})
+		id := c.firstFounder()
+		c.stop(id)
+		old := c.disks[id].Save()
+		c.disks[id].Wipe()
+		require.NoError(t, c.start(id))
+		_, err := c.logs[id].CreateTopic(t.Context(), "single", leat.TopicConfig{Partitions: 3, ReplicationFactor: 1, Spread: true})
 		require.NoError(t, err)
-		c.stop(3)
-		replacement := c.disks[3].Save()
+		c.stop(id)
+		replacement := c.disks[id].Save()
 
-		c.disks[3].Restore(old)
-		require.ErrorContains(t, c.start(3), "data directory is stale")
-		c.disks[3].Restore(replacement)
-		require.NoError(t, c.start(3))
+		c.disks[id].Restore(old)
+		require.ErrorContains(t, c.start(id), "data directory is stale")
+		c.disks[id].Restore(replacement)
+		require.NoError(t, c.start(id))
 	})
 }
 

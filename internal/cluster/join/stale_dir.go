@@ -186,7 +186,10 @@ func (t *ageTable) Advance(ctx context.Context, opened bool) error {
 		case !opened && heard > own.Age && !t.joiner.confirmDirectory(ctx):
 			return nil
 		}
-		if next := heard + 1; own.Age == 0 && heard > 0 {
+		// Only a founder can be sure that it has no previous directory. The first founder announces its age to peers that
+		// are still starting, so for a minute its successor hears of none.
+		mayReplace := heard > 0 || len(t.joiner.Founders()) == 0
+		if next := heard + 1; own.Age == 0 && mayReplace {
 			own.Age = next + NewDirectoryAgeGap
 		} else {
 			own.Age = max(own.Age+1, next)
