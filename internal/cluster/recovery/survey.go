@@ -252,7 +252,8 @@ func (r *recovery) survey() error {
 			r.cfg.Logger.Warn("replica is corrupt and cannot be recovered", "shard", s.ID, "err", err)
 			if f.Runs { // otherwise compare lists them, if no other node has the shard
 				for _, ref := range img.PartitionsOf(s.ID) {
-					f.LostPartitions = append(f.LostPartitions, RemainingPartition{Topic: img.TopicByID(ref.Topic).Name, Partition: ref.Number, NewestMs: -1})
+					partition := RemainingPartition{Topic: img.TopicByID(ref.Topic).Name, Partition: ref.Number, NewestMs: -1}
+					f.LostPartitions = append(f.LostPartitions, partition)
 				}
 			}
 			continue

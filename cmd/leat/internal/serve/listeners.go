@@ -121,7 +121,9 @@ func (c *Config) loadListeners() error {
 // around the main listener's protection nor keep the server from starting.
 func (c *Config) obstacleTo(l *listener) string {
 	host, _, _ := net.SplitHostPort(l.listen) // validated with the file
-	exposed := base.IsLoopback(c.listen) && !base.IsLoopback(l.listen) && !c.insecure && (!l.tls.isSet() || !l.identifiesClients())
+	widens := base.IsLoopback(c.listen) && !base.IsLoopback(l.listen)
+	secured := l.tls.isSet() && l.identifiesClients()
+	exposed := widens && !secured && !c.insecure
 	switch {
 	case exposed, c.tls.isSet() && !l.tls.isSet(), c.access.isOn() && !l.access.isOn(), c.identifiesClients() && !l.identifiesClients():
 		return fmt.Sprintf("it is less protected than the main listener; to serve it, set --listener %s.insecure=true", l.name)
