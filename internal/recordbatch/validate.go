@@ -169,7 +169,7 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 		}
 		noKey := l.RequireKeys && r.Key == nil
 		badTime := !l.LogAppendTime && r.Timestamp != noTimestamp && (r.Timestamp < lo || r.Timestamp > hi)
-		badExpiry := l.RejectExpiry && r.hasHeader(ExpiresHeader)
+		badExpiry := l.RejectExpiry && r.HasHeader(ExpiresHeader)
 		misplaced := !l.Placement.Holds(r.Key)
 		if misplaced && r.Value == nil && l.Rows != nil && rejected == nil {
 			exists, err := l.Rows.HasRow(r.Key)
@@ -179,7 +179,7 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 			misplaced = !exists
 		}
 		var badKey error
-		if l.KeyShape != nil && r.Value != nil && !r.hasHeader(OriginHeader) {
+		if l.KeyShape != nil && r.Value != nil && !r.HasHeader(OriginHeader) {
 			badKey = l.KeyShape.Check(r.Key)
 		}
 		switch {
@@ -213,7 +213,8 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 	return maxTS, nil
 }
 
-func (r *Record) hasHeader(key string) bool {
+// HasHeader reports whether the record has a header with the key.
+func (r *Record) HasHeader(key string) bool {
 	for k := range r.AllHeaders() {
 		if string(k) == key {
 			return true
