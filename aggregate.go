@@ -76,7 +76,10 @@ func DeleteRow() error { return aggregate.ErrDeleteRow }
 // all its records, the table can be deleted and is then built again, and a version that nobody has had open for an hour is deleted
 // by another. Otherwise only [Log.DeleteAggregate] deletes it. The source cannot be altered to be compacted.
 //
-// OpenAggregate returns a [*ConfigError] if source is compacted or a table, or if other tables have the aggregate's names. It
+// The source may be [Streams.Topic]. The functions then also get each deletion of a stream once, with Tombstone set and without a
+// value. They may miss any of that stream's earlier events, so totals across streams can be lower after a rebuild.
+//
+// OpenAggregate returns a [*ConfigError] if source is another table or compacted, or if other tables have the aggregate's names. It
 // returns [ErrMissingHistory] if source was deleted and created again. It also fails after a restore that has separated the rows
 // from the source, or if V or the functions have changed while Version has not. It tries the functions on 256 records that the
 // rows include, each with an empty row.
@@ -100,9 +103,10 @@ func OpenAggregate[SK, SV, K, V any](ctx context.Context, source *TypedTopic[SK,
 			}
 		}
 	}
+	hasStreams := topicOf(source.topic).HasStreams()
 	decode := func(r *engine.Record) (TypedRecord[SK, SV], error) {
 		typed, err := source.Decode(Record(*r))
-		if typed.Tombstone {
+		if typed.Tombstone && !hasStreams {
 			err = newDecodeError((*Record)(r), "value", errors.New("the record has no value"))
 		}
 		return typed, err

@@ -89,6 +89,10 @@ func (in *instance) newShareManager() *share.Manager {
 			t := in.catalog.Topic(topic)
 			return t != nil && t.Config().CleanupPolicy.Compacts()
 		},
+		HasStreams: func(topic string) bool {
+			t := in.catalog.Topic(topic)
+			return t != nil && t.HasStreams()
+		},
 		MoveDead: func(ctx context.Context, group string, from base.TopicPartition, m queue.Member, dead []queue.Delivery) error {
 			return in.deadLetters.Move(ctx, group, from, m, dead)
 		},
@@ -321,6 +325,9 @@ func (in *instance) newMaintenance(e engine.Engine) *maintenance.Manager {
 		OnCompactionPass:         func() { in.erasure.Check() },
 		OnRemoved:                in.recordsRemoved,
 		OnCompacted:              in.compacted,
+		SlowestAggregate: func(ctx context.Context, p *catalog.Partition) (base.Offset, error) {
+			return aggregate.SlowestPosition(ctx, in.aggregateEnv(), p)
+		},
 	})
 }
 
@@ -339,6 +346,9 @@ func (in *instance) newErasure(e engine.Engine) *erasure.Service {
 		Labels:      &in.labels,
 		AwaitAggregates: func(ctx context.Context, report progress.Reporter, patience time.Duration) error {
 			return aggregate.Await(ctx, in.aggregateEnv(), report, patience)
+		},
+		FoldsStreams: func(ctx context.Context, rows *catalog.Topic) (bool, error) {
+			return aggregate.FoldsStreams(ctx, in.aggregateEnv(), rows)
 		},
 	})
 }

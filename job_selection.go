@@ -12,7 +12,8 @@ type JobSelection struct {
 	// State selects the jobs in one state, instead of in any, which includes [JobDead]. A delayed job is
 	// [JobScheduled] even if no worker has read it, although [Log.Jobs] then lists it as ready.
 	State JobState
-	// Key, unless nil, selects the jobs whose record has this key. A dead letter has its key only with
+	// Key, unless nil, selects the jobs whose record has this key, or is an event of the stream with this
+	// encoded key. A dead letter has its key only with
 	// [QueueConfig.DeadLetterCopy].
 	Key []byte
 	// All selects every job and dead letter.

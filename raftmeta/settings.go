@@ -38,10 +38,12 @@ const (
 	MetadataV10 MetadataVersion = 10
 	// MetadataV11 adds [DeleteShard] and [LoseMetadata].
 	MetadataV11 MetadataVersion = 11
+	// MetadataV12 adds event streams. It adds no command, but older leaders would let any client overwrite an event.
+	MetadataV12 MetadataVersion = 12
 
 	// MetadataVersionMin and MetadataVersionMax are the range of versions that this build supports.
 	MetadataVersionMin = MetadataV1
-	MetadataVersionMax = MetadataV11
+	MetadataVersionMax = MetadataV12
 	// MetadataVersionBaseline is the highest version of the previous release. Every live node must support it, and the
 	// controller raises the cluster to it. A later version waits for its first use, because it ends rollbacks.
 	MetadataVersionBaseline = MetadataV11

@@ -58,6 +58,11 @@ type job struct {
 	gone      bool // the topic was deleted during the iteration
 	committed bool // a transaction committed while end offsets were listed
 	altered   bool // share partitions were created, reset or deleted in that time
+
+	// tombstonesFrom is the highest Fetched.TombstonesFrom so far. missedTombstone reports that it has passed a gap since the
+	// partition's first records were copied.
+	tombstonesFrom  base.Offset
+	missedTombstone bool
 }
 
 // fetched is the result of a Fetch.
@@ -77,6 +82,24 @@ func (f *fetched) tombstonesIn(lo, hi base.Offset) base.Offset {
 		return 0
 	}
 	return hi
+}
+
+// noteTombstones looks for a tombstone that was removed after the records that it deletes were copied. An erasure removes those
+// of event streams before Topic.TombstonesKept has passed. late is set unless f is the job's first fetch.
+//
+// A copy from the beginning needs none of the tombstones that were gone at its start. It learns of them only at its first gap, so
+// it may be repeated once without need.
+func (j *job) noteTombstones(f *fetched, late bool) {
+	if f.TombstonesFrom == nil || f.tombstonesTo == 0 {
+		return
+	}
+	known := j.tombstonesFrom
+	if j.prev != nil {
+		known = max(known, j.prev.tombstonesFrom)
+	}
+	isNew := late && *f.TombstonesFrom > known
+	j.missedTombstone = j.missedTombstone || !j.scratch || isNew
+	j.tombstonesFrom = max(known, *f.TombstonesFrom)
 }
 
 func (j *job) bounds() *Bounds { return &j.topic.Partitions[j.number] }
@@ -124,6 +147,7 @@ func (r *run) fetch(ctx context.Context, j *job) {
 		if n > 0 || gap {
 			first.Batches = first.Batches[:n]
 			first.tombstonesTo = first.tombstonesIn(lo, gapsTo)
+			j.noteTombstones(&first, late)
 			select {
 			case j.batches <- first:
 			case <-ctx.Done():
@@ -305,6 +329,8 @@ func (r *run) recordCopied(j *job, open bool) error {
 			return errors.Join(err, r.copier.Flush(), r.s.DropCopied(j.id)) // the next Run must not resume this copy
 		}
 	}
+	now.recopy = now.recopy || j.missedTombstone
+	now.tombstonesFrom = j.tombstonesFrom
 	r.copied[j.id] = now
 	return nil
 }

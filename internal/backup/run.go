@@ -127,12 +127,13 @@ type run struct {
 // copied is the state of a partition after the iterations so far.
 type copied struct {
 	Bounds
-	listedAt time.Time // when the Source reported the end offset
-	had      bool      // the previous backup had data for the partition
-	scratch  bool      // the partition was copied from the beginning
-	open     bool      // a transaction is open
-	recopy   bool      // the next iteration must copy from the beginning
-	stalls   int       // consecutive iterations that did not reach the end offset
+	listedAt       time.Time   // when the Source reported the end offset
+	had            bool        // the previous backup had data for the partition
+	scratch        bool        // the partition was copied from the beginning
+	open           bool        // a transaction is open
+	recopy         bool        // the next iteration must copy from the beginning
+	tombstonesFrom base.Offset // see job
+	stalls         int         // consecutive iterations that did not reach the end offset
 }
 
 // Run creates a backup of src, or updates the existing backup. It returns an *engine.DirectoryError

@@ -35,6 +35,8 @@ type Read struct {
 	Kind ReadKind
 	In   Partition
 	Keys storetype.KeyRange
+	// OnlyFirst tells Prefetch that the caller needs one row of the range.
+	OnlyFirst bool
 }
 
 // ReadKind selects a method of Rows or ValidatedRows. Dialed Logs send these numbers.

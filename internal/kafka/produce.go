@@ -322,6 +322,11 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 	if err != nil {
 		return err
 	}
+	if rules.Streams && !isUpdate(req) {
+		if err := c.server.checkStreamCopies(c.ctx, a.Batch, at.Replica); err != nil {
+			return err
+		}
+	}
 	if grown := min(int64(len(a.Batch)-len(p.Records)), c.server.recompressed.total); grown > 0 {
 		if !c.server.recompressed.try(grown) {
 			return kafkatype.Errorf(kafkatype.RequestTimedOut, "not enough memory to recompress the batch to the topic's compression.type; retry")

@@ -33,6 +33,8 @@ type Rules struct {
 	Limits recordbatch.Limits
 	// Aggregate means that only an Update, which the writer of an aggregate has made on another node, may write to the topic.
 	Aggregate bool
+	// Streams means that only an Update on another node and a mirror may write to the topic.
+	Streams bool
 	// If Recompress is set, batches are stored with Codec.
 	Recompress bool
 	Codec      recordbatch.Codec

@@ -208,7 +208,7 @@ func (a *acquisition) offerNew(r *Record) {
 	}
 	it := item{offset: r.Offset}
 	if q.config.OrderByKey && r.Key != nil {
-		it.flags, it.hash = flagOrdered, keyHash(r.Key)
+		it.flags, it.hash = flagOrdered, q.keyHash(r.Key)
 	}
 	if due == dueMalformed && q.config.DeadLetters {
 		it.lastError = "header " + NotBeforeHeader + " must be Unix milliseconds as a decimal 64-bit integer, such as 1798352831121"

@@ -7,6 +7,7 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/table/streamkey"
 )
 
 const (
@@ -201,7 +202,7 @@ func (q *Queue) search(offset base.Offset, from []byte) (found, next []byte) {
 	if q.get(guess) != nil {
 		return guess, nil
 	}
-	line, phase := lineKey(&item{hash: keyHash(r.Key)}), 0
+	line, phase := lineKey(&item{hash: q.keyHash(r.Key)}), 0
 	if len(from) > 0 {
 		phase, from = int(from[0]), from[1:]
 	}
@@ -232,7 +233,11 @@ func (q *Queue) search(offset base.Offset, from []byte) (found, next []byte) {
 	return found, next
 }
 
-func keyHash(key []byte) [16]byte {
+// keyHash identifies the records that OrderByKey keeps in order with a key.
+func (q *Queue) keyHash(key []byte) [16]byte {
+	if q.config.Streams {
+		key = streamkey.Prefix(key)
+	}
 	sum := sha256.Sum256(key)
 	return [16]byte(sum[:])
 }

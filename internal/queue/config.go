@@ -21,6 +21,8 @@ type Config struct {
 	DeadLetters bool
 	// Paused makes Acquire return nothing.
 	Paused bool
+	// Streams is set if the topic has event streams. OrderByKey then orders by stream, and a deletion is one job.
+	Streams bool
 }
 
 // Backoff returns the delay, in milliseconds, before the next delivery of a record. The jitter spreads the

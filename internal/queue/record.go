@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/table/streamkey"
 )
 
 const (
@@ -66,6 +67,9 @@ func (r *Record) hasHeaders(headers map[string]string) bool {
 // routing returns when a record is due, and whether it is for the group. Of repeated headers, the
 // last counts.
 func (r *Record) routing(c *Config) (due int64, wanted bool) {
+	if c.Streams && streamkey.IsBookkeeping(&r.Record) {
+		return 0, false
+	}
 	wanted = true
 	for key, value := range r.AllHeaders() {
 		switch string(key) {

@@ -47,7 +47,7 @@ func (q *Queue) stage(a *Action) Outcome {
 			r := &records[i]
 			it := item{offset: q.freeOffset(r.Offset), deliveries: 1, held: true}
 			if q.config.OrderByKey && r.Key != nil {
-				it.flags, it.hash = flagOrdered, keyHash(r.Key)
+				it.flags, it.hash = flagOrdered, q.keyHash(r.Key)
 			}
 			q.copyRecord(&it, r)
 			q.addToLock(l, it)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/table/streamkey"
 )
 
 // A step of Take ends after this many records or bytes, which fit in one transaction.
@@ -129,7 +130,15 @@ func (s *selector) full() bool { return !s.taken.wantsMore() }
 
 func (s *selector) matches(r *Record) bool {
 	inRange := r.Offset < s.At.End || r.Offset >= spareOffsets
-	return inRange && (s.Key == nil || r.Key != nil && bytes.Equal(r.Key, s.Key)) && r.hasHeaders(s.Headers)
+	return inRange && s.matchesKey(r.Key) && r.hasHeaders(s.Headers)
+}
+
+// matchesKey also selects an event by the key of its stream, in whichever topic it is, such as that of the dead letters.
+func (s *selector) matchesKey(key []byte) bool {
+	if s.Key == nil {
+		return true
+	}
+	return key != nil && (bytes.Equal(key, s.Key) || streamkey.BelongsTo(key, s.Key))
 }
 
 // visit applies the action to an item, if that is selected. For an item in a lock, key and it are zero.

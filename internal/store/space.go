@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/volume"
+	"github.com/leatlog/leat/internal/table/streamkey"
 )
 
 // A write is admitted once, for its cost: all the bytes that the store writes because of it. The standalone Log, a
@@ -77,7 +78,7 @@ func mayUseReserve(p *Partition, batch []byte) bool {
 	if p == nil {
 		return false
 	}
-	isTable, onlyDeletes := p.rows.Load() != nil, hasOnlyTombstones(batch)
+	isTable, onlyDeletes := p.rows.Load() != nil, hasOnlyDeletions(batch)
 	if isTable == onlyDeletes { // the usual cases need no search among the topics
 		return isTable
 	}
@@ -89,13 +90,16 @@ func mayUseReserve(p *Partition, batch []byte) bool {
 	return use == ReserveForAll || (use == ReserveForTombstones && onlyDeletes)
 }
 
-func hasOnlyTombstones(batch []byte) bool {
+// hasOnlyDeletions reports whether each record is a tombstone, or the marker with which the deletion of a stream begins.
+func hasOnlyDeletions(batch []byte) bool {
 	var it recordbatch.Iterator
 	if it.Reset(batch, nil) != nil {
 		return false
 	}
 	for it.Next() {
-		if r := it.Record(); r.Key == nil || r.Value != nil {
+		r := it.Record()
+		isMarker := len(r.Value) == 0 && streamkey.IsMarker(r.Key)
+		if !isMarker && !isTombstone(r) {
 			return false
 		}
 	}

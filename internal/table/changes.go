@@ -197,13 +197,7 @@ func (f *changeFeed) follow(ctx context.Context) error {
 
 // change yields a record, unless it is older than an initial row.
 func (f *changeFeed) change(ctx context.Context, shared *watch.Record) error {
-	own := shared.Clone()
-	r := engine.Record{Topic: f.t.Topic.Name, Partition: own.Partition, Offset: own.Offset, LeaderEpoch: own.LeaderEpoch,
-		Key: own.Key, Value: own.Value, Headers: own.Headers}
-	if own.Timestamp != -1 {
-		r.Timestamp = time.UnixMilli(own.Timestamp)
-	}
-	f.t.set.opts.Delivered(1)
+	r := f.t.changed(shared)
 	c := &f.cursors[r.Partition]
 	c.see(&r)
 	c.next = r.Offset + 1
@@ -218,6 +212,18 @@ func (f *changeFeed) change(ctx context.Context, shared *watch.Record) error {
 		}
 	}
 	return f.emitRecord(r)
+}
+
+// changed returns a copy of a watcher's record, and counts it as delivered.
+func (t *Table) changed(shared *watch.Record) engine.Record {
+	own := shared.Clone()
+	r := engine.Record{Topic: t.Topic.Name, Partition: own.Partition, Offset: own.Offset, LeaderEpoch: own.LeaderEpoch,
+		Key: own.Key, Value: own.Value, Headers: own.Headers}
+	if own.Timestamp != -1 {
+		r.Timestamp = time.UnixMilli(own.Timestamp)
+	}
+	t.set.opts.Delivered(1)
+	return r
 }
 
 // readCursors moves the cursors past the other records that the watcher has passed, and reports whether
@@ -400,7 +406,12 @@ func (t *Table) newWatcher(ctx context.Context) (*watch.Watcher, error) {
 	if err != nil {
 		return nil, err
 	}
-	return t.set.watches.Watch(watch.Table{ID: t.Topic.ID, Name: t.Topic.Name, Partitions: parts,
+	return t.watch(0, parts)
+}
+
+// watch returns a watcher of consecutive partitions. The caller must have entered Options.Calls.
+func (t *Table) watch(first int32, parts []engine.Partition) (*watch.Watcher, error) {
+	return t.set.watches.Watch(watch.Table{ID: t.Topic.ID, Name: t.Topic.Name, First: first, Partitions: parts,
 		Err: t.Topic.Err,
 		Notify: func(wake chan<- struct{}) func() {
 			t.set.opts.Catalog.Watch(t.Topic.Name, wake)

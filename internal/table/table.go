@@ -122,7 +122,7 @@ func (t *Table) open() ([]engine.Partition, error) {
 	}
 	at := make([]engine.Partition, len(parts))
 	for i, p := range parts {
-		if _, err := p.Local(); err != nil && !errors.Is(err, engine.ErrNoReplica) {
+		if err := openLocal(p); err != nil {
 			return nil, err
 		}
 		at[i] = p.At

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/table/streamkey"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
@@ -38,6 +39,8 @@ var _ engine.Topics = (*Topics)(nil)
 // topicVersion returns the metadata version that a topic needs, or 0.
 func (ta *Topics) topicVersion(name string, s engine.Settings) raftmeta.MetadataVersion {
 	switch {
+	case streamkey.IsShape(s.Properties[topicconfig.KeyShapeProperty]):
+		return core.StreamsVersion
 	case name == engine.SchedulesTopic:
 		return core.JobControlVersion
 	case s.Properties[engine.RemoteStorageProperty] == "true":

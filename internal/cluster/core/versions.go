@@ -43,6 +43,7 @@ const (
 	OnePhaseVersion      = raftmeta.MetadataV8 // without it, an Update is a Kafka transaction
 	TieredStorageVersion = raftmeta.MetadataV9
 	JobControlVersion    = raftmeta.MetadataV10 // actions on jobs, paused queues, a single attempt, and schedules
+	StreamsVersion       = raftmeta.MetadataV12
 )
 
 // CheckRelease returns an error if a running node, whose highest metadata version is given, is older than the previous release.

@@ -95,6 +95,7 @@ type Client struct {
 	feeds   feeds
 	stretch atomic.Int64 // see protocol.EventsReply
 
+	followers atomic.Int32  // see followersMax
 	verifying chan struct{} // a semaphore; see verifyingMax
 }
 

@@ -46,7 +46,7 @@ type (
 		Topics  []Topic
 		Deleted []engine.TopicID
 		Groups  []GroupConfig
-		// Signals are those of MemberWatch and ExchangeRequest. AllSignals replaces a long list.
+		// Signals are those of MemberWatch, StreamWatch and ExchangeRequest. AllSignals replaces a long list.
 		Signals    []uint64
 		AllSignals bool
 		Canceled   []CanceledJob
@@ -232,6 +232,11 @@ type (
 
 // The messages about groups and queues.
 type (
+	// StreamWatch has keys of one stream, and the signal for their changes.
+	StreamWatch struct {
+		Keys   storetype.KeyRange
+		Signal uint64
+	}
 	// MemberWatch names a member, and the signal for its changes.
 	MemberWatch struct {
 		Group, Member string

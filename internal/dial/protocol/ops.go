@@ -113,6 +113,13 @@ const (
 	DeleteAggregateTable Op[At[None], None]   = 39
 )
 
+// The operations on event streams. A server of release 0.7.0 has neither.
+const (
+	CheckStreams Op[None, None] = 61 | Query
+	// WatchStream signals at its start, and after each event or deletion in a range of keys, until it is canceled.
+	WatchStream Op[At[StreamWatch], None] = 62 | Repeatable | Polling
+)
+
 // The operations on consumer groups.
 const (
 	Heartbeat     Op[coordinator.HeartbeatRequest, coordinator.HeartbeatResponse] = 40 | Repeatable | Urgent

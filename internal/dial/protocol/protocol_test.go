@@ -35,6 +35,7 @@ var operations = []interface{ types() operation }{
 	CreateTopic, AlterTopic, AddPartitions, DeleteTopic, DescribeTopic, Retain, Compact, PollErasure,
 	DescribePartition, Bounds, StableEnd, OffsetForTime, DeleteRecords, ProducerIDs, Append, AwaitAppend, OpenFeed, Fetch, Verify, CountRecords,
 	Get, Read, Validate, TakeTurn, Commit, GetStale, ReadStale, ReadMany, AggregateNotice, DeleteAggregateTable,
+	CheckStreams, WatchStream,
 	Heartbeat, CommitOffsets, ResetOffsets, FetchOffsets, DeleteOffsets, ListGroups, DescribeGroup, DeleteGroup, WatchMember,
 	Exchange, HasShare, AddWorker, AttachTopic, QueueSettings, AlterQueue, ListQueues, DescribeQueue, Redrive, OperateQueue, QueryQueue,
 }

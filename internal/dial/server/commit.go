@@ -169,10 +169,9 @@ func (c *call) commit(q *protocol.CommitRequest) (results []protocol.Stored, err
 
 func (c *call) addWrites(tx *transaction, q *protocol.CommitRequest) error {
 	fits := func() bool { return len(c.Frame.Bytes)+tx.decompressed <= commitBytesMax }
-	byAggregate := c.isByAggregate(q)
 	for i := 0; i < len(q.Batches) && fits(); i++ {
 		b := q.Batches[i]
-		a, p, err := c.prepare(b.In, bytes.Clone(b.Arg), byAggregate) // the tail cache would keep the whole frame
+		a, p, err := c.prepare(b.In, bytes.Clone(b.Arg), q) // the tail cache would keep the whole frame
 		if err != nil {
 			return err
 		}
@@ -202,7 +201,7 @@ func (c *call) addWrites(tx *transaction, q *protocol.CommitRequest) error {
 // isByAggregate reports whether a commit has the fence of an aggregate's writer, which reads only its position. A Log rejects
 // the program's own writes to an aggregate, unless it has outdated metadata.
 func (c *call) isByAggregate(q *protocol.CommitRequest) bool {
-	if len(q.Rows) != 1 {
+	if q == nil || len(q.Rows) != 1 {
 		return false
 	}
 	t := c.Topics.Catalog.ByID(q.Rows[0].In.Topic)

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/table/streamkey"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
@@ -58,14 +59,17 @@ func (s *Server) handleRecords() {
 // batchBytes is the memory for a batch's engine.Append and its result.
 const batchBytes = 512
 
-// prepare authorizes and validates a batch. byAggregate reports whether it is from the writer of an aggregate.
-func (c *call) prepare(ref protocol.Ref, batch []byte, byAggregate bool) (*engine.Append, *catalog.Partition, error) {
+// prepare authorizes and validates a batch. commit is nil for the batch of a producer.
+func (c *call) prepare(ref protocol.Ref, batch []byte, commit *protocol.CommitRequest) (*engine.Append, *catalog.Partition, error) {
 	p, err := c.partition(aclWrite, ref)
 	if err != nil {
 		return nil, nil, err
 	}
-	if p.Topic.Config().Aggregate && !byAggregate {
+	if p.Topic.Config().Aggregate && !c.isByAggregate(commit) {
 		return nil, nil, &engine.InvalidRecordError{Topic: p.Topic.Name, Rule: aggregatestate.RuleReadOnly}
+	}
+	if p.Topic.HasStreams() && !readsStream(commit, ref) {
+		return nil, nil, &engine.InvalidRecordError{Topic: p.Topic.Name, Rule: streamkey.RuleOnlyAppend}
 	}
 	rows := &rowChecker{ctx: c.Ctx, in: p.At}
 	a, err := c.Conn.Prepare(c.Ctx, ref.Topic, ref.Partition, rows, batch)
@@ -106,7 +110,7 @@ func (c *call) append(q *protocol.AppendRequest) ([]protocol.Stored, error) {
 	var valid []*engine.Append
 	size := 0
 	for i, b := range q.Batches {
-		all[i], _, results[i].Err = c.prepare(b.In, b.Arg, false)
+		all[i], _, results[i].Err = c.prepare(b.In, b.Arg, nil)
 		if results[i].Err == nil {
 			valid, size = append(valid, all[i]), size+len(b.Arg)
 		}

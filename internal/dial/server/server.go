@@ -92,6 +92,7 @@ func (s *Server) Init(o Options) {
 	s.handleTopics()
 	s.handleRecords()
 	s.handleTransactions()
+	s.handleStreams()
 	s.handleGroups()
 	s.handleQueues()
 	s.Shares.ServerStarted(s.Engine.Stretch(base.ReclaimTimeout))

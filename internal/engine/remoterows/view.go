@@ -14,6 +14,8 @@ import (
 const (
 	// The first page of a range is small, because many scans end after a few rows. Later ones grow to pageRowsMax.
 	pageRowsFirst, pageRowsMax = 64, 4096
+	// pageBytesMin is well below the size at which a server ends a page.
+	pageBytesMin = 64 << 10
 	// BatchReadsMax and batchKeyBytes end a batch of reads.
 	BatchReadsMax, batchKeyBytes = 4096, 256 << 10
 	// keptBytesMax is the size of the kept results at which the next batch discards them.
@@ -21,6 +23,9 @@ const (
 	// overheadBytes is what a result, a row or a header counts besides its data.
 	overheadBytes = 96
 )
+
+// FitsFirstPage reports whether every server sends that many rows of a range, with that many bytes, in its first page.
+func FitsFirstPage(rows, bytes int) bool { return rows < pageRowsFirst && bytes < pageBytesMin }
 
 // Page is the result of a read.
 type Page struct {
@@ -40,6 +45,8 @@ type View struct {
 
 	kept  map[engine.Partition]map[readID]*Page
 	bytes int // of all results since kept was last empty
+	// end is the end of the range that was last read up to there. A caller that appends to a range reads it again.
+	end rangeEnd
 }
 
 // readID identifies a read within a partition.
@@ -55,20 +62,32 @@ func idOf(r engine.Read) readID {
 
 // Prefetch is engine.Rows.Prefetch.
 func (v *View) Prefetch(next engine.Read, following iter.Seq[engine.Read]) error {
-	if v.kept[next.In][idOf(next)] != nil {
+	if v.known(next) != nil {
 		return nil
 	}
 	if v.bytes > keptBytesMax {
 		v.kept, v.bytes = nil, 0
 	}
 	reads := v.batch(next, following)
-	pages, err := v.Fetch(reads, pageRowsFirst)
+	rowsMax := pageRowsFirst
+	if next.OnlyFirst {
+		rowsMax = 1
+	}
+	pages, err := v.Fetch(reads, rowsMax)
 	for i, page := range pages {
 		if page != nil {
 			v.keep(reads[i], page)
 		}
 	}
 	return err
+}
+
+// known returns the result of a read that needs no round trip, or nil.
+func (v *View) known(r engine.Read) *Page {
+	if page := v.kept[r.In][idOf(r)]; page != nil {
+		return page
+	}
+	return v.end.answer(r)
 }
 
 // batch returns next, and the following reads that have no result yet, each once.
@@ -100,6 +119,7 @@ func (v *View) keep(r engine.Read, page *Page) {
 	// A transaction relies on no later read being older than Newest, so that discards the partition's earlier results.
 	if v.kept[r.In] == nil || r.Kind == engine.ReadNewest {
 		v.kept[r.In] = make(map[readID]*Page)
+		v.end = rangeEnd{}
 	}
 	v.kept[r.In][idOf(r)] = page
 	v.bytes += overheadBytes + len(r.Keys.From) + len(r.Keys.To)
@@ -113,7 +133,7 @@ func (v *View) keep(r engine.Read, page *Page) {
 
 // page returns the kept result of a read, or fetches it.
 func (v *View) page(r engine.Read, rowsMax int) (*Page, error) {
-	if page := v.kept[r.In][idOf(r)]; page != nil {
+	if page := v.known(r); page != nil {
 		return page, nil
 	}
 	pages, err := v.Fetch([]engine.Read{r}, rowsMax)
@@ -155,6 +175,7 @@ func (v *View) Rows(p engine.Partition, keys storetype.KeyRange) iter.Seq2[store
 				return
 			}
 			delete(v.kept[p], idOf(rest)) // an idle iteration holds no more than its current page
+			v.end = endOf(rest, page)
 			for _, row := range page.Rows {
 				if !yield(row.Clone(), nil) {
 					return

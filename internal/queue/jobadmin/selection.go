@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/queue/deadletter"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/table/keyshape"
+	"github.com/leatlog/leat/internal/table/streamkey"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/tx/update"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -146,6 +147,15 @@ func (x *selection) sources(ctx context.Context, authorize queueapi.Authorize) (
 	return resume(all, start), authorize(read, write)
 }
 
+// selectedShape returns the shape of the keys by which the jobs of a topic are selected.
+func selectedShape(t *catalog.Topic) keyshape.Shape {
+	if t.HasStreams() {
+		_, ofStreams := streamkey.FormatOf(t.Given().BareKeyShape())
+		return ofStreams
+	}
+	return *cmp.Or(t.KeyShape(), new(keyshape.Shape))
+}
+
 // convertKey sets x.keys and x.topics, and returns the partitions that can have the selected key.
 func (x *selection) convertKey() (selected []*catalog.Partition, invalid error) {
 	hasShape := func(p *catalog.Partition) bool { return p.Topic.KeyShape() != nil }
@@ -154,7 +164,7 @@ func (x *selection) convertKey() (selected []*catalog.Partition, invalid error) 
 	}
 	x.keys = make(map[string][]byte)
 	for _, p := range x.partitions {
-		key, err := cmp.Or(p.Topic.KeyShape(), new(keyshape.Shape)).Key(string(x.Key))
+		key, err := selectedShape(p.Topic).Key(string(x.Key))
 		if err != nil {
 			invalid = &engine.ConfigError{Property: "Key", Value: string(x.Key), Rule: err.Error()}
 			continue

@@ -47,8 +47,8 @@ type Options struct {
 	Memory memory.Budget
 	// Config returns a group's settings, and a channel that is closed when they may have changed.
 	Config func(group string) (sharetype.Config, <-chan struct{})
-	// Compacts reports whether a topic is compacted.
-	Compacts func(topic string) bool
+	// Compacts reports whether a topic is compacted, and HasStreams whether it has event streams.
+	Compacts, HasStreams func(topic string) bool
 	// MoveDead produces dead letters in transactions that accept them as member m. After an error,
 	// those that it has not accepted are passed to it again later.
 	MoveDead func(ctx context.Context, group string, from base.TopicPartition, m queue.Member, dead []queue.Delivery) error

@@ -42,7 +42,8 @@ func inManagerTest(t *testing.T, budgetBytes int, fn func(x *managerTest)) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Close()) }()
 		m := NewManager(Options{Clock: base.SystemClock{}, Logger: slog.New(slog.DiscardHandler), Labels: new(goroutine.NewLabels("d")),
-			Compacts: func(string) bool { return false },
+			Compacts:   func(string) bool { return false },
+			HasStreams: func(string) bool { return false },
 			Config: func(string) (sharetype.Config, <-chan struct{}) {
 				return sharetype.Config{Config: queue.Config{DeliveryLimit: 5, MaxLocks: 10_000, LockMillis: 30_000}}, nil
 			}})

@@ -93,7 +93,7 @@ func newPartition(l *Local) *partition {
 
 func (p *partition) configure() {
 	p.config, p.configChanged = p.m.opts.Config(p.Group)
-	p.config.Topic = p.Topic
+	p.config.Topic, p.config.Streams = p.Topic, p.m.opts.HasStreams(p.Topic)
 	p.log.setCommitted(p.config.ReadCommitted)
 }
 

@@ -81,7 +81,7 @@ func (a *Aggregate) openSession(ctx context.Context) (s *session, err error) {
 func (a *Aggregate) checkSource() error {
 	source, rule := a.opts.Source, ""
 	switch {
-	case source.Config().CleanupPolicy.Compacts():
+	case source.Config().CleanupPolicy.Compacts() && !source.HasStreams():
 		rule = "must not be a table or compacted, because compaction removes history"
 	case len(source.Partitions()) > aggregatestate.PartitionsMax:
 		rule = fmt.Sprintf("must have at most %d partitions", aggregatestate.PartitionsMax)

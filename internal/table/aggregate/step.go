@@ -119,11 +119,16 @@ func (s *step) sampleChosen() {
 	s.chosenBytes = 0
 }
 
+// allowMissingHistory is the remedy for ErrMissingHistory.
+const allowMissingHistory = "set AggregateConfig.AllowMissingHistory to continue without them"
+
 // skipDeleted explains an error of the consumer, or moves past deleted records if that is allowed.
 func (s *step) skipDeleted(c *consume.Consumer, err error) error {
-	const remedy = "set AggregateConfig.AllowMissingHistory to continue without them"
 	if _, ok := errors.AsType[*consume.GapError](err); ok {
-		return fmt.Errorf("%w: %w; %s", ErrMissingHistory, err, remedy)
+		if s.opts.Source.HasStreams() {
+			return errStreamGaps
+		}
+		return fmt.Errorf("%w: %w; %s", ErrMissingHistory, err, allowMissingHistory)
 	}
 	gap, ok := errors.AsType[*engine.OffsetOutOfRangeError](err)
 	switch {
@@ -132,7 +137,7 @@ func (s *step) skipDeleted(c *consume.Consumer, err error) error {
 	case gap.Offset > gap.LogStart:
 		return errTorn
 	case !s.opts.AllowMissingHistory:
-		return fmt.Errorf("%w: offsets %d to %d of topic %q partition %d are deleted; %s", ErrMissingHistory, gap.Offset, gap.LogStart-1, gap.Topic, gap.Partition, remedy)
+		return fmt.Errorf("%w: offsets %d to %d of topic %q partition %d are deleted; %s", ErrMissingHistory, gap.Offset, gap.LogStart-1, gap.Topic, gap.Partition, allowMissingHistory)
 	}
 	s.env.Logger.Warn("aggregate continues without deleted records", "topic", gap.Topic, "partition", gap.Partition, "offset", gap.Offset, "to", gap.LogStart)
 	s.skipped += int64(gap.LogStart - gap.Offset)

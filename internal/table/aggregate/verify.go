@@ -232,7 +232,12 @@ func (s *session) verifyPartition(ctx context.Context, part *catalog.Partition, 
 			return err
 		case checksum(r) == at.Sum:
 			return nil
+		default:
+			return errTorn
 		}
+	}
+	if s.opts.Source.HasStreams() { // compaction has removed a deleted event, or an announcement
+		return nil
 	}
 	return errTorn
 }

@@ -88,6 +88,7 @@ type writer struct {
 	// isIdle is set if the writer has found no further record, and has not renewed currentUntil since.
 	isIdle       bool
 	currentUntil int64 // for the next position
+	passesGaps   bool  // see checkStreams
 }
 
 // renew extends currentUntil if the writer has been idle until now.
@@ -110,6 +111,8 @@ func (s *session) write(ctx context.Context) error {
 			err = w.follow(ctx)
 		case err == errResample, !isOfRecord && errors.Is(err, update.ErrConflict): // or another process has changed the position
 			err = w.resume(ctx)
+		case err == errStreamGaps:
+			err = w.checkStreams(ctx)
 		case err == errDiskFull:
 			err = w.pauseForSpace(ctx)
 		case s.isTemporary(err):
@@ -177,7 +180,7 @@ func (w *writer) follow(ctx context.Context) error {
 	var c *consume.Consumer
 	o := consume.DefaultOptions()
 	o.FetchBytes = w.env.Memory.Scale(min(fetchBytesMax, max(o.FetchBytes, 4*fetchBytesMax/len(w.backlog))))
-	o.RejectGaps = !w.opts.AllowMissingHistory
+	o.RejectGaps = !w.passesGaps && !w.opts.AllowMissingHistory
 	o.BeforeWait = func(context.Context) error {
 		if next, _ := w.advanced(c); !sameProgress(&next, &w.position.Position) { // perhaps only past markers
 			return errIdle

@@ -162,7 +162,7 @@ func split(text string) (values []string, err error) {
 func (f field) append(key []byte, value string) (_ []byte, ok bool) {
 	switch f.kind {
 	case kindString:
-		return append(key, strings.ReplaceAll(value, "\x00", stringZero)+stringEnd...), true
+		return AppendString(key, []byte(value)), true
 	case kindSigned:
 		n, err := strconv.ParseInt(value, 10, 8*f.size)
 		return appendBigEndian(key, uint64(n)+signBit(f.size), f.size), err == nil

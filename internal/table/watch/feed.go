@@ -201,8 +201,10 @@ func (f *feed) announceProgress() {
 	defer f.table.hub.mu.Unlock()
 	f.progressOwed = false
 	for w := range f.watchers {
-		w.progressDue = true
-		base.Signal(w.wake)
+		if !w.omitsAdvanced {
+			w.progressDue = true
+			base.Signal(w.wake)
+		}
 	}
 }
 

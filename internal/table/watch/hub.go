@@ -35,9 +35,11 @@ type Options struct {
 
 // Table describes a table to a Hub.
 type Table struct {
-	ID         engine.TopicID
-	Name       string
+	ID   engine.TopicID
+	Name string
+	// Partitions are consecutive, from the number First on. Records and errors have their index, not their number.
 	Partitions []engine.Partition
+	First      int32
 	// Err returns an error once the table is deleted. Notify makes that send on wake, until stop is called.
 	Err    func() error
 	Notify func(wake chan<- struct{}) (stop func())
@@ -46,10 +48,11 @@ type Table struct {
 // tableKey identifies a table. A topic can gain partitions while it is not a table.
 type tableKey struct {
 	id         engine.TopicID
+	first      int32
 	partitions int
 }
 
-func (t *Table) key() tableKey { return tableKey{t.ID, len(t.Partitions)} }
+func (t *Table) key() tableKey { return tableKey{t.ID, t.First, len(t.Partitions)} }
 
 // Metrics is a snapshot of a Hub's gauges and counters.
 type Metrics struct {

@@ -86,7 +86,7 @@ func (t *watchedTable) check(ctx context.Context, last []checked) error {
 			continue
 		}
 		if read >= 0 && read < before.leaderEnd {
-			return fmt.Errorf("partition %d stays at offset %d, but its leader has reached %d", n, read, before.leaderEnd)
+			return fmt.Errorf("partition %d stays at offset %d, but its leader has reached %d", int(t.First)+n, read, before.leaderEnd)
 		}
 		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 		end, err := p.StableEnd(ctx)

@@ -46,8 +46,9 @@ type Watcher struct {
 	ends       []base.Offset // nil after Reached
 	endsPassed int           // the partitions below it have reached their ends
 
-	progressDue  bool
-	lastProgress time.Time
+	omitsAdvanced bool
+	progressDue   bool
+	lastProgress  time.Time
 }
 
 // watcherPartition is a watcher's state in one partition.
@@ -63,6 +64,9 @@ type watcherPartition struct {
 	// logStart is the log start offset that the watcher's caller has accounted for.
 	logStart base.Offset
 }
+
+// OmitAdvanced spares a caller without a position the event Advanced. It must precede Start.
+func (w *Watcher) OmitAdvanced() { w.omitsAdvanced = true }
 
 // Start begins to deliver the records of a key range from the given offsets, one for each partition. The
 // watcher fails with ErrBehind once a log start offset is above that in logStarts. ends holds the offsets for Reached, or

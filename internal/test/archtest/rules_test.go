@@ -11,7 +11,7 @@ var tiers = []struct {
 }{
 	{"foundations", []string{
 		"internal/base/...", "internal/recordbatch", "internal/wire/...", "internal/access/...", "internal/coordinator/...", "raftmeta",
-		"internal/queue", "internal/queue/cron", "internal/table/keyshape", "internal/tx/turn", "internal/cluster/placement", "internal/cluster/peer",
+		"internal/queue", "internal/queue/cron", "internal/table/keyshape", "internal/table/streamkey", "internal/tx/turn", "internal/cluster/placement", "internal/cluster/peer",
 		"internal/backup/bucket/...", "leats3", "leatschema", "internal/directory/dirsocket",
 	}},
 	{"contract", []string{"internal/engine/...", "internal/cluster/clusterinfo"}},

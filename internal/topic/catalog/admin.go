@@ -196,6 +196,9 @@ func (a *Admin) checkConfig(topic string, cfg topicconfig.Config) error {
 	if cfg.RowTTL != 0 && !cfg.Table {
 		return &engine.ConfigError{Property: topicconfig.RowTTLProperty, Value: cfg.Properties()[topicconfig.RowTTLProperty], Rule: "requires " + topicconfig.TableProperty + " true"}
 	}
+	if cfg.RowTTL != 0 && cfg.HasStreams() {
+		return &engine.ConfigError{Property: topicconfig.RowTTLProperty, Value: cfg.Properties()[topicconfig.RowTTLProperty], Rule: "must be 0 for event streams"}
+	}
 	if most := a.Topics.MaxBatchBytes(); most > 0 && effective.MaxMessageBytes > most {
 		return &engine.ConfigError{Property: "max.message.bytes", Value: strconv.Itoa(effective.MaxMessageBytes),
 			Rule: fmt.Sprintf("must be at most %d in a cluster", most)}
@@ -269,6 +272,9 @@ func (a *Admin) altered(topic string, cfg topicconfig.Config, alter func(*topicc
 		if err := checkAggregate(&old, &cfg); err != nil {
 			return cfg, err
 		}
+	}
+	if err := checkStreams(&old, &cfg); err != nil {
+		return cfg, err
 	}
 	if cfg.Partitions != old.Partitions {
 		return cfg, &engine.ConfigError{Property: "partitions", Value: fmt.Sprint(cfg.Partitions), Rule: "cannot be altered; use AddPartitions"}

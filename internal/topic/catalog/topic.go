@@ -30,6 +30,7 @@ type topicState struct {
 	created       time.Time
 	partitions    []*Partition
 	keyShape      *keyshape.Shape
+	hasStreams    bool
 }
 
 // set applies new metadata to t.
@@ -41,6 +42,7 @@ func (c *Catalog) set(t *Topic, r *engine.Topic) {
 	}
 	s.config = c.Effective(own)
 	s.config.Partitions = len(r.Parts)
+	s.hasStreams = s.given.HasStreams()
 	shape, _ := keyshape.Parse(s.given.BareKeyShape())
 	if shape.Restricts() {
 		s.keyShape = &shape
@@ -67,6 +69,7 @@ func (c *Catalog) set(t *Topic, r *engine.Topic) {
 		Parts: r.Parts, MaxMessageBytes: cfg.MaxMessageBytes, NeedsKeys: cfg.CleanupPolicy.Compacts(), Table: cfg.Table, Aggregate: cfg.Aggregate, RejectExpiry: cfg.Table && cfg.RowTTL == 0,
 		Recompress: cfg.Compression != topicconfig.ProducerCompression, Codec: cfg.Compression.Codec(), AppendTime: cfg.TimestampType == topicconfig.LogAppendTime,
 		BeforeMax: max(0, cfg.MessageTimestampBeforeMax), AfterMax: max(0, cfg.MessageTimestampAfterMax), Ahead: cfg.TimestampAhead(), KeyShape: t.RowKeyShape(),
+		Streams: s.hasStreams,
 	})
 }
 
@@ -85,9 +88,10 @@ func (t *Topic) Given() *topicconfig.Config { return &t.state.Load().given }
 // KeyShape returns the shape of the keys, or nil if it would fit any key.
 func (t *Topic) KeyShape() *keyshape.Shape { return t.state.Load().keyShape }
 
-// RowKeyShape is KeyShape for a table, which rejects other keys. It is nil for another topic.
+// RowKeyShape is KeyShape for a table, which rejects other keys. It is nil for another topic, and for event
+// streams, whose markers have other keys.
 func (t *Topic) RowKeyShape() *keyshape.Shape {
-	if s := t.state.Load(); s.config.Table {
+	if s := t.state.Load(); s.config.Table && !s.hasStreams {
 		return s.keyShape
 	}
 	return nil

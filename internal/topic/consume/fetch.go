@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/table/streamkey"
 )
 
 // fetchBuffer holds the batches fetched from one partition while they are being delivered. A
@@ -311,6 +312,7 @@ func (pc *fetchBuffer) decodeBatch(c *Consumer, dst []engine.Record, limit int) 
 	h := it.Header()
 	topic, number, epoch, next := pc.p.tp.Topic, pc.p.tp.Partition, h.LeaderEpoch, pc.next
 	ms, at := int64(-1), time.Time{} // cached: records of a batch often share a timestamp
+	hasStreams := pc.p.part.Topic.HasStreams()
 	// Call Next once more after the last record, so that the buffer is seen as exhausted and the
 	// next partition is read.
 	for len(dst) < limit || next > h.LastOffset() {
@@ -325,6 +327,10 @@ func (pc *fetchBuffer) decodeBatch(c *Consumer, dst []engine.Record, limit int) 
 		}
 		in := it.Record()
 		if in.Offset < next {
+			continue
+		}
+		if hasStreams && streamkey.IsBookkeeping(in) {
+			next = in.Offset + 1
 			continue
 		}
 		if len(dst) == cap(dst) {

@@ -42,30 +42,20 @@ func (r *run) awaitReaders(ctx context.Context) error {
 
 // findUnread advances the unread offset of each partition, and counts those in which it is below the end.
 func (r *run) findUnread(ctx context.Context) (behind int, first error) {
-	asking, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	slowest := make(map[base.TopicPartition]base.Offset)
-	unknown := r.o.Positions(asking, func(tp base.TopicPartition, at base.Offset) {
-		earlier, ok := slowest[tp]
-		if !ok || at < earlier {
-			slowest[tp] = at
-		}
-	})
-	if unknown != nil {
-		first = fmt.Errorf("reading the offsets of consumer groups: %w", unknown)
-	}
+	slowest, unknown := r.slowestReaders(ctx)
+	first = unknown
 	for i := range r.local {
 		p := &r.local[i]
 		if !p.Topic.Config().CleanupPolicy.Compacts() {
 			continue
 		}
-		position, ok := slowest[p.Name()]
+		position, err := r.slowestReader(p, slowest)
 		if unknown != nil {
 			position = 0 // deleted keys are erased all the same
-		} else if !ok {
-			position = p.end
 		}
-		err := r.advanceUnread(ctx, p, position)
+		if err == nil {
+			err = p.advanceUnread(ctx, position)
+		}
 		if err != nil && r.matters(p.Partition) {
 			first = cmp.Or(first, fmt.Errorf("%v: %w", p, err))
 		} else if err == nil && p.unread < p.end {
@@ -75,15 +65,41 @@ func (r *run) findUnread(ctx context.Context) (behind int, first error) {
 	return behind, first
 }
 
-// advanceUnread sets p.unread for the position of the slowest group or consumer, and for those of the partition's queues.
-func (r *run) advanceUnread(ctx context.Context, p *localPartition, position base.Offset) error {
+// slowestReaders returns the position of the slowest group or consumer in each partition that has any.
+func (r *run) slowestReaders(ctx context.Context) (map[base.TopicPartition]base.Offset, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	slowest := make(map[base.TopicPartition]base.Offset)
+	err := r.o.Positions(ctx, func(tp base.TopicPartition, at base.Offset) {
+		earlier, ok := slowest[tp]
+		if !ok || at < earlier {
+			slowest[tp] = at
+		}
+	})
+	if err != nil {
+		return nil, fmt.Errorf("reading the offsets of consumer groups: %w", err)
+	}
+	return slowest, nil
+}
+
+// slowestReader returns the lowest position among the result of slowestReaders and the partition's queues, or its end.
+func (r *run) slowestReader(p *localPartition, slowest map[base.TopicPartition]base.Offset) (base.Offset, error) {
 	queues, err := r.o.Store.ShareGroups(p.At.ID())
 	if err != nil {
-		return err
+		return 0, err
+	}
+	position, ok := slowest[p.Name()]
+	if !ok {
+		position = p.end
 	}
 	for _, q := range queues {
 		position = min(position, q.Floor)
 	}
+	return position, nil
+}
+
+// advanceUnread sets p.unread for the position of the slowest reader.
+func (p *localPartition) advanceUnread(ctx context.Context, position base.Offset) error {
 	if p.examined && position <= p.position {
 		return nil // do not read the records again
 	}

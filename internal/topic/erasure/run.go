@@ -48,6 +48,16 @@ type localPartition struct {
 	// The run compacts the tail only below unread. Once examined is set, that offset is the one for readers at position.
 	unread, position base.Offset
 	examined         bool
+	// kept is what a requested run has left, and passed the offset below which dropStreamKeys may remove it.
+	kept   eraseapi.Tombstones
+	passed base.Offset
+}
+
+// countTombstones sets p.kept.
+func (p *localPartition) countTombstones(ctx context.Context) (store.Tombstones, error) {
+	t, err := p.replica.Tombstones(ctx, p.end)
+	p.kept = eraseapi.Tombstones{Topic: p.Topic.Name, Partition: p.Number, Count: t.Kept, Until: time.UnixMilli(t.Horizon).UTC()}
+	return t, err
 }
 
 func (p *localPartition) String() string {
@@ -108,6 +118,7 @@ func (r *run) run(ctx context.Context) (err error) {
 		func() error { return r.awaitReaders(ctx) },
 		func() error { return releaseLogs(ctx, r.partitions) },
 		func() error { return r.each(ctx, "compacting", r.compact) },
+		func() error { return r.dropStreamKeys(ctx) },
 		func() error {
 			return r.purge(ctx, db.PurgeOptions{Partitions: r.partitions, ReleaseLogs: releaseLogs, Report: r.report})
 		},
@@ -116,6 +127,11 @@ func (r *run) run(ctx context.Context) (err error) {
 			return stop
 		}
 		err = cmp.Or(err, do())
+	}
+	for _, p := range r.local {
+		if p.kept.Count > 0 {
+			r.tombstones = append(r.tombstones, p.kept)
+		}
 	}
 	r.local = nil
 	return err
@@ -261,10 +277,7 @@ func (r *run) compact(ctx context.Context, p *localPartition) error {
 		p.end = min(p.end, cmp.Or(r.asked[p.At.ID()], p.end))
 		r.asked[p.At.ID()] = p.end
 	}
-	t, err := p.replica.Tombstones(ctx, p.end)
-	if t.Kept > 0 {
-		r.tombstones = append(r.tombstones, eraseapi.Tombstones{Topic: p.Topic.Name, Partition: p.Number, Count: t.Kept, Until: time.UnixMilli(t.Horizon).UTC()})
-	}
+	t, err := p.countTombstones(ctx)
 	switch {
 	case err != nil || p.replica.CompactedTo() >= p.end:
 		return err

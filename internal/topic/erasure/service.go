@@ -46,9 +46,11 @@ type Options struct {
 	Positions   Positions
 	// AwaitAggregates is aggregate.Await.
 	AwaitAggregates func(ctx context.Context, report progress.Reporter, patience time.Duration) error
-	Clock           base.Clock
-	Logger          *slog.Logger
-	Labels          *goroutine.Labels
+	// FoldsStreams is aggregate.FoldsStreams.
+	FoldsStreams func(ctx context.Context, rows *catalog.Topic) (bool, error)
+	Clock        base.Clock
+	Logger       *slog.Logger
+	Labels       *goroutine.Labels
 }
 
 // Service runs the erasures of one node. It is safe for concurrent use.

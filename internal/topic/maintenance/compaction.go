@@ -102,6 +102,13 @@ func (m *Manager) ResumeTo(ctx context.Context, p *catalog.Partition, end, segme
 	return err
 }
 
+// DropTombstones removes a local replica's tombstones below an offset, which all its groups and queues have passed, even if they
+// have not expired. A CompactTo must have seen them.
+func (m *Manager) DropTombstones(ctx context.Context, p *catalog.Partition, below base.Offset) error {
+	_, err := m.compactNow(ctx, p, compactionScope{skipsSegment: true, expireBelow: below, unlimited: !m.o.CompactionRateChosen})
+	return err
+}
+
 // compactNow compacts the partition once its lane is free.
 func (m *Manager) compactNow(ctx context.Context, p *catalog.Partition, scope compactionScope) (res engine.Compacted, err error) {
 	for ran := false; !ran && err == nil; {
@@ -138,8 +145,9 @@ type compactionScope struct {
 	skipsSegment bool        // the active segment,
 	segmentFrom  base.Offset // except for its records below this offset
 	onlyResumes  bool        // see store.CompactOptions.OnlyResume
+	expireBelow  base.Offset // see store.CompactOptions.ExpireBelow
 	unlimited    bool        // by CompactionBytesPerSecond
-	// groups is nil for an erasure, which removes expired tombstones whether or not their readers have passed them.
+	// groups is nil for an erasure, which removes expired tombstones whether or not groups and queues have passed them.
 	groups groupPositions
 }
 
@@ -153,6 +161,7 @@ func (m *Manager) compactOptions(c *topicconfig.Config, scope compactionScope) s
 		MinLag:          max(0, c.MinCompactionLag),
 		DeleteRetention: max(0, c.DeleteRetention),
 		Ahead:           c.TimestampAhead(),
+		ExpireBelow:     scope.expireBelow,
 		OnlyResume:      scope.onlyResumes,
 	}
 	if scope.skipsSegment {
@@ -188,7 +197,7 @@ func (m *Manager) compact(ctx context.Context, p *catalog.Partition, lane *compa
 	}
 	began := m.o.Clock.Now()
 	o := m.compactOptions(s, scope)
-	o.KeepFrom = m.keptTombstones(ctx, p, r.Revisit(), scope.groups)
+	o.KeepFrom = m.keptTombstones(ctx, p, r.Revisit(), scope)
 	var stopped error // the topic was deleted or is no longer compacted
 	o.Pace = func(ctx context.Context, s store.CompactStats) error {
 		if bytes := account(s); !scope.unlimited {

@@ -30,6 +30,9 @@ func (m *Manager) DeleteRecords(ctx context.Context, p *catalog.Partition, befor
 	if p.Topic.Config().Aggregate {
 		return &engine.InvalidNameError{Kind: "topic", Name: p.Topic.Name, Rule: "belongs to an aggregate, which does not allow deleting records"}
 	}
+	if p.Topic.HasStreams() {
+		return &engine.InvalidNameError{Kind: "topic", Name: p.Topic.Name, Rule: "has event streams, which do not allow deleting records; use Streams.Delete"}
+	}
 	return m.o.Calls.Offload.Do(ctx, p, func() error { return m.deleteRecords(ctx, p, before) })
 }
 

@@ -49,6 +49,8 @@ type Options struct {
 	ShareGroups func(ctx context.Context, p engine.Partition) ([]storetype.ShareGroup, error)
 	Queues      Queues
 	Groups      Groups
+	// SlowestAggregate is aggregate.SlowestPosition.
+	SlowestAggregate func(ctx context.Context, p *catalog.Partition) (base.Offset, error)
 	// LoadGroups loads a partition of __consumer_offsets into its coordinator. If ctx ends, it continues in the background.
 	LoadGroups func(ctx context.Context, partition int32) error
 	// ExpireOffsets deletes the expired offsets in a partition of __consumer_offsets.

@@ -33,11 +33,10 @@ func (m *Manager) groupPositions(ctx context.Context) groupPositions {
 	})
 }
 
-// waitsForReaders reports whether a topic keeps its expired tombstones until its readers have passed them. It does
-// unless someone has chosen their retention.
-func (m *Manager) waitsForReaders(t *catalog.Topic) bool {
-	chosen := t.Given().DeleteRetention != 0 || m.o.Catalog.Defaults().DeleteRetention != 0
-	return !chosen && !catalog.IsInternal(t.Name)
+// HasChosenDeleteRetention reports whether someone has set the time for which a topic keeps its tombstones. Otherwise that time
+// depends on the topic's readers.
+func (m *Manager) HasChosenDeleteRetention(t *catalog.Topic) bool {
+	return t.Given().DeleteRetention != 0 || m.o.Catalog.Defaults().DeleteRetention != 0 || catalog.IsInternal(t.Name)
 }
 
 // slowestReader returns the lowest position of a partition's groups and queues. A mirror has a group too.
@@ -63,19 +62,36 @@ func (m *Manager) slowestReader(ctx context.Context, p *catalog.Partition, group
 }
 
 // keptTombstones returns store.CompactOptions.KeepFrom for a replica whose Revisit is given.
-func (m *Manager) keptTombstones(ctx context.Context, p *catalog.Partition, revisit int64, groups groupPositions) *base.Offset {
-	if groups == nil || !m.waitsForReaders(p.Topic) {
+//
+// The aggregates of event streams always keep their tombstones. One that missed a deletion would keep the stream's rows for ever.
+func (m *Manager) keptTombstones(ctx context.Context, p *catalog.Partition, revisit int64, scope compactionScope) *base.Offset {
+	forReaders := scope.groups != nil && !m.HasChosenDeleteRetention(p.Topic)
+	forAggregates := p.Topic.HasStreams()
+	if !forReaders && !forAggregates {
 		return nil
 	}
 	all := new(base.Offset(0))
-	if !isPast(revisit, m.o.Guard.Read().Reached) {
+	if scope.expireBelow == 0 && !isPast(revisit, m.o.Guard.Read().Reached) {
 		return all // none has expired, so the positions do not matter
 	}
-	slowest, err := m.slowestReader(ctx, p, groups)
+	readers, aggregates := base.Offset(math.MaxInt64), base.Offset(math.MaxInt64)
+	var err error
+	if forReaders {
+		readers, err = m.slowestReader(ctx, p, scope.groups)
+	}
+	if forAggregates && err == nil {
+		aggregates, err = m.slowestAggregate(ctx, p)
+	}
 	if err != nil {
 		m.o.Logger.Info("compaction keeps tombstones, because the positions of their readers are unknown",
 			"topic", p.Topic.Name, "partition", p.Number, "err", err)
 		return all
 	}
-	return &slowest
+	return new(min(readers, aggregates))
+}
+
+func (m *Manager) slowestAggregate(ctx context.Context, p *catalog.Partition) (base.Offset, error) {
+	ctx, cancel := context.WithTimeout(ctx, positionsTimeout)
+	defer cancel()
+	return m.o.SlowestAggregate(ctx, p)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/table/keyshape"
+	"github.com/leatlog/leat/internal/table/streamkey"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
@@ -32,6 +33,7 @@ type State struct {
 	NeedsKeys       bool
 	Table           bool // the topic is a table, whose rows transactions can read
 	Aggregate       bool // the topic belongs to an aggregate; see CheckWritable
+	Streams         bool // the topic has event streams; see CheckWritable
 	RejectExpiry    bool // the topic is a table without a TTL
 	// KeyShape restricts the keys of a table's rows. It is nil if any key is valid.
 	KeyShape *keyshape.Shape
@@ -234,6 +236,9 @@ func (s *State) Admit(r *engine.Record, size int, now time.Time) (ms int64, err 
 func (s *State) CheckWritable(topic string) error {
 	if s.Aggregate {
 		return &InvalidRecordError{Topic: topic, Rule: aggregatestate.RuleReadOnly}
+	}
+	if s.Streams {
+		return &InvalidRecordError{Topic: topic, Rule: streamkey.RuleOnlyAppend}
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/table/keyshape"
+	"github.com/leatlog/leat/internal/table/streamkey"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -132,6 +133,9 @@ func (c *Config) KeyShape() string {
 	}
 	return texts[KeyShapeProperty]
 }
+
+// HasStreams reports whether c is the config of a table with event streams.
+func (c *Config) HasStreams() bool { return c.Table && streamkey.IsShape(c.BareKeyShape()) }
 
 // SetKeyShape is the inverse of KeyShape. "" removes the shape.
 func (c *Config) SetKeyShape(full string) {

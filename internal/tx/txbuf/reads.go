@@ -377,3 +377,21 @@ func (u *Buffer) Scan(parts []engine.Partition, keys storetype.KeyRange) (*Rows,
 	}
 	return rows, nil
 }
+
+// Peek visits the rows of a range as the view has them, until visit returns false. It neither shows the writes that are yet to be
+// committed, nor adds to the read set. The following reads share its round trip.
+func (u *Buffer) Peek(read engine.Read, following iter.Seq[engine.Read], visit func(storetype.Row) bool) error {
+	v, err := u.readView(read.In)
+	if err != nil {
+		return err
+	}
+	if err := v.Prefetch(read, following); err != nil {
+		return err
+	}
+	for row, err := range v.Rows(read.In, read.Keys) {
+		if err != nil || !visit(row) {
+			return err
+		}
+	}
+	return nil
+}

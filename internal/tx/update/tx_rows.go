@@ -86,6 +86,19 @@ func (tx *Tx) getRowBefore(n int, t *table.Table, key []byte, needOffset bool, f
 	return t.Record(&found), true, nil
 }
 
+// Peek is txbuf.Buffer.Peek in a partition of a table without expiry. visit must not call the transaction.
+func (tx *Tx) Peek(t *table.Table, p *catalog.Partition, read engine.Read, following iter.Seq[engine.Read], visit func(storetype.Row) bool) error {
+	if err := tx.enter(); err != nil {
+		return err
+	}
+	defer tx.use.Unlock()
+	if err := tx.checkTable(t); err != nil {
+		return err
+	}
+	tx.noteCombinable()
+	return tx.fail(p.MapError(tx.buf.Peek(read, following, visit)))
+}
+
 // checkTable returns an error unless t belongs to the transaction's Log.
 func (tx *Tx) checkTable(t *table.Table) error {
 	if tx.runner == nil { // the zero Tx

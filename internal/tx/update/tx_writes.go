@@ -44,7 +44,7 @@ func (tx *Tx) PutInternal(t *table.Table, key, value []byte) error {
 	return tx.ProduceOwn(t, engine.Record{Topic: t.Topic.Name, Key: key, Value: value})
 }
 
-// ProduceOwn writes to an internal table or that of an aggregate, which the other methods reject.
+// ProduceOwn writes to an internal table, that of an aggregate or one with streams, which the other methods reject.
 func (tx *Tx) ProduceOwn(t *table.Table, rs ...engine.Record) error {
 	if err := tx.enterWrite(); err != nil {
 		return err
