@@ -179,6 +179,7 @@ func (in *instance) newKafkaBackend(listener string) kafka.Backend {
 		Transactions:         in.transactions,
 		Maintenance:          in.maintenance,
 		Tables:               in.tables,
+		Updates:              in.updates,
 		Queues:               in.queueAdmin,
 		DeadLetters:          in.deadLetters,
 		Operator:             &in.operations,

@@ -186,7 +186,7 @@ type Shares interface {
 type Extensions interface {
 	// NodeState returns the topic properties that describe the node. Clients get them only by name.
 	NodeState() []kafkatype.ConfigEntry
-	// ReadTable adds the requested rows to page until it is full. It works on any node.
+	// ReadTable adds the requested rows to page until it is full, or serves an operation on a stream. It works on any node.
 	ReadTable(ctx context.Context, req *tableapi.Request, page *tableapi.Builder) error
 	// PollErasure serves a poll of package eraseapi.
 	PollErasure(ctx context.Context, id string) ([]eraseapi.Status, error)

@@ -42,7 +42,8 @@ func (c *conn) extensionError(err error) *kmsg.DescribeProducersResponse {
 	return resp
 }
 
-// readRows reads a page with the ACL, the quota and the memory budget of a Fetch.
+// readRows reads a page with the ACL, the quota and the memory budget of a Fetch. Deleting a stream also needs the
+// ACL of a Produce.
 func (c *conn) readRows(ctx context.Context, field []byte) (*tableapi.Builder, error) {
 	req, err := tableapi.ParseRequest(field)
 	if err != nil {
@@ -51,6 +52,11 @@ func (c *conn) readRows(ctx context.Context, field []byte) (*tableapi.Builder, e
 	// A client that may only write needs the shapes too.
 	if req.Op != tableapi.Check || !c.isAllowedQuietly(ctx, access.OnTopic(kmsg.ACLOperationWrite, req.Topic)) {
 		if err := c.authorize(ctx, access.OnTopic(kmsg.ACLOperationRead, req.Topic)); err != nil {
+			return nil, err
+		}
+	}
+	if req.Op == tableapi.DeleteStream {
+		if err := c.authorize(ctx, access.OnTopic(kmsg.ACLOperationWrite, req.Topic)); err != nil {
 			return nil, err
 		}
 	}

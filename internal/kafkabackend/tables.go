@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/table"
+	"github.com/leatlog/leat/internal/table/stream"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
 
@@ -19,6 +20,9 @@ func (b *backend) ReadTable(ctx context.Context, req *tableapi.Request, page *ta
 	}
 	if errors.Is(err, errors.ErrUnsupported) {
 		return &kafkatype.Error{Code: kafkatype.UnsupportedVersion, Text: err.Error()}
+	}
+	if errors.Is(err, stream.ErrGap) {
+		return &kafkatype.Error{Code: kafkatype.InvalidRecord, Text: err.Error()}
 	}
 	return err
 }
@@ -39,14 +43,14 @@ func (b *backend) readPage(ctx context.Context, req *tableapi.Request, page *tab
 	if err != nil {
 		return err
 	}
-	add := func(r engine.Record) (bool, error) {
-		return page.Add(r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers)
+	if req.Op.IsOnStream() {
+		return b.serveStream(ctx, t, req, page)
 	}
 	switch req.Op {
 	case tableapi.Get:
 		r, ok, err := t.Get(ctx, req.Key, table.Unchecked)
 		if ok {
-			_, err = add(r)
+			_, err = addRecord(page, r)
 		}
 		return err
 	case tableapi.Scan:
@@ -54,10 +58,14 @@ func (b *backend) readPage(ctx context.Context, req *tableapi.Request, page *tab
 			if err != nil {
 				return err
 			}
-			if added, err := add(r); !added {
+			if added, err := addRecord(page, r); !added {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+func addRecord(page *tableapi.Builder, r engine.Record) (added bool, _ error) {
+	return page.Add(r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers)
 }

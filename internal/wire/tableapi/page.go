@@ -25,6 +25,8 @@ type Page struct {
 	More bool // the range may continue after the last row; never set without a row
 	// Layout is the result of ParseLayout. It is not part of the field that ParsePage decodes.
 	Layout Layout
+	// Stream is likewise the result of ParseStreamState.
+	Stream StreamState
 }
 
 // ParsePage decodes the field of a response.
@@ -72,6 +74,8 @@ type Builder struct {
 	lastKey  []byte
 	batch    recordbatch.Builder
 	layout   Layout
+
+	streamState []byte // encoded; nil for none
 }
 
 // NewBuilder returns an empty page that ends with the row that reaches either limit. A rowsMax of 0
@@ -115,4 +119,7 @@ func (b *Builder) Size() int { return len(b.field) }
 // Finish adds the page to a response.
 func (b *Builder) Finish(resp *kmsg.DescribeProducersResponse) {
 	resp.UnknownTags.Set(tag, b.field)
+	if b.streamState != nil {
+		resp.UnknownTags.Set(streamStateTag, b.streamState)
+	}
 }

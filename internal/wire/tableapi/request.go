@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"math"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -16,6 +17,8 @@ const (
 	valueShapeTag = 1<<20 + 18
 	placedTag     = 1<<20 + 19
 	aggregateTag  = 1<<20 + 20
+	// streamStateTag is the number of the field that holds a StreamState, as JSON.
+	streamStateTag = 1<<20 + 32
 	// requestBytesMax limits an encoded request, and so the memory for decoding it.
 	requestBytesMax = 8 << 20
 )
@@ -23,7 +26,7 @@ const (
 // Op is what a Request asks for.
 type Op string
 
-// The operations. Each fails with INVALID_CONFIG if the topic is not a table.
+// The operations on rows. Each fails with INVALID_CONFIG if the topic is not a table.
 const (
 	Check Op = "check" // no rows, but the Layout; it needs no leader
 	Get   Op = "get"   // the row of Key, if there is one
@@ -48,14 +51,15 @@ func (r Range) After(key []byte) Range {
 	return r
 }
 
-// Request asks for rows of a table.
+// Request asks for rows of a table, or is about one of its event streams.
 type Request struct {
 	Op    Op     `json:"op"`
 	Topic string `json:"topic"`
 	Key   []byte `json:"key"`
 	Range
-	Limit         int64 `json:"limit"`      // of the rows in the page; 0 means as many as fit
-	TimeoutMillis int32 `json:"timeout_ms"` // how long the broker may read, and wait for leaders
+	After         int64 `json:"after,omitzero"` // a version of a stream; omitted, because an earlier broker rejects it
+	Limit         int64 `json:"limit"`          // of the rows in the page; 0 means as many as fit
+	TimeoutMillis int32 `json:"timeout_ms"`     // how long the broker may read, and wait for leaders
 }
 
 // Kafka returns the Kafka request that carries r.
@@ -75,9 +79,11 @@ type timedRequest struct {
 func (r timedRequest) Timeout() int32 { return r.millis }
 
 // Field returns the encoded Request or Page among the tagged fields of a request or response.
-func Field(tags *kmsg.Tags) (field []byte, ok bool) {
+func Field(tags *kmsg.Tags) (field []byte, ok bool) { return fieldOf(tags, tag) }
+
+func fieldOf(tags *kmsg.Tags, number uint32) (field []byte, ok bool) {
 	tags.Each(func(n uint32, b []byte) {
-		if n == tag {
+		if n == number {
 			field, ok = b, true
 		}
 	})
@@ -96,8 +102,10 @@ func ParseRequest(field []byte) (*Request, error) {
 	switch err := dec.Decode(r); {
 	case err != nil:
 		return nil, fmt.Errorf("request for rows is malformed: %w", err)
-	case r.Op != Check && r.Op != Get && r.Op != Scan:
+	case r.Op != Check && r.Op != Get && r.Op != Scan && !r.Op.IsOnStream():
 		return nil, fmt.Errorf("request for rows has the unknown operation %.20q", r.Op)
+	case r.After < 0 || r.After == math.MaxInt64:
+		return nil, fmt.Errorf("request for rows has the invalid version %d", r.After)
 	case r.Limit < 0 || r.TimeoutMillis <= 0:
 		return nil, fmt.Errorf("request for rows has the limit %d and the timeout %d ms; the limit must not be negative, and the timeout must be positive", r.Limit, r.TimeoutMillis)
 	}

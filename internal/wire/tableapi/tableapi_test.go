@@ -57,8 +57,9 @@ func TestParseRequestRejectsInvalidInput(t *testing.T) {
 	for field, want := range map[string]string{
 		``:                            "malformed",
 		`{"op":"put","timeout_ms":1}`: `unknown operation "put"`,
-		`{"op":"scan","timeout_ms":1,"where":"x"}`: `unknown field "where"`,
-		`{"op":"scan","timeout_ms":1,"limit":-1}`:  "limit -1",
+		`{"op":"scan","timeout_ms":1,"where":"x"}`:       `unknown field "where"`,
+		`{"op":"scan","timeout_ms":1,"limit":-1}`:        "limit -1",
+		`{"op":"read_stream","timeout_ms":1,"after":-1}`: "invalid version -1",
 		`{"op":"scan"}`:                        "timeout 0 ms",
 		strings.Repeat(" ", requestBytesMax+1): "the limit is",
 	} {
@@ -67,7 +68,14 @@ func TestParseRequestRejectsInvalidInput(t *testing.T) {
 	}
 }
 
+// An earlier broker rejects a member that it does not know.
+func TestRequestForRowsOmitsAfter(t *testing.T) {
+	field, _ := Field(&(&Request{Op: Scan}).Kafka().(timedRequest).UnknownTags)
+	require.NotContains(t, string(field), "after")
+}
+
 func FuzzParseRequest(f *testing.F) {
+	f.Add([]byte(`{"op":"delete_stream","key":"YQ==","after":7,"timeout_ms":5}`))
 	f.Add([]byte(`{"op":"scan","topic":"t","from":"YQ==","to":"","reverse":true,"limit":3,"timeout_ms":5}`))
 	f.Add([]byte(`{"op":"get","key":"","timeout_ms":5}`))
 	f.Fuzz(func(t *testing.T, field []byte) {

@@ -1,0 +1,103 @@
+package kafkabackend
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/kafkatype"
+	"github.com/leatlog/leat/internal/table"
+	"github.com/leatlog/leat/internal/table/stream"
+	"github.com/leatlog/leat/internal/table/streamkey"
+	"github.com/leatlog/leat/internal/tx/update"
+	"github.com/leatlog/leat/internal/wire/tableapi"
+)
+
+var errNoStream = kafkatype.Errorf(kafkatype.ResourceNotFound, "the stream has never had an event")
+
+// serveStream serves an operation on one event stream of a table.
+func (b *backend) serveStream(ctx context.Context, t *table.Table, req *tableapi.Request, page *tableapi.Builder) error {
+	if !t.Topic.HasStreams() {
+		return kafkatype.Errorf(kafkatype.InvalidConfig, "the topic has no event streams")
+	}
+	if err := b.o.Calls.Begin(ctx); err != nil {
+		return err
+	}
+	defer b.o.Calls.End()
+	format, _ := streamkey.FormatOf(t.Topic.Given().BareKeyShape())
+	s, err := stream.New(t, format.Stream(req.Key))
+	if err != nil {
+		return err
+	}
+	if req.Op == tableapi.ReadStream {
+		return readStream(ctx, s, req.After, page)
+	}
+	state, err := b.describeStream(ctx, s)
+	if err != nil {
+		return err
+	}
+	hasRestarted := state.Deleted > req.After && state.Events() > 0
+	if req.Op == tableapi.DeleteStream && !hasRestarted {
+		state.Unfinished, err = b.deleteStream(ctx, s)
+	}
+	page.SetStreamState(state)
+	return err
+}
+
+func readStream(ctx context.Context, s *stream.Stream, after int64, page *tableapi.Builder) error {
+	var addErr error
+	isEmpty := true
+	err := s.Read(ctx, after, func(_ int64, r engine.Record) (added bool) {
+		isEmpty = false
+		added, addErr = addRecord(page, r)
+		return added
+	})
+	beyond, isBeyondEnd := errors.AsType[*stream.VersionError](err)
+	switch {
+	case isBeyondEnd && beyond.Actual == 0, err == nil && isEmpty && after == 0:
+		return errNoStream
+	case isBeyondEnd:
+		return kafkatype.Errorf(kafkatype.OffsetOutOfRange, "the stream is at version %d, and has not reached version %d", beyond.Actual, after)
+	case errors.Is(err, stream.ErrGap) && !isEmpty: // the next page reports the gap
+		page.Interrupt()
+		return nil
+	}
+	return cmp.Or(err, addErr)
+}
+
+// describeStream takes at most a page of reads, and also works for a stream with a gap.
+func (b *backend) describeStream(ctx context.Context, s *stream.Stream) (state tableapi.StreamState, _ error) {
+	err := b.o.Updates.View(ctx, func(tx *update.Tx) error {
+		version, err := s.In(tx).Append(stream.Any, nil) // without events, it only returns the version
+		if err != nil {
+			return err
+		}
+		state = tableapi.StreamState{Version: version}
+		err = s.In(tx).Read(0, func(first int64, r engine.Record) bool {
+			if r.Value == nil {
+				state.Deleted = first
+			}
+			return false
+		})
+		if errors.Is(err, stream.ErrGap) { // a deletion would have come before it
+			return nil
+		}
+		return err
+	})
+	if err == nil && state.Version == 0 {
+		return state, errNoStream
+	}
+	return state, err
+}
+
+// deleteStream reports an expired ctx as an unfinished deletion, unless the cluster is the cause.
+func (b *backend) deleteStream(ctx context.Context, s *stream.Stream) (unfinished bool, _ error) {
+	err := s.Delete(ctx, b.o.Updates)
+	_, lacksLeader := errors.AsType[*engine.LeaderError](err)
+	isOutage := lacksLeader || errors.Is(err, engine.ErrNotEnoughReplicas) || errors.Is(err, engine.ErrNoQuorum)
+	if errors.Is(err, context.DeadlineExceeded) && !isOutage {
+		return true, nil
+	}
+	return false, err
+}
