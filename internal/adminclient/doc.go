@@ -1,7 +1,7 @@
 // Package adminclient implements the administrative operations that the CLI and the console share:
 // describing clusters, groups and queues, listing and resetting offsets, calculating lag, fetching
-// batches, redriving, reading tables, and reading and setting node properties. It uses only the Kafka
-// protocol. Callers word their own advice and set the timeouts.
+// batches, redriving, reading tables, reading and deleting event streams, and reading and setting node
+// properties. It uses only the Kafka protocol. Callers word their own advice and set the timeouts.
 package adminclient
 
 import "errors"

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/table/keyshape"
+	"github.com/leatlog/leat/internal/table/streamkey"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
 
@@ -59,6 +60,18 @@ func TopicShapes(ctx context.Context, client *kgo.Client, topic string, timeout 
 	return shapes, fmt.Errorf("reading the key and value shapes of topic %q failed: %w", topic, err)
 }
 
+// HasStreams reports whether the topic has event streams.
+func (s Shapes) HasStreams() bool { return streamkey.IsShape(s.Key.String()) }
+
+// CheckKey returns an error, worded to follow the text, unless IsKey can hold for a text.
+func (s Shapes) CheckKey(text string) error {
+	_, err := s.Key.Key(text)
+	if err != nil && s.HasStreams() {
+		_, _, err = parseStreamKey(s.Key, text)
+	}
+	return err
+}
+
 // ValueText returns the text that a user sees for a value, or nil if that is the value itself.
 //
 // A value need not have the shape: a program may have changed its codec. Such a value is shown as it is, unless it would pass
@@ -75,8 +88,15 @@ func (s Shapes) ValueText(value []byte) []byte {
 	return []byte(s.Value.Format(value))
 }
 
-// IsKey reports whether key is the one that a user has typed as text. JSON may differ in its spacing and escapes.
+// IsKey reports whether key is the one that a user has typed as text. JSON may differ in its spacing and escapes. The key
+// of a stream stands for the keys of all its events.
 func IsKey(shape keyshape.Shape, key []byte, text string) bool {
+	if streamkey.IsShape(shape.String()) {
+		_, stream, err := parseStreamKey(shape, text)
+		if err == nil && streamkey.BelongsTo(key, stream) {
+			return true
+		}
+	}
 	typed, err := shape.Key(text)
 	if key == nil || err != nil {
 		return false
@@ -85,6 +105,26 @@ func IsKey(shape keyshape.Shape, key []byte, text string) bool {
 		return bytes.Equal(minimalJSON(key), minimalJSON(typed))
 	}
 	return bytes.Equal(key, typed)
+}
+
+// parseStreamKey returns the format of a table with streams, and the encoded key of the stream that a user has typed.
+func parseStreamKey(table keyshape.Shape, text string) (streamkey.Format, []byte, error) {
+	format, shape := streamkey.FormatOf(table.String())
+	key, err := shape.Key(text)
+	return format, key, err
+}
+
+// StreamOf returns the key of an event's stream as a user types it, and the event's version. The version is 0 for any other record.
+func StreamOf(table keyshape.Shape, row []byte) (text string, version int64) {
+	if !streamkey.IsShape(table.String()) {
+		return "", 0
+	}
+	format, shape := streamkey.FormatOf(table.String())
+	key, version, err := format.Split(row)
+	if err != nil {
+		return "", 0
+	}
+	return shape.Format(key), version
 }
 
 // isJSONKey reports whether text is a key with several spellings. Without a shape, any client may have written JSON.
@@ -106,6 +146,15 @@ func minimalJSON(b []byte) []byte {
 // producer may name the partition or hash in its own way, as librdkafka does by default, and the topic may have grown.
 func (s Shapes) KeyPartition(text string, partitions int) (_ int32, known bool) {
 	key, err := s.Key.Key(text)
+	if s.HasStreams() {
+		format, stream, streamErr := parseStreamKey(s.Key, text)
+		if err == nil && streamErr == nil { // a text such as 0x2a may name a stream or one record
+			return 0, false
+		}
+		if streamErr == nil {
+			key, err = format.Stream(stream).Key(1), nil
+		}
+	}
 	if err != nil || !s.placed || isJSONKey(s.Key, text) {
 		return 0, false
 	}

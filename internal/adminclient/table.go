@@ -150,7 +150,11 @@ func (t *Table) askAny(ctx context.Context, req tableapi.Request) (tableapi.Page
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return tableapi.Page{}, ctx.Err()
 	}
-	return tableapi.Page{}, fmt.Errorf("no broker could read the rows within %v: %w", t.timeout, cmp.Or(transient, within.Err()))
+	task := "read the rows"
+	if req.Op == tableapi.DeleteStream {
+		task = "delete the events"
+	}
+	return tableapi.Page{}, fmt.Errorf("no broker could %s within %v: %w", task, t.timeout, cmp.Or(transient, within.Err()))
 }
 
 // isTransient reports whether another broker, or a later attempt, may succeed after err.
@@ -176,13 +180,20 @@ func (t *Table) ask(ctx context.Context, broker *kgo.Broker, req tableapi.Reques
 	t.throttled = time.Now().Add(time.Duration(resp.ThrottleMillis) * time.Millisecond)
 	if field, ok := tableapi.Field(&resp.UnknownTags); ok {
 		page, err := tableapi.ParsePage(field)
+		if err != nil {
+			return page, err
+		}
 		page.Layout = tableapi.ParseLayout(&resp.UnknownTags)
+		page.Stream, err = tableapi.ParseStreamState(&resp.UnknownTags)
 		return page, err
 	}
 	if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
 		return tableapi.Page{}, ErrNoTables
 	}
 	p := &resp.Topics[0].Partitions[0]
+	if p.ErrorCode == kerr.InvalidRequest.Code && req.Op.IsOnStream() { // during an upgrade, another broker may know the operation
+		return tableapi.Page{}, ErrNoTables
+	}
 	if p.ErrorCode == kerr.InvalidConfig.Code {
 		return tableapi.Page{Layout: tableapi.ParseLayout(&resp.UnknownTags)}, ErrNotTable
 	}
