@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/cmd/leat/internal/serve"
 	"github.com/leatlog/leat/cmd/leat/internal/settings"
 	"github.com/leatlog/leat/cmd/leat/internal/waiting"
+	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base/buildinfo"
 )
 
@@ -63,7 +64,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 	lacksFile := errors.As(err, new(*fs.PathError)) // it may appear later, so a supervisor must try again
 	if !lacksFile && (!a.running || errors.As(err, new(*cli.UsageError))) {
 		status = exitUsage
-	} else if errors.Is(err, errNoRow) {
+	} else if errors.Is(err, errNoRow) || errors.Is(err, adminclient.ErrUnknownStream) {
 		status = exitNoRow
 	}
 	if errors.Is(err, syscall.EPIPE) { // the reader of stdout has closed the pipe
@@ -134,7 +135,7 @@ func (a *app) root() *cobra.Command {
 	a.client.addFlags(root.PersistentFlags(), a.Getenv)
 	a.dir.addFlags(root.PersistentFlags())
 	a.addDirKeyFlag(root.PersistentFlags(), &a.dir.keys, `a stopped --dir, and of the directory that "cluster backup" writes`)
-	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.tableCommand(), a.aggregateCommand(), a.groupCommand(), a.queueCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.eraseCommand(), a.salvageCommand(), a.convertCommand(), a.mirrorCommand(), a.benchCommand())
+	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.tableCommand(), a.streamCommand(), a.aggregateCommand(), a.groupCommand(), a.queueCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.eraseCommand(), a.salvageCommand(), a.convertCommand(), a.mirrorCommand(), a.benchCommand())
 	root.InitDefaultCompletionCmd() // cobra would add it too late for the calls below
 	settings.DecimalCommand(root)
 	noStrayArguments(root)

@@ -36,6 +36,7 @@ var brokerFlags = []string{"brokers", "command-config", "tls", "tls-ca", "tls-ce
 var readingCommands = map[string][]string{
 	"console": nil, "consume": {"group", "follow"}, "cluster status": nil,
 	"topic list": nil, "topic describe": nil, "table get": nil, "table scan": nil,
+	"stream read": nil, "stream delete": {"execute"},
 	"group list": nil, "group describe": nil, "group reset": {"execute"},
 	"queue list": nil, "queue describe": nil, "queue jobs": nil, "queue config": {"config", "delete-config"}, "queue schedule list": nil,
 	"user list": nil, "acl list": nil, "acl explain": nil, "quota list": nil,

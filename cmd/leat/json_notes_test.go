@@ -3,6 +3,10 @@ package main
 // jsonNotes explains the fields of jsonOutputs whose names do not say enough. A key is a struct's name and a JSON field.
 var jsonNotes = map[string]string{
 	"explained.rule":                      "The ACL that decides; null if no ACL matches",
+	"printedEvent.deleted":                "The line is a deletion of the stream, and not an event",
+	"deletedStream.version":               "The stream's version before the deletion",
+	"deletedStream.events":                "The number of events that the stream had when the command started",
+	"deletedStream.executed":              "--execute was set, and the stream is deleted",
 	"listedTopic.bytes":                   "The size of one replica of each partition; -1 if unknown",
 	"listedTopic.retention":               "Such as forever, compact or 168h0m0s; empty if unknown",
 	"listedRule.resource":                 "Such as topic:orders-* or cluster",

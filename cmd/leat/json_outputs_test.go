@@ -86,6 +86,8 @@ var jsonOutputs = map[string][]jsonOutput{
 	"convert":               {{value: converted{}}},
 	"salvage":               {{value: salvaged{}}},
 	"serve":                 serveOutputs,
+	"stream read":           {{printedEvent{}, "on one line for each event or deletion"}},
+	"stream delete":         {{value: deletedStream{}}},
 	"table get":             {{value: printedRecord{}}},
 	"table scan":            {{printedRecord{}, "on one line for each row"}},
 	"table put":             {{value: stored{}}},
@@ -109,6 +111,13 @@ type printedRecord struct {
 	ValueSchemaID int    `json:"value_schema_id,omitempty"`
 	ValueDecoded  any    `json:"value_decoded,omitempty"`
 	ValueError    string `json:"value_error,omitempty"`
+}
+
+// printedEvent adds the fields that jsonEventWriter writes.
+type printedEvent struct {
+	Version int64 `json:"version"`
+	Deleted bool  `json:"deleted"`
+	printedRecord
 }
 
 // object returns a struct for output that has no type of its own: a string field unless name is "", and

@@ -201,6 +201,9 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 	if err != nil {
 		return err
 	}
+	if reader.shapes.HasStreams() {
+		return annotate(errOnlyStreams, "", "topic %q", topic)
+	}
 	rules.shape = reader.shapes.Key
 	key, err := adminclient.ParseKey(rules.shape, c.key)
 	if c.hasKey && err != nil {

@@ -79,12 +79,13 @@ func (d *recordDecoder) hasKey(r *kgo.Record, text string) bool {
 type textRecord struct {
 	kgo.Record
 	keySchemaID, valueSchemaID int32
+	version                    int64 // set only by stream read
 }
 
 // text decodes a record for output that has no place for errors. It reports each reason once, on stderr.
 func (d *recordDecoder) text(r *kgo.Record) textRecord {
 	key, value := d.parts(r)
-	out := textRecord{*r, key.SchemaID, value.SchemaID}
+	out := textRecord{Record: *r, keySchemaID: key.SchemaID, valueSchemaID: value.SchemaID}
 	shownKey, shownValue := d.shapes.shown(shapeTopic(r), r.Key, r.Value)
 	out.Key, out.Value = key.Or(shownKey), value.Or(shownValue)
 	d.warn(r, "key", key.Err)

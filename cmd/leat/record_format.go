@@ -23,7 +23,12 @@ type formatPart struct {
 	verb byte
 }
 
-func parseFormat(s string) (recordFormat, error) {
+// recordVerbs are the verbs that every record has. An event also has n, its version.
+const recordVerbs = "tpokvhTmKVIi"
+
+func parseFormat(s string) (recordFormat, error) { return parseFormatOf(s, recordVerbs) }
+
+func parseFormatOf(s, verbs string) (recordFormat, error) {
 	var f recordFormat
 	var text strings.Builder
 	for i := 0; i < len(s); i++ {
@@ -37,7 +42,7 @@ func parseFormat(s string) (recordFormat, error) {
 			switch verb := s[i]; {
 			case verb == '%':
 				text.WriteByte('%')
-			case strings.IndexByte("tpokvhTmKVIi", verb) >= 0:
+			case strings.IndexByte(verbs, verb) >= 0:
 				f = append(f, formatPart{text.String(), verb})
 				text.Reset()
 			default:
@@ -104,6 +109,8 @@ func (f recordFormat) appendTo(b []byte, r *textRecord) []byte {
 			b = strconv.AppendInt(b, int64(r.Partition), 10)
 		case 'o':
 			b = strconv.AppendInt(b, r.Offset, 10)
+		case 'n':
+			b = strconv.AppendInt(b, r.version, 10)
 		case 'k':
 			b = append(b, r.Key...)
 		case 'v':

@@ -72,7 +72,7 @@ func (s topicShapes) shown(topic string, key, value []byte) (shownKey, shownValu
 // checkKey returns a UsageError if there are topics, but none whose key shape accepts the text of --key.
 func (s topicShapes) checkKey(text string) (invalid error) {
 	for _, topic := range slices.Sorted(maps.Keys(s)) {
-		_, err := s[topic].Key.Key(text)
+		err := s[topic].CheckKey(text)
 		if err == nil {
 			return nil
 		}

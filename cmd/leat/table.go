@@ -87,11 +87,7 @@ func (a *app) rowPrinter(topic, format string, shapes adminclient.Shapes, d *rec
 	out := bufio.NewWriterSize(a.Stdout, 64<<10)
 	return func(rows []tableapi.Row) error {
 		for _, row := range rows {
-			r := &kgo.Record{Topic: topic, Partition: row.Partition, Offset: int64(row.Offset), Timestamp: time.UnixMilli(row.Timestamp), Key: row.Key, Value: row.Value}
-			for key, value := range row.AllHeaders() {
-				r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(key), Value: value})
-			}
-			if err := write(out, r); err != nil {
+			if err := write(out, rowRecord(topic, row)); err != nil {
 				return fmt.Errorf("printing: %w", err)
 			}
 		}
@@ -100,6 +96,14 @@ func (a *app) rowPrinter(topic, format string, shapes adminclient.Shapes, d *rec
 		}
 		return nil
 	}, nil
+}
+
+func rowRecord(topic string, row tableapi.Row) *kgo.Record {
+	r := &kgo.Record{Topic: topic, Partition: row.Partition, Offset: int64(row.Offset), Timestamp: time.UnixMilli(row.Timestamp), Key: row.Key, Value: row.Value}
+	for key, value := range row.AllHeaders() {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(key), Value: value})
+	}
+	return r
 }
 
 // withTable connects and calls f with a reader of the topic, and its shapes. The key shape is zero unless the encoding uses it.
@@ -177,6 +181,9 @@ func (a *app) tableGet(ctx context.Context, topic, keyText string, flags *tableF
 	return a.withTable(ctx, topic, &flags.keyFlags, func(table *adminclient.Table, shapes adminclient.Shapes) error {
 		keys := flags.encoding.Keys(shapes.Key)
 		key, err := keys.Key(keyText)
+		if err != nil && shapes.HasStreams() {
+			return cli.Hintf(cli.Usagef("key %q %w", keyText, err), `the topic has event streams; "leat stream read" prints the events of a key`)
+		}
 		if err != nil {
 			return cli.Usagef("key %q %w", keyText, err)
 		}

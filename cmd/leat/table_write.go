@@ -69,6 +69,9 @@ func (a *app) tableWrite(ctx context.Context, topic, keyText string, value []byt
 	if err != nil {
 		return explainTableError(topic, err)
 	}
+	if shapes.HasStreams() {
+		return explainTableError(topic, errOnlyStreams)
+	}
 	keys := flags.encoding.Keys(shapes.Key)
 	key, err := keys.Key(keyText)
 	if err != nil {
