@@ -155,7 +155,7 @@ func newConsole(log *leat.Log, memory *inprocess.Listener, client []kgo.Opt, opt
 func (c *Console) allPages() map[string]handler {
 	return map[string]handler{
 		"": c.overview, "topics": c.topics, "topic": c.topic, "records": c.records, "find": c.find, "record": c.record,
-		"download": c.download, "table": c.table, "groups": c.groups, "group": c.group, "queues": c.queues, "queue": c.queue, "cluster": c.cluster,
+		"download": c.download, "table": c.table, "stream": c.stream, "groups": c.groups, "group": c.group, "queues": c.queues, "queue": c.queue, "cluster": c.cluster,
 		"jobs": c.jobs, "job": c.job, "schedules": c.schedules, "aggregate": c.aggregate,
 		"users": c.accessPage(c.users, c.changeUser), "rights": c.accessPage(c.acls, c.changeACLs),
 		"quotas":    c.accessPage(c.quotas, c.changeQuotas),

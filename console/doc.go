@@ -42,6 +42,8 @@
 // start with alice. A [leat.TupleCodec] key starts with the first field of its struct, so a prefix can search that
 // field. Type a string as text. Type other fields as their stored bytes in hex, such as 0007 for the uint16 7.
 //
+// You can link to an event stream with an address such as stream?topic=orders&key=order-12. Add &after=20 to start after that version.
+//
 // # Stale data
 //
 // An open page refreshes every few seconds, but under heavy load its data can be 30 s old. If the cluster has no

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/table/streamkey"
 )
 
 const (
@@ -46,6 +47,7 @@ type recordData struct {
 	Shape     string // by which the text view shows the value; "" for none
 	Headers   []headerText
 	Command   string // shell command that produces the record again; "" if it is too large
+	Stream    string // URL of the page of an event's stream; "" for another record
 	View      string // of the value: text, json or hex
 	IsJSON    bool
 	Tree      *jsonNode // nil if the JSON is too large
@@ -114,7 +116,10 @@ func newRecordData(t *topic, partition int32, rec readable, view string) *record
 			again.Headers = append(again.Headers, kgo.RecordHeader{Key: string(key), Value: value})
 		}
 	}
-	if fits {
+	hasStreams := !rec.key.foreign && streamkey.IsShape(rec.key.shape.String())
+	if hasStreams {
+		d.Stream = eventLink(t.Name, rec.key)
+	} else if fits {
 		d.Command = produceCommand(again)
 	}
 	plain := rec.Value

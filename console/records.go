@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/table/streamkey"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
@@ -135,7 +136,7 @@ func (q *recordsQuery) narrowToKey(t *topic, f *formats) error {
 	if hasDecoder || hasRegistry { // the text may be a decoded key, whose bytes are unknown
 		return nil
 	}
-	if _, err := q.Shapes.Key.Key(q.Text); err != nil {
+	if err := q.Shapes.CheckKey(q.Text); err != nil {
 		return invalid("text", "The key %v.", err)
 	}
 	if n, known := q.Shapes.KeyPartition(q.Text, len(t.Partitions)); known {
@@ -514,8 +515,12 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 	if err != nil {
 		return err
 	}
-	if s, err := c.shapes(ctx, t.Name); err == nil && s.Aggregate { // otherwise, the brokers decide
+	shapes, _ := c.shapes(ctx, t.Name) // if they are unknown, the brokers decide
+	if shapes.Aggregate {
 		return badRequest("Nothing was produced: %s.", aggregatestate.RuleReadOnly)
+	}
+	if shapes.HasStreams() {
+		return badRequest("Nothing was produced: %s.", streamkey.RuleOnlyAppend)
 	}
 	// Browsers submit line endings as CRLF.
 	text := func(name string) string { return strings.ReplaceAll(f.Get(name), "\r\n", "\n") }

@@ -89,18 +89,17 @@ func (c *Console) readRows(ctx context.Context, d *tableData, q url.Values) (rej
 	return nil, c.readKey(ctx, table, d, key, q)
 }
 
-// readKey reads the row of a key, or the rows of a prefix. A row may be as large as a decompressed batch, so it counts as a large batch.
+// readKey reads the row of a key, or the rows of a prefix.
 func (c *Console) readKey(ctx context.Context, table *adminclient.Table, d *tableData, key []byte, q url.Values) error {
 	keys, start, err := pageRange(key, q)
 	if err != nil {
 		return err
 	}
-	select {
-	case c.large <- struct{}{}:
-		defer func() { <-c.large }()
-	case <-ctx.Done():
-		return c.tableError(d.Topic, fmt.Errorf("waiting for other reads: %w", ctx.Err()))
+	release, err := c.acquireLarge(ctx)
+	if err != nil {
+		return c.tableError(d.Topic, err)
 	}
+	defer release()
 	if !d.Exact {
 		return c.tableError(d.Topic, c.browse(ctx, table, d, keys, start))
 	}
@@ -108,27 +107,42 @@ func (c *Console) readKey(ctx context.Context, table *adminclient.Table, d *tabl
 	if row == nil {
 		return c.tableError(d.Topic, err)
 	}
-	d.Row = newRecordData(d.Topic, row.Partition, c.rowReader(d).read(ctx, d.Topic.Name, &row.Record), "")
+	d.Row = newRecordData(d.Topic, row.Partition, c.rowReader(d.Topic, d.Shapes).read(ctx, d.Topic.Name, &row.Record), "")
 	return nil
 }
 
+// acquireLarge waits until a page may read rows. A row may be as large as a decompressed batch, so it counts as a large batch.
+func (c *Console) acquireLarge(ctx context.Context) (release func(), _ error) {
+	select {
+	case c.large <- struct{}{}:
+		return func() { <-c.large }, nil
+	case <-ctx.Done():
+		return nil, fmt.Errorf("waiting for other reads: %w", ctx.Err())
+	}
+}
+
 // rowReader returns a reader that does not ask again for the shapes that the page has.
-func (c *Console) rowReader(d *tableData) *recordReader {
+func (c *Console) rowReader(t *topic, shapes adminclient.Shapes) *recordReader {
 	reader := c.newRecordReader()
-	reader.shapes[d.Topic.Name] = askedShapes{Shapes: d.Shapes}
+	reader.shapes[t.Name] = askedShapes{Shapes: shapes}
 	return reader
 }
 
+// Advice for a topic whose rows or streams cannot be read.
+const (
+	searchInstead  = "Search the keys on its Records page instead."
+	notThisVersion = "They are not leat, or an earlier version of leat."
+)
+
 // tableError adds advice to an error of reading rows.
 func (c *Console) tableError(t *topic, err error) error {
-	const search = "Search the keys on its Records page instead."
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, adminclient.ErrNotTable):
-		return &pageError{status: http.StatusBadRequest, text: fmt.Sprintf("Topic %s is not a table.", t.Name), todo: search}
+		return &pageError{status: http.StatusBadRequest, text: fmt.Sprintf("Topic %s is not a table.", t.Name), todo: searchInstead}
 	case errors.Is(err, adminclient.ErrNoTables):
-		return &pageError{status: http.StatusBadGateway, text: fmt.Sprintf("The brokers cannot read the rows of topic %s.", t.Name), todo: "They are not leat, or an earlier version of leat. " + search}
+		return &pageError{status: http.StatusBadGateway, text: fmt.Sprintf("The brokers cannot read the rows of topic %s.", t.Name), todo: notThisVersion + " " + searchInstead}
 	case errors.Is(err, kerr.ThrottlingQuotaExceeded):
 		return &pageError{status: http.StatusTooManyRequests, text: "The quota for reading is used up.", todo: "Try again later.", err: err}
 	case errors.Is(err, kerr.UnknownTopicOrPartition):

@@ -39,7 +39,7 @@ func pageRange(prefix []byte, q url.Values) (keys tableapi.Range, boundary []byt
 // browse sets the rows of a page, in key order, and the links to the adjacent pages.
 func (c *Console) browse(ctx context.Context, table *adminclient.Table, d *tableData, keys tableapi.Range, start []byte) error {
 	var last, end []byte // end is the boundary at which the scan stops, if more rows follow
-	reader := c.rowReader(d)
+	reader := c.rowReader(d.Topic, d.Shapes)
 	err := table.Scan(ctx, keys, rowsMax+1, func(rows []tableapi.Row) error {
 		for i := range rows {
 			if len(d.Rows) == rowsMax {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/adminclient"
+	"github.com/leatlog/leat/internal/table/streamkey"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
 	"github.com/leatlog/leat/internal/wire/errortext"
 )
@@ -169,6 +170,7 @@ type topicData struct {
 	Groups      []topicGroup
 	Troubled    bool
 	IsTable     bool
+	HasStreams  bool
 	// DeletesTiered is true if turning tiered storage off is allowed, and so deletes records.
 	DeletesTiered bool
 }
@@ -217,6 +219,7 @@ func (c *Console) topic(w http.ResponseWriter, r *http.Request) error {
 		return slices.ContainsFunc(d.Settings, func(s setting) bool { return s.Name == name && s.Value == "true" })
 	}
 	d.IsTable, d.DeletesTiered = on("leat.table"), on("remote.storage.enable") && on("remote.log.delete.on.disable")
+	d.HasStreams = slices.ContainsFunc(d.Settings, func(s setting) bool { return s.Name == "leat.key.shape" && streamkey.IsShape(s.Value) })
 	notice := map[string]string{"created": "The topic was created.", "set": "The config was changed.", "inherited": "The config was reset to its default.", "partitions": "The partitions were added."}
 	return c.render(w, r, "topic", http.StatusOK, page{Title: t.Name, Section: "topics", Live: max(s.refreshSeconds(), 5), Data: &d, Done: notice[r.URL.Query().Get("did")], Gaps: gaps})
 }
