@@ -32,7 +32,7 @@ type openReport struct {
 }
 
 func TestMain(m *testing.M) {
-	procs.Main(map[string]func(*procs.Child) error{clusterChild: runClusterNode})
+	procs.Main(map[string]func(*procs.Child) error{clusterChild: runClusterNode, streamReaderChild: runStreamReader})
 	request, child := os.Getenv(envOpen), openOnce
 	if request == "" {
 		request, child = os.Getenv(envServe), serveOnce
