@@ -119,7 +119,7 @@ func (r runner) command(w workload, job string) ([]string, time.Duration) {
 	if r.short {
 		args = append(args, "-test.benchtime", "1x", "-test.short")
 	}
-	return args, benchmarkTimeout
+	return args, cmp.Or(w.timeout, benchmarkTimeout)
 }
 
 // execute runs a command, appends its output to two files, and removes the data that it wrote.

@@ -157,6 +157,34 @@ func mirrorRows() []row {
 		modes("from the hub: after a black hole, s", "MirrorOutage/from=hub/link=black-hole", "resume-s"))
 }
 
+// streamRows returns the figures of event streams.
+func streamRows() []row {
+	const jetStream = "jetstream-fsync"
+	appends := newRow("64 callers append at an expected version, appends/s", streams, "appends/s", jetStream, "sqlite")
+	appends.peers = append(appends.peers, peer{"SQLite with group commit", series{fullName(streams, "sqlite"), "grouped-appends/s"}})
+	withPeers := func(label, unit string) row {
+		r := newRow(label, streams, unit, "sqlite", jetStream)
+		r.peers[1].label = systemLabels["jetstream"] // fsync affects only the appends
+		return r
+	}
+	tenTimes := func(label, unit string) row {
+		return newRow("ten times the events: "+label, tenTimesStreams, unit).against("two million", streams, unit)
+	}
+	return []row{
+		appends,
+		withPeers("read a stream of 20 events, us", "read-ns").dividedBy(1e3),
+		withPeers("read a stream: CPU, us", "read-cpu-ns").dividedBy(1e3),
+		withPeers("resident memory while reading, MiB", "RSS-MiB"),
+		withPeers("open and read the first stream, ms", "open-ms"),
+		tenTimes("CPU of a read, us", "read-cpu-ns").dividedBy(1e3),
+		tenTimes("resident memory, MiB", "RSS-MiB"),
+		tenTimes("open and read the first stream, ms", "open-ms"),
+		newRow("an append with 10,000 followers: CPU, us", streams, "followed-cpu-ns").
+			against("no followers", streams, "unfollowed-cpu-ns").dividedBy(1e3),
+		withPeers("an event, B on disk", diskSpace),
+	}
+}
+
 // Names of wire's results, without the system.
 const (
 	wireProduce1KiB = "KafkaProduce/size=1KiB/partitions=6"
@@ -262,6 +290,7 @@ func tables() []table {
 			newRow("increment one row, 64 callers, p99, ms", kvIncrement64, "p99-us", "jetstream", "jetstream-fsync", "bbolt", "bbolt-batch").dividedBy(1e3),
 		}},
 		{name: "aggregates", rows: []row{aggregateRow("6,000 rows, events/s", "Kafka Streams with `exactly_once_v2` and its record cache", "")}},
+		{name: "streams", rows: streamRows()},
 		{name: "queues", rows: []row{
 			newRow("`Work`, jobs/s", queuePlain, rate, "jetstream", "jetstream-tuned", "jetstream-fsync", "goqite"),
 			newRow("`Work`: CPU, us per job", queuePlain, "cpu-ns/op", "jetstream-tuned").dividedBy(1e3),

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // workload is a set of Go benchmarks that alternate, one run of wire, or one test.
@@ -13,7 +14,8 @@ type workload struct {
 
 	benchmarks []string // full names, without "Benchmark"
 	benchtime  string
-	warmUp     bool // an extra first round is discarded, because new disk blocks are slower than reused ones
+	timeout    time.Duration // replaces benchmarkTimeout
+	warmUp     bool          // an extra first round is discarded, because new disk blocks are slower than reused ones
 
 	wire string // wire's flags; wire alternates its systems and discards its own warm-up round
 	test string // a soak test that prints samples, because only tests can run on virtual time
@@ -75,6 +77,9 @@ const (
 	eventsTable   = "Events/values=json/into=table/callers=64"
 	insertNew     = "InsertNew"
 
+	streams         = "Streams/events=1x"
+	tenTimesStreams = "Streams/events=10x"
+
 	queuePlain   = "Queue/jobs=plain"
 	queueOrdered = "Queue/jobs=ordered"
 	queueInTx    = "Queue/jobs=transactional"
@@ -125,6 +130,9 @@ func workloads() []workload {
 			on(kvPut64, "leat", "jetstream", "jetstream-fsync", "bbolt-batch"),
 			on(kvIncrement1, "leat", "jetstream", "jetstream-fsync", "bbolt"),
 			on(kvIncrement64, "leat", "jetstream", "jetstream-fsync", "bbolt", "bbolt-batch"))},
+
+		{name: "streams/peers", rounds: 1, benchtime: "1x", timeout: 10 * time.Minute, benchmarks: on(streams, "leat", "sqlite", "jetstream-fsync")},
+		{name: "streams/ten-times", rounds: 1, benchtime: "1x", timeout: 40 * time.Minute, benchmarks: onLeat(tenTimesStreams)},
 
 		{name: "kafka/produce-consume", rounds: 3, wire: "-only stream,sync,acks1 -systems leat,leat-rights,kfake,kafka,kafka-flush"},
 		{name: "kafka/beside-bulk", rounds: 3, wire: "-only beside-bulk -systems leat,kafka-flush"},
