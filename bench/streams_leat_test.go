@@ -15,7 +15,9 @@ import (
 
 const (
 	// leatLoadEvents is the number of events in a transaction of the fill, and leatLoaders the number of concurrent transactions.
-	leatLoadEvents = 500
+	// Together they stay below 128 KiB. A larger commit would go to the value log, which single appends do not use, and
+	// which is not compressed.
+	leatLoadEvents = 60
 	leatLoaders    = 4
 
 	streamFollowers = 10_000
