@@ -32,7 +32,7 @@ lint:
 	$(call each,. $(MODULES),$(STATICCHECK) ./...)
 
 # These packages mostly simulate clusters or long periods, and are the slowest under the race detector. The soak runs them.
-RACE_SLOW := /(cmd/leat|console|mirror|replication/replicationtest|internal/(backup/archive|cluster|store)|internal/test/(archtest|availability|compattest|damage|doctest|seams|torture|unattended|e2e/(aggregate|degraded|dialed|lifecycle|privacy|remote|table|topic)))$$
+RACE_SLOW := /(cmd/leat|console|mirror|replication/replicationtest|internal/(backup/archive|cluster|store)|internal/test/(archtest|availability|compattest|damage|doctest|seams|torture|unattended|e2e/(aggregate|degraded|dialed|lifecycle|privacy|remote|streams|table|topic)))$$
 
 # The timers of a synctest bubble share one context of the race detector, which crashes if two of them fire in parallel
 # (go.dev/issue/78156). On one CPU they cannot, and the detector still reports accesses that nothing orders.

@@ -31,6 +31,7 @@
 //   - Read records: [Log.NewConsumer], [Log.JoinGroup]
 //   - Run jobs: [Log.Work], [Log.SetSchedule], [Log.Jobs]
 //   - Keep state: [OpenTable], [Log.Update], [Log.View], [Log.Process]
+//   - Keep a history for each key: [OpenStreams]
 //   - Keep totals: [OpenAggregate]
 //   - Manage topics: [Log.CreateTopic], [TopicConfig], [Log.Erase]
 //   - Serve Kafka clients: [Log.ServeKafka], [WithKafkaAccess]

@@ -111,7 +111,7 @@ func ExampleTx_ExpectPartition() {
 	log := openExample(ctx, "order-17")
 	defer log.Close()
 
-	// appendEvent appends to an event-sourced aggregate, and returns its new version.
+	// appendEvent appends after the last record, and returns the new offset.
 	appendEvent := func(version leat.Offset, event string) (leat.Offset, error) {
 		stored, err := log.UpdateWithMetadata(ctx, func(tx *leat.Tx) error {
 			if err := tx.ExpectPartition(leat.TopicPartition{Topic: "order-17"}, version); err != nil {

@@ -48,9 +48,13 @@ func TestFeaturesWaitForANodeOfAnOldRelease(t *testing.T) {
 				return create("expiring", leat.TopicConfig{Table: true, CleanupPolicy: leat.Compact, RowTTL: time.Hour})
 			}},
 			{core.JobControlVersion, func() error { return l.AlterQueue(ctx, "q", func(c *leat.QueueConfig) { c.Paused = true }) }},
-			{raftmeta.MetadataVersionMax, func() error { return l.FinalizeUpgrade(ctx) }},
+			{core.StreamsVersion, func() error {
+				_, err := leat.OpenStreams(ctx, l, "events", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{})
+				return err
+			}},
 		} {
 			require.NoError(t, register(t, n, feature.version-1))
+			require.ErrorIs(t, l.FinalizeUpgrade(ctx), errors.ErrUnsupported)
 			err := feature.use()
 			for _, sentinel := range []error{errors.ErrUnsupported, leat.ErrNoQueues, leat.ErrNoTransactions} {
 				require.ErrorIs(t, err, sentinel, "version %d", feature.version)
@@ -63,6 +67,7 @@ func TestFeaturesWaitForANodeOfAnOldRelease(t *testing.T) {
 			require.NoError(t, feature.use())
 			require.ErrorIs(t, register(t, n, feature.version-1), raftmeta.UnsupportedVersion)
 		}
+		require.NoError(t, l.FinalizeUpgrade(ctx))
 		require.NoError(t, worker.Close())
 	})
 }

@@ -114,8 +114,8 @@
 //   - Metadata counts the partitions that the client may not describe.
 //   - The ACL APIs reach the stored ACLs on a listener without access control.
 //   - DescribeUserScramCredentials returns the keys, for a backup.
-//   - DescribeProducers reads the rows of a table (internal/wire/tableapi), or polls an erasure
-//     (internal/wire/eraseapi).
+//   - DescribeProducers reads the rows of a table, reads or deletes an event stream
+//     (internal/wire/tableapi), or polls an erasure (internal/wire/eraseapi).
 //   - DescribeShareGroupOffsets returns a queue's counts or its state, or carries the requests for
 //     jobs and schedules (internal/wire/queueapi).
 //   - AlterShareGroupOffsets redrives dead letters.

@@ -318,8 +318,8 @@ func (c *conn) handle(f frame) (err error) {
 	return c.login.ended
 }
 
-// repeatableAPIs are the read-only APIs with potentially large responses, which are safe to
-// rebuild.
+// repeatableAPIs are the APIs with potentially large responses that are safe to rebuild. They
+// change nothing, except that DescribeProducers can delete a stream, which may be repeated.
 var repeatableAPIs = []kmsg.Key{kmsg.Metadata, kmsg.OffsetFetch, kmsg.DescribeGroups, kmsg.ListGroups, kmsg.DescribeACLs, kmsg.DescribeConfigs,
 	kmsg.DescribeLogDirs, kmsg.DescribeProducers, kmsg.DescribeClientQuotas, kmsg.ConsumerGroupDescribe, kmsg.DescribeTopicPartitions, kmsg.DescribeUserSCRAMCredentials,
 	kmsg.ShareGroupDescribe, kmsg.DescribeShareGroupOffsets}

@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/table/stream"
 	"github.com/leatlog/leat/internal/table/streamkey"
-	"github.com/leatlog/leat/internal/tx/update"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
 
@@ -33,7 +32,7 @@ func (b *backend) serveStream(ctx context.Context, t *table.Table, req *tableapi
 	if req.Op == tableapi.ReadStream {
 		return readStream(ctx, s, req.After, page)
 	}
-	state, err := b.describeStream(ctx, s)
+	state, err := describeStream(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -66,29 +65,12 @@ func readStream(ctx context.Context, s *stream.Stream, after int64, page *tablea
 	return cmp.Or(err, addErr)
 }
 
-// describeStream takes at most a page of reads, and also works for a stream with a gap.
-func (b *backend) describeStream(ctx context.Context, s *stream.Stream) (state tableapi.StreamState, _ error) {
-	err := b.o.Updates.View(ctx, func(tx *update.Tx) error {
-		version, err := s.In(tx).Append(stream.Any, nil) // without events, it only returns the version
-		if err != nil {
-			return err
-		}
-		state = tableapi.StreamState{Version: version}
-		err = s.In(tx).Read(0, func(first int64, r engine.Record) bool {
-			if r.Value == nil {
-				state.Deleted = first
-			}
-			return false
-		})
-		if errors.Is(err, stream.ErrGap) { // a deletion would have come before it
-			return nil
-		}
-		return err
-	})
+func describeStream(ctx context.Context, s *stream.Stream) (tableapi.StreamState, error) {
+	state, err := s.State(ctx)
 	if err == nil && state.Version == 0 {
-		return state, errNoStream
+		err = errNoStream
 	}
-	return state, err
+	return tableapi.StreamState{Version: state.Version, Deleted: state.Deleted}, err
 }
 
 // deleteStream reports an expired ctx as an unfinished deletion, unless the cluster is the cause.

@@ -59,13 +59,13 @@ func (t *Tx) deleteSome(p progress, limit int64) (progress, error) {
 		records = append(records, r)
 	}
 	switch {
-	case p.version != 0 && s.version != p.version: // another call has completed the deletion, and the stream has continued
+	case p.version != 0 && s.Version != p.version: // another call has completed the deletion, and the stream has continued
 		return progress{isDone: true}, nil
-	case s.version > s.deleted:
-		p.version = s.version + 1
+	case s.Version > s.Deleted:
+		p.version = s.Version + 1
 		add(engine.Record{Key: t.markerKey, Value: []byte{}, Headers: streamkey.DeletionHeaders(p.version)})
-	case first < s.deleted:
-		p.version = s.deleted
+	case first < s.Deleted:
+		p.version = s.Deleted
 	default:
 		return progress{isDone: true}, nil
 	}
@@ -84,15 +84,15 @@ func (t *Tx) deleteSome(p progress, limit int64) (progress, error) {
 // is below from, which spares the scan the tombstones of earlier transactions.
 //
 // It scans, because a salvage can bring back any deleted row, and remove any other.
-func (t *Tx) firstRow(s state, from int64) int64 {
+func (t *Tx) firstRow(s State, from int64) int64 {
 	from = max(from, 1)
-	if s.deleted == 0 {
+	if s.Deleted == 0 {
 		return from
 	}
 	stored := t.peekVersion(t.scanFrom(from))
-	hasOldRow := stored > 0 && stored < s.deleted && t.has(stored)
+	hasOldRow := stored > 0 && stored < s.Deleted && t.has(stored)
 	if hasOldRow || t.isDeleting(s) {
 		return max(from, stored)
 	}
-	return s.deleted + 1
+	return s.Deleted + 1
 }

@@ -146,28 +146,21 @@ func (r *reader) readStored(ctx context.Context) error {
 	if err != errBeyondEnd {
 		return err
 	}
-	actual := int64(0)
-	count := r.newReader(0, func(version int64, _ engine.Record) bool {
-		actual = version
-		return true
-	})
-	if err := count.readStored(ctx); err != nil {
+	state, err := r.State(ctx)
+	if err != nil {
 		return err
 	}
-	return &VersionError{Topic: r.table.Topic.Name, Expected: r.at, Actual: actual}
+	return r.versionError(r.at, state)
 }
 
 // readPage reads the events from a version on, up to the offset newest. The first page that is not the last sets that offset.
 func (s *Stream) readPage(ctx context.Context, from int64, newest *base.Offset) (p page, _ error) {
-	scan, marker := s.scanFrom(from), s.lookUpMarker()
-	err := s.table.ReadPartition(ctx, s.partition, []engine.Read{scan, marker}, func(view engine.Rows) error {
+	scan := s.scanFrom(from)
+	err := s.table.ReadPartition(ctx, s.partition, []engine.Read{scan, s.lookUpMarker()}, func(view engine.Rows) (err error) {
 		if err := p.fill(view, scan); err != nil {
 			return err
 		}
-		row, isDeleted, err := view.Row(marker.In, s.markerKey)
-		if isDeleted {
-			p.deleted, err = deletionOf(s.record(row))
-		}
+		p.deleted, err = s.readDeletion(view)
 		// A page that has come in parts can end early, if a deletion has removed the rest. Only the next page shows that.
 		p.isLast = remoterows.FitsFirstPage(len(p.rows), p.bytes)
 		if err == nil && !p.isLast && *newest == math.MaxInt64 {

@@ -88,6 +88,10 @@ func deletionOf(marker engine.Record) (deletion, error) {
 	return deletion{version, marker}, nil
 }
 
+func (s *Stream) versionError(expected int64, actual State) error {
+	return &VersionError{Topic: s.table.Topic.Name, Expected: expected, Actual: actual.Version}
+}
+
 // gapError reports that the event after a version is missing. It omits the key, which may be personal data.
 func gapError(p *catalog.Partition, after int64) error {
 	return fmt.Errorf("%w: version %d is missing in topic %q partition %d; restore a backup, or delete the stream", ErrGap, after+1, p.Topic.Name, p.Number)

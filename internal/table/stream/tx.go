@@ -67,14 +67,8 @@ func (t *Tx) deletion() (d deletion) {
 	return d
 }
 
-// state is where a stream stands.
-type state struct {
-	version int64 // of the last event or deletion
-	deleted int64 // the version of the latest deletion, or 0
-}
-
-// load returns the stream's state. If the stream is at the expected version, that takes at most one round trip.
-func (t *Tx) load(expected int64) state {
+// load returns the stream's State. If the stream is at the expected version, that takes at most one round trip.
+func (t *Tx) load(expected int64) State {
 	from := max(expected, 1)
 	stored := t.peekLast(from, t.lookUpMarker())
 	deleted := t.deletion().version
@@ -82,7 +76,7 @@ func (t *Tx) load(expected int64) state {
 	if mayEndEarlier {
 		stored = t.peekLast(deleted + 1)
 	}
-	return state{version: t.lastAfter(max(stored, deleted)), deleted: deleted}
+	return State{Version: t.lastAfter(max(stored, deleted)), Deleted: deleted}
 }
 
 // lastAfter returns the stream's version, given one that it has reached. Any events beyond that are yet to be committed. To pass n
@@ -101,8 +95,8 @@ func (t *Tx) lastAfter(version int64) int64 {
 }
 
 // isDeleting reports whether the latest deletion has events left.
-func (t *Tx) isDeleting(s state) bool {
-	return s.deleted > 0 && s.version == s.deleted && t.has(s.deleted-1)
+func (t *Tx) isDeleting(s State) bool {
+	return s.Deleted > 0 && s.Version == s.Deleted && t.has(s.Deleted-1)
 }
 
 // Append adds events to the stream if it is at the expected version, and returns its new version.
@@ -110,7 +104,7 @@ func (t *Tx) Append(expected int64, values [][]byte) (int64, error) {
 	s := t.load(expected)
 	var rejection error
 	switch {
-	case expected != Any && expected != s.version:
+	case expected != Any && expected != s.Version:
 		rejection = t.mismatch(expected, s)
 	case len(values) > 0 && t.isDeleting(s):
 		rejection = ErrDeleting
@@ -122,26 +116,26 @@ func (t *Tx) Append(expected int64, values [][]byte) (int64, error) {
 		return 0, rejection
 	}
 	if len(values) == 0 {
-		return s.version, nil
+		return s.Version, nil
 	}
 	events := make([]engine.Record, len(values))
 	for i, value := range values {
-		events[i] = engine.Record{Topic: t.table.Topic.Name, Key: t.keys.Key(s.version + 1 + int64(i)), Value: value}
+		events[i] = engine.Record{Topic: t.table.Topic.Name, Key: t.keys.Key(s.Version + 1 + int64(i)), Value: value}
 	}
 	if err := t.tx.ProduceOwn(t.table, events...); err != nil {
 		return 0, err
 	}
-	return s.version + int64(len(events)), nil
+	return s.Version + int64(len(events)), nil
 }
 
 // mismatch returns the error for a stream that is not at the expected version. After a *VersionError, a caller reads the events
 // that it lacks and tries again, which a gap would make pointless.
-func (t *Tx) mismatch(expected int64, s state) error {
-	isBehind := s.deleted <= expected && expected < s.version
+func (t *Tx) mismatch(expected int64, s State) error {
+	isBehind := s.Deleted <= expected && expected < s.Version
 	if isBehind && !t.has(expected+1) {
 		return gapError(t.partition, expected)
 	}
-	return &VersionError{Topic: t.table.Topic.Name, Expected: expected, Actual: s.version}
+	return t.versionError(expected, s)
 }
 
 // Read is Stream.Read in the transaction.
@@ -150,11 +144,11 @@ func (t *Tx) Read(after int64, yield Yield) error {
 	if err != errBeyondEnd {
 		return unlessLoopEnded(err)
 	}
-	actual := t.load(Any).version
+	actual := t.load(Any)
 	if t.err != nil {
 		return t.err
 	}
-	return &VersionError{Topic: t.table.Topic.Name, Expected: after, Actual: actual}
+	return t.versionError(after, actual)
 }
 
 // readPage reads the events from a version on. The last page includes those that are yet to be committed.

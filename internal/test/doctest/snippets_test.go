@@ -75,6 +75,7 @@ var imports = map[string]string{
 	"kgo":             "github.com/twmb/franz-go/pkg/kgo",
 	"scram":           "github.com/twmb/franz-go/pkg/sasl/scram",
 	"slices":          "slices",
+	"strconv":         "strconv",
 	"maps":            "maps",
 	"atomic":          "sync/atomic",
 	"cmp":             "cmp",

@@ -62,7 +62,9 @@ func restartOnFullDisk(a *app) {
 
 	// The operator deletes data. A new retention does not wait for the next periodic check.
 	for _, topic := range a.sources() {
-		if topic.isCompacted() {
+		if topic.hasStreams {
+			a.deleteOldestStream(topic.name)
+		} else if topic.isCompacted() {
 			a.deleteOldestRow(topic.name)
 		}
 	}

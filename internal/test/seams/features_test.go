@@ -46,6 +46,9 @@ type topic struct {
 	copiedTo string
 	// isCreatedByLeat is set if the application does not create the topic itself.
 	isCreatedByLeat bool
+	// hasStreams is set for event streams. joinedIn then names a derived table with the joined events of each.
+	hasStreams bool
+	joinedIn   string
 }
 
 func (t topic) isCompacted() bool { return t.config.CleanupPolicy.Compacts() }
@@ -141,6 +144,11 @@ var features = []feature{
 	copying("mirror-of-rows", table, copyWithMirror),
 	copying("consumer-of-rows", table, copyWithConsumer),
 	copying("changes-of-rows", table, copyWithChanges),
+	joining("aggregate-of-streams", topic{name: "joined.v1", isCreatedByLeat: true}, joinWithAggregate),
+	joining("process-of-streams", topic{name: "joined-by-process"}, joinWithProcess),
+	joining("queue-of-streams", topic{name: "joined-by-queue"}, joinWithQueue),
+	streaming(topic{name: "mirror-of-streams", copiedTo: "mirrored-streams"},
+		topic{name: "mirrored-streams", hasStreams: true, isCreatedByLeat: true}, copyWithMirror),
 }
 
 type order struct{ Item string }

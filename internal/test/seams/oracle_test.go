@@ -1,6 +1,7 @@
 package seams
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/fakeclock"
+	"github.com/leatlog/leat/internal/table/streamkey"
 )
 
 // oracle knows what each topic contains once all readers have caught up. It learns that from the application's
@@ -103,7 +105,7 @@ func (o *oracle) live(topic string) (live []entry) {
 // mayKeep reports whether a text may still be on a disk after an erasure.
 func (o *oracle) mayKeep(text string) bool {
 	for topic := range o.topics {
-		if slices.ContainsFunc(o.live(topic), func(e entry) bool { return strings.Contains(e.value, text) }) {
+		if slices.ContainsFunc(o.live(topic), func(e entry) bool { return strings.Contains(e.key+e.value, text) }) {
 			return true
 		}
 	}
@@ -115,6 +117,12 @@ func (o *oracle) check(r reading) error {
 	records := r.records
 	if r.isUncommitted {
 		records = slices.DeleteFunc(slices.Clone(records), func(r record) bool { return o.aborted[string(r.value)] })
+	}
+	if o.topics[r.topic].hasStreams {
+		records = slices.DeleteFunc(slices.Clone(records), func(r record) bool { return streamkey.IsMarker(r.key) })
+	}
+	if o.topics[r.topic].hasStreams && r.how == "Consumer" {
+		records = withoutDeletedStreams(records)
 	}
 	if o.topics[r.topic].isCompacted() && !r.isRows {
 		records = compact(records)
@@ -151,6 +159,18 @@ func compact(records []record) []record {
 		}
 	}
 	return slices.Collect(maps.Values(latest))
+}
+
+// withoutDeletedStreams applies the one tombstone that a Consumer gets for the deletion of a stream.
+func withoutDeletedStreams(records []record) (live []record) {
+	for _, r := range records {
+		if r.value != nil {
+			live = append(live, r)
+			continue
+		}
+		live = slices.DeleteFunc(live, func(old record) bool { return bytes.Equal(streamkey.Prefix(old.key), streamkey.Prefix(r.key)) })
+	}
+	return live
 }
 
 func TestOracleRejectsWrongReadings(t *testing.T) {

@@ -49,24 +49,6 @@ func Example_webhookDeduplicator() {
 	// evt_1 duplicate: true
 }
 
-func Example_eventSourcedAggregate() {
-	ctx := context.Background()
-	log := must(leat.Open(ctx, leat.Config{InMemory: true}))
-	defer log.Close()
-	bank := Bank{log, must(leat.OpenTable(ctx, log, "events", leat.TupleCodec[EventID](), leat.JSONCodec[Event](), leat.TopicConfig{}))}
-
-	for _, e := range []Event{{"deposit", 100}, {"rent", -70}, {"rent", -70}, {"lamp", -40}} {
-		fmt.Println(e.Command, bank.execute(ctx, "alice", e))
-	}
-	fmt.Println("balance:", must(bank.load(ctx, "alice")).Balance)
-	// Output:
-	// deposit <nil>
-	// rent <nil>
-	// rent <nil>
-	// lamp insufficient funds
-	// balance: 30
-}
-
 func Example_materializedView() {
 	ctx := context.Background()
 	log := must(leat.Open(ctx, leat.Config{InMemory: true}))

@@ -49,7 +49,9 @@ func openTopic[V any](t *testing.T, l *leat.Log, name string, values leat.Codec[
 }
 
 func openBank(t *testing.T, l *leat.Log) Bank {
-	return Bank{l, openTable(t, l, "events", leat.TupleCodec[EventID](), leat.JSONCodec[Event](), leat.TopicConfig{Partitions: 12})}
+	accounts, err := leat.OpenStreams(t.Context(), l, "events", leat.StringCodec(), leat.JSONCodec[Payment](), leat.TopicConfig{Partitions: 12})
+	require.NoError(t, err)
+	return Bank{l, accounts}
 }
 
 func openApp(t *testing.T, l *leat.Log) *app {
@@ -145,9 +147,9 @@ func TestRecipesWithFaults(t *testing.T) {
 		})
 		repeat(func(ctx context.Context, a *app, caller, round int) error {
 			if caller == 0 {
-				return a.bank.execute(ctx, "alice", Event{fmt.Sprint("in", round), 2})
+				return a.bank.execute(ctx, "alice", Payment{fmt.Sprint("in", round), 2})
 			}
-			return counted(&withdrawn, a.bank.execute(ctx, "alice", Event{fmt.Sprint("out", round), -3}), ErrOverdrawn)
+			return counted(&withdrawn, a.bank.execute(ctx, "alice", Payment{fmt.Sprint("out", round), -3}), ErrOverdrawn)
 		})
 		var replaced sync.Map // the offsets that a rename has expected with success
 		repeat(func(ctx context.Context, a *app, _, _ int) error {
@@ -233,15 +235,14 @@ func TestRecipesWithFaults(t *testing.T) {
 		require.EqualValues(t, stock, sold.Load())
 		require.Len(t, keysOf(t, a.log, "sales"), int(stock))
 
-		account, err := a.bank.load(ctx, "alice")
-		require.NoError(t, err)
-		require.Equal(t, rounds+int(withdrawn.Load()), account.Version)
-		balance := 0
-		for e, err := range a.bank.events.All().Scan(ctx) {
+		balance, payments := 0, 0
+		for e, err := range a.bank.accounts.Read(ctx, "alice", 0) {
+			payments++
 			require.NoError(t, err)
 			balance += e.Value.Cents
 			require.GreaterOrEqual(t, balance, 0, "version %d", e.Key.Version)
 		}
+		require.Equal(t, rounds+int(withdrawn.Load()), payments)
 		require.Positive(t, renamed.Load())
 
 		accounts := openTable(t, a.log, "accounts", leat.StringCodec(), leat.JSONCodec[struct{ Cents int64 }](), leat.TopicConfig{})
@@ -254,29 +255,6 @@ func TestRecipesWithFaults(t *testing.T) {
 		require.Equal(t, want, view.prices)
 		require.NoError(t, view.catchUp(ctx, openTable(t, a.log, "empty", leat.StringCodec(), leat.JSONCodec[int](), leat.TopicConfig{})))
 		require.Empty(t, view.prices, "an invalid position rebuilds the view")
-	})
-}
-
-// A node with slow links reads the partitions at different times, while another node appends two events.
-func TestLoadSeesNoHoleInHistory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), replicationtest.NewCluster(t, nodes)
-		near, far := openBank(t, c.Node(1)), openBank(t, c.Node(3))
-		time.Sleep(5 * time.Second)
-		c.Slow(1, 3, replicationtest.Link{Latency: 10 * time.Millisecond})
-		c.Slow(2, 3, replicationtest.Link{Latency: 10 * time.Millisecond})
-		for i := range testenv.Size(30, 150) {
-			name := strconv.Itoa(i)
-			var other sync.WaitGroup
-			other.Go(func() {
-				time.Sleep(time.Duration(5+i%8*10) * time.Millisecond)
-				assert.NoError(t, errors.Join(near.events.Put(ctx, EventID{name, 1}, Event{"a", 1}), near.events.Put(ctx, EventID{name, 2}, Event{"b", 1})))
-			})
-			a, err := far.load(ctx, name)
-			other.Wait()
-			require.NoError(t, err)
-			require.Equal(t, a.Version, a.Balance, "account %s", name)
-		}
 	})
 }
 

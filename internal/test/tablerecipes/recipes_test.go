@@ -57,62 +57,36 @@ func (in Inbox) accept(ctx context.Context, id string, payload []byte) (duplicat
 	return duplicate, err
 }
 
-type EventID struct {
-	Account string
-	Version int
-}
-
-type Event struct {
-	Command string
+type Payment struct {
+	Command string // the client's idempotency key
 	Cents   int
-}
-
-type Account struct {
-	Version, Balance int
-	Done             map[string]bool // by command
 }
 
 var ErrOverdrawn = errors.New("insufficient funds")
 
 type Bank struct {
-	log    *leat.Log
-	events *leat.TypedTable[EventID, Event]
+	log      *leat.Log
+	accounts *leat.Streams[string, Payment]
 }
 
-func (b Bank) load(ctx context.Context, name string) (a Account, err error) {
-	err = b.log.View(ctx, func(tx *leat.Tx) error {
-		a = Account{Done: make(map[string]bool)} // the function may run again
-		for e, err := range b.events.Prefix(name).ScanTx(tx) {
+func (b Bank) execute(ctx context.Context, id string, p Payment) error {
+	return b.log.Update(ctx, func(tx *leat.Tx) error {
+		balance, version := 0, int64(0)
+		for e, err := range b.accounts.ReadTx(tx, id, 0) {
 			if err != nil {
 				return err
 			}
-			a.Version, a.Balance, a.Done[e.Value.Command] = e.Key.Version, a.Balance+e.Value.Cents, true
+			if !e.Tombstone && e.Value.Command == p.Command {
+				return nil // the client has repeated its request
+			}
+			balance, version = balance+e.Value.Cents, e.Key.Version
 		}
-		return nil
-	})
-	return a, err
-}
-
-func (b Bank) execute(ctx context.Context, name string, e Event) error {
-	for {
-		a, err := b.load(ctx, name)
-		if err != nil || a.Done[e.Command] {
-			return err
-		}
-		if a.Balance+e.Cents < 0 {
+		if balance+p.Cents < 0 {
 			return ErrOverdrawn
 		}
-		next := EventID{name, a.Version + 1}
-		err = b.log.Update(ctx, func(tx *leat.Tx) error {
-			if err := b.events.ExpectRowTx(tx, next, leat.NoOffset); err != nil {
-				return err
-			}
-			return b.events.PutTx(tx, next, e)
-		})
-		if !errors.Is(err, leat.ErrConflict) {
-			return err
-		}
-	}
+		_, err := b.accounts.AppendTx(tx, id, version, p)
+		return err
+	})
 }
 
 type PriceList struct {

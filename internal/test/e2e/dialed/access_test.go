@@ -70,7 +70,7 @@ func TestEveryOperationNeedsItsPermissions(t *testing.T) {
 			p.only(x.needs...)
 			var want error
 			switch x.request.(type) {
-			case *protocol.MemberWatch:
+			case *protocol.MemberWatch, *protocol.At[protocol.StreamWatch]:
 				want = context.Canceled
 			case *protocol.PendingBatch: // it reaches only the session's own appends
 				want = protocol.ErrMalformed

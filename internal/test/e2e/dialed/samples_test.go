@@ -44,6 +44,8 @@ func prepare(l *leat.Log, c *raw) *raw {
 		fixture.CreateTopic(c.t, l, name, leat.TopicConfig{Partitions: 1})
 	}
 	fixture.CreateTopic(c.t, l, "rows", leat.TopicConfig{Table: true, CleanupPolicy: leat.Compact, Partitions: 1})
+	_, err := leat.OpenStreams(c.t.Context(), l, "streams", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{Partitions: 1})
+	require.NoError(c.t, err)
 	fixture.Produce(c.t, l, "in", 0, make([]string, 8)...)
 	require.NoError(c.t, l.AlterQueue(c.t.Context(), "q", func(q *leat.QueueConfig) { q.DeadLetterTopic = "dlq.q" }))
 	must(c.open(), protocol.OpenFeed, none{})
@@ -100,6 +102,8 @@ func samples(t testing.TB) []sample {
 			{Kind: engine.ReadRows, In: ref("rows"), Keys: keys, RowsMax: 1}}}, readIn, readRows),
 		sampleOf(protocol.ReadStale, protocol.ReadRequest{Kind: engine.ReadLast, In: ref("in")}, readIn),
 		sampleOf(protocol.Validate, viewCall),
+		sampleOf(protocol.CheckStreams, none{}),
+		sampleOf(protocol.WatchStream, at("streams", protocol.StreamWatch{Keys: keys}), "read topic streams"),
 		sampleOf(protocol.TakeTurn, protocol.TurnRequest{Claim: list(at("rows", protocol.Span{}), at("rows", protocol.Span{From: keys.From, To: keys.To, Write: true}))}, readRows, writeRows),
 		sampleOf(protocol.Commit, protocol.CommitRequest{Batches: put, Ranges: list(at("rows", storetype.RangeCondition{Newest: -1, Keys: list(keys)}))}, readRows, writeRows),
 		sampleOf(protocol.Commit, protocol.CommitRequest{Batches: put, Rows: absent, Merged: 2}, readRows, writeRows),

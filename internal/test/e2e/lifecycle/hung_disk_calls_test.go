@@ -76,6 +76,14 @@ func (h *hungCall) table() *leat.TypedTable[string, string] {
 	return prepared(leat.OpenTable(h.ctx, h.Log, "rows", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{}))
 }
 
+func (h *hungCall) streams() *leat.Streams[string, string] {
+	s := prepared(leat.OpenStreams(h.ctx, h.Log, "streams", leat.StringCodec(), leat.StringCodec(), leat.TopicConfig{}))
+	add := func() error { return errOf(s.Append(h.ctx, "k", leat.AnyVersion, "v")) }
+	prepared(0, add())
+	h.rivals = append(h.rivals, add)
+	return s
+}
+
 func (h *hungCall) index() *leat.Index[string, string, string] {
 	return leat.NewIndex(h.table(), "value", leat.StringCodec(), func(_, v string) []string { return []string{v} })
 }
@@ -380,6 +388,12 @@ func hungCalls() map[string]func(h *hungCall) error {
 		"TypedTable.Get":       func(h H) error { return errOf(h.table().Get(h.hang(), "k")) },
 		"TypedTable.GetRecord": func(h H) error { return errOf(h.table().GetRecord(h.hang(), "k")) },
 		"TypedTable.Put":       func(h H) error { return h.table().Put(h.hang(), "k", "v") },
+
+		"OpenStreams":    func(h H) error { return errOf(leat.OpenStreams(h.hang(), h.Log, "new", text, text, defaults)) },
+		"Streams.Append": func(h H) error { return errOf(h.streams().Append(h.hang(), "k", leat.AnyVersion, "v")) },
+		"Streams.Delete": func(h H) error { return h.streams().Delete(h.hang(), "k") },
+		"Streams.Follow": func(h H) error { return errOfLoop(h.streams().Follow(h.hang(), "k", 0)) },
+		"Streams.Read":   func(h H) error { return errOfLoop(h.streams().Read(h.hang(), "k", 0)) },
 
 		"Mirror.Run":             func(h H) error { m, _ := h.mirror(false); return m.Run(h.hang()) },
 		"Mirror.TranslateGroups": func(h H) error { m, _ := h.mirror(true); return m.TranslateGroups(h.hang(), "g") },

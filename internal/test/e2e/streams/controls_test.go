@@ -1,0 +1,43 @@
+package streams
+
+import (
+	"testing"
+
+	"github.com/leatlog/leat/internal/test/testenv"
+)
+
+// Each control compiles leat without one rule, and runs the test of that rule.
+func TestEachRuleIsNeeded(t *testing.T) {
+	testenv.SoakOnly(t, "it compiles leat once for each rule")
+	const model = "TestModelStandaloneAndDialed"
+	for _, c := range []struct{ name, test, file, rule, without string }{
+		{"expected version", model, "table/stream/tx.go", "case expected != Any && expected != s.Version:", "case false:"},
+		{"end in the read set", model, "table/stream/tx.go", "Version: t.lastAfter(max(stored, deleted))", "Version: max(stored, deleted)"},
+		{"no version is reused", model, "table/stream/tx.go", "t.lastAfter(max(stored, deleted))", "t.lastAfter(stored)"},
+		{"escaped keys", model, "table/streamkey/format.go", "s.prefix = keyshape.AppendString(nil, key)", `s.prefix = append(key[:len(key):len(key)], 0, 1)`},
+		{"route", model, "table/streamkey/format.go", "recordbatch.HashKey(s.name)", "recordbatch.HashKey(s.prefix)"},
+		{"marker hides events", model, "table/stream/read.go", "if p.deleted.version > r.at {", "if false {"},
+		{"announcement", model, "table/stream/delete.go", "if p.isDone {", "if false {"},
+		{"one record for a deletion", model, "topic/consume/fetch.go", "if hasStreams && ", "if !hasStreams && false && "},
+		{"follower gets deletions", "TestFollowGetsEachEventAndOneDeletion", "table/stream/follow.go", "return err != nil", "return err != nil || true"},
+		{"no append during a deletion", "TestInterruptedDeletionHidesTheStreamUntilItIsRepeated", "table/stream/tx.go", "len(values) > 0 && t.isDeleting(s)", "false"},
+		{"deletion resumes", "TestInterruptedDeletionHidesTheStreamUntilItIsRepeated", "table/stream/delete.go", "case first < s.Deleted:", "case false:"},
+		{"deletion between pages", "TestReadBesideADeletionIsWholeOrReportsIt", "engine/remoterows/view.go", "rows < pageRowsFirst && bytes < pageBytesMin", "rows < 4096"},
+		{"read ends", "TestReadEndsAlthoughTheLoopAppends", "table/stream/read.go", "if row.Offset > *newest {", "if row.Offset < 0 {"},
+		{"beyond the end", "TestReadBeyondTheEndFails", "table/stream/read.go", "isReached: after == 0", "isReached: true"},
+		{"writes of the program", "TestNoOtherWriteChangesAnEvent", "topic/produce/topic.go", "if s.Streams {", "if false {"},
+		{"writes of Kafka clients", "TestNoOtherWriteChangesAnEvent", "kafka/produce.go", "if rules.Streams && ", "if false && "},
+		{"DeleteRecords", "TestNoOtherWriteChangesAnEvent", "topic/maintenance/delete_records.go", "if p.Topic.HasStreams() {", "if false {"},
+		{"settings", "TestNoSettingExposesEvents", "topic/catalog/streams.go", "case !old.HasStreams():", "case true:"},
+		{"copies", "TestMirrorReplacesNoEventOfItsTarget", "kafka/produce_streams.go", "if exists && !isRepeated {", "if exists && !isRepeated && false {"},
+		{"order by stream", "TestQueueOrdersByStream", "queue/action.go", "if q.config.Streams {", "if false {"},
+		{"full disk", "TestDeleteWorksOnAFullDisk", "store/space.go", "len(r.Value) == 0 && streamkey", "false && streamkey"},
+		{"tombstones for aggregates", "TestTombstoneWaitsForAClosedAggregate", "topic/maintenance/tombstones.go", ":= p.Topic.HasStreams()", ":= false"},
+		{"tombstones for groups", "TestEraseKeepsTheTombstonesThatAReaderNeeds", "topic/erasure/stream_keys.go", "p.Partition, p.passed)", "p.Partition, p.end)"},
+		{"backup", "TestNextBackupLacksAnErasedStream", "backup/job.go", "now.recopy || j.missedTombstone", "now.recopy && j.missedTombstone"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			testenv.RequireFailsWithout(t, c.test, "../../../"+c.file, c.rule, c.without)
+		})
+	}
+}
