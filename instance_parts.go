@@ -32,6 +32,7 @@ import (
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/table/aggregate"
 	"github.com/leatlog/leat/internal/table/index"
+	"github.com/leatlog/leat/internal/table/stream"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/consume"
 	"github.com/leatlog/leat/internal/topic/erasure"
@@ -350,7 +351,17 @@ func (in *instance) newErasure(e engine.Engine) *erasure.Service {
 		FoldsStreams: func(ctx context.Context, rows *catalog.Topic) (bool, error) {
 			return aggregate.FoldsStreams(ctx, in.aggregateEnv(), rows)
 		},
+		CompleteDeletions: func(ctx context.Context, p *catalog.Partition) (bool, error) {
+			return stream.CompleteDeletions(ctx, in.tables.Of(p.Topic), p, in.updates)
+		},
+		CancelEvents: func(ctx context.Context, group string, p *catalog.Partition, stream []byte, beforeVersion int64) error {
+			return in.jobAdmin().CancelEvents(ctx, group, p, stream, beforeVersion)
+		},
 	})
+}
+
+func (in *instance) jobAdmin() *jobadmin.Admin {
+	return &jobadmin.Admin{Queues: in.queueAdmin, DeadLetters: in.deadLetters, Logger: in.cfg.Logger}
 }
 
 func (in *instance) newOperations(e engine.Engine) operations.Local {
@@ -361,7 +372,7 @@ func (in *instance) newOperations(e engine.Engine) operations.Local {
 		Maintenance: in.maintenance,
 		Remote:      in.remote,
 		Queues:      in.queueAdmin,
-		Jobs:        &jobadmin.Admin{Queues: in.queueAdmin, DeadLetters: in.deadLetters, Logger: in.cfg.Logger},
+		Jobs:        in.jobAdmin(),
 		DeadLetters: in.deadLetters,
 		Schedules:   in.schedules,
 		Aggregates:  in.aggregateEnv,

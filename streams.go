@@ -43,7 +43,7 @@ type Event[K, V any] = TypedRecord[EventKey[K], V]
 const AnyVersion = stream.Any
 
 // ErrStreamDeleting is returned by an append while [Streams.Delete] is removing a long history, or after it has failed to. Another
-// call of Delete completes the deletion.
+// call of Delete, or [Log.Erase], completes the deletion.
 var ErrStreamDeleting = stream.ErrDeleting
 
 // ErrStreamGap is matched by the error of a call that needs an event which its stream has lost, as after [Salvage].

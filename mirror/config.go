@@ -70,7 +70,7 @@ type Config struct {
 	// a [RecordError].
 	//
 	// Map runs on one goroutine, and can be called again for a record. While it blocks, no partition is copied, and
-	// Run does not return.
+	// Run does not return. A mirror with Map refuses a target topic with event streams.
 	Map func(r *leat.Record) (keep bool, err error)
 
 	// Logger receives faults and changes of role. The default is [slog.Default].

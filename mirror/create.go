@@ -94,7 +94,7 @@ func (c *cluster) create(ctx context.Context, name string, sources []*topic) (*t
 	}
 	var t *topic
 	err = retryWhile(ctx, func() error {
-		all, err := c.describe(ctx, []string{name}, maxMessageBytes, leatTable)
+		all, err := c.describe(ctx, []string{name}, maxMessageBytes, leatTable, keyShape)
 		t = all[name]
 		if err != nil {
 			return err

@@ -33,6 +33,8 @@ var (
 	ErrRunning = errors.New("mirror: already running")
 )
 
+var errNotInStream = errors.New("it does not continue an event stream of the target; append to each stream, and delete it, in only one Log")
+
 // RecordError means that a partition is paused before a record that the target rejects or would not keep, or for which
 // [Config.Map] fails. The mirror keeps retrying that record.
 type RecordError struct {

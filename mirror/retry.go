@@ -13,7 +13,9 @@ import (
 
 // blame handles the first record of a cursor that has failed in the round.
 func (c *copier) blame(cur *cursor, f *failure) {
-	if isRejection(f.err) && c.round.sent > 1 {
+	isDiverged := errors.Is(f.err, kerr.PolicyViolation) && cur.route.target.hasStreams()
+	isOfRecord := isRejection(f.err) || isDiverged
+	if isOfRecord && c.round.sent > 1 {
 		cur.suspectFrom, cur.suspectTo = f.from, f.to
 		cur.rewind()
 		return
@@ -21,7 +23,10 @@ func (c *copier) blame(cur *cursor, f *failure) {
 	// Retries send only this record. Later ones may go to other partitions, which would store them each time.
 	cur.suspectFrom, cur.suspectTo = f.from, f.from+1
 	err := c.target.partitionError(cur.route.target, f.partition, f.err)
-	if isRejection(f.err) {
+	if isDiverged { // kgo drops the broker's message
+		err = fmt.Errorf("%w: %w", errNotInStream, err)
+	}
+	if isOfRecord {
 		err = &RecordError{cur.Topic, cur.Partition, base.Offset(f.from), err}
 	} else if errors.Is(err, kerr.KafkaStorageError) && cur.route.target.isDiskFull() {
 		err = fmt.Errorf("%w (%w)", err, leat.ErrDiskFull)

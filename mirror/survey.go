@@ -88,7 +88,7 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 	})
 	resuming := c.readCommits(ctx, due)
 
-	targets, err := c.target.describe(ctx, c.cfg.targetTopics(), maxMessageBytes, timestampBeforeMax, timestampAfterMax, leatTable, properties.NodeDiskFull)
+	targets, err := c.target.describe(ctx, c.cfg.targetTopics(), maxMessageBytes, timestampBeforeMax, timestampAfterMax, leatTable, keyShape, properties.NodeDiskFull)
 	if err != nil {
 		return err
 	}
@@ -217,6 +217,8 @@ func (c *copier) setTarget(ctx context.Context, r *route, targets map[string]*to
 	switch {
 	case t.err != nil:
 		return t.err
+	case c.cfg.Map != nil && t.hasStreams():
+		return c.target.topicError(t.name, settingError("it has event streams, which Map could leave incomplete; copy them with a mirror without Map"))
 	case c.cfg.ExactlyOnce && (!r.paired || t.isTable()) && len(r.cursors) > mirrorstate.CheckpointsMax*len(t.leaders):
 		return c.target.topicError(t.name, settingError(fmt.Sprintf("exactly-once needs a partition for every %d of the source's %d",
 			mirrorstate.CheckpointsMax, len(r.cursors))))

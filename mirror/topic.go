@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/adminclient"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/table/streamkey"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
@@ -61,6 +62,7 @@ func (t *topic) partition(n int32) base.TopicPartition {
 func (t *topic) isMissing() bool   { return errors.Is(t.err, kerr.UnknownTopicOrPartition) && t.id == "" }
 func (t *topic) isCompacted() bool { return strings.Contains(t.configs[cleanupPolicy], "compact") }
 func (t *topic) isTable() bool     { return t.configs[leatTable] == "true" }
+func (t *topic) hasStreams() bool  { return t.isTable() && streamkey.IsShape(t.configs[keyShape]) }
 func (t *topic) isDiskFull() bool  { return t.configs[properties.NodeDiskFull] == "true" }
 
 // limit returns a config that is a number, or -1 if it is unlimited or not reported.

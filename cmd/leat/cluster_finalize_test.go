@@ -22,12 +22,12 @@ func TestClusterFinalize(t *testing.T) {
 			return info.MetadataVersion
 		}
 		require.Equal(t, 1, version())
-		require.Contains(t, c.must("", "cluster", "status"), "metadata version 1 of 11")
-		require.Equal(t, "the metadata version is 11\n", c.must("", "cluster", "finalize"))
-		require.Equal(t, 11, version())
+		require.Contains(t, c.must("", "cluster", "status"), "metadata version 1 of 12")
+		require.Equal(t, "the metadata version is 12\n", c.must("", "cluster", "finalize"))
+		require.Equal(t, 12, version())
 		require.NotContains(t, c.must("", "cluster", "status"), "metadata version")
-		require.Equal(t, new(11), parse[clusterStatus](t, c.must("", "cluster", "status", "--json")).MetadataVersion)
-		require.Equal(t, finalized{11}, parse[finalized](t, c.must("", "cluster", "finalize", "--json")))
+		require.Equal(t, new(12), parse[clusterStatus](t, c.must("", "cluster", "status", "--json")).MetadataVersion)
+		require.Equal(t, finalized{12}, parse[finalized](t, c.must("", "cluster", "finalize", "--json")))
 	})
 }
 

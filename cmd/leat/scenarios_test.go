@@ -52,6 +52,8 @@ var scenarios = []scenario{
 	{on: withRows, line: "table scan accounts"},
 	{on: withRows, line: "table put accounts ada 4"},
 	{on: withRows, line: "table delete accounts ada"},
+	{on: withStream, line: "stream read orders o-1"},
+	{on: withStream, line: "stream delete orders o-1"},
 	{on: withAggregate, line: "aggregate list"},
 	{on: withAggregate, line: "aggregate delete usage", fails: true},
 	{on: withData, line: "group list"},
@@ -169,6 +171,12 @@ func withMirrorTarget(t *testing.T) target {
 	g := withData(t)
 	g.flags = []string{"--target-brokers", leattest.ServeKafka(t, newLog(t))}
 	return g
+}
+
+func withStream(t *testing.T) target {
+	log := newLog(t)
+	appendEvents(t, log, "orders", leat.StringCodec(), "o-1", "placed", "paid")
+	return target{addr: leattest.ServeKafka(t, log)}
 }
 
 // withAggregate has an aggregate that has caught up with two partitions.

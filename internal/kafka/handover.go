@@ -167,7 +167,7 @@ func (h handedConn) Prepare(ctx context.Context, topic [16]byte, partition int32
 	}
 	rules := t.Rules()
 	rules.Limits.Placement.Partition, rules.Limits.Rows = partition, rows
-	return h.c.server.toStored(ctx, records, header, &rules)
+	return h.c.server.toStored(ctx, records, header, &rules, nil)
 }
 
 func (h handedConn) DecompressedBytes(ctx context.Context, a *storetype.Append) (int, error) {

@@ -11,10 +11,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/table/streamcopy"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/aggregatestate"
 )
@@ -318,14 +320,13 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 	if rules.Limits.Placement.Partitions > 1 {
 		rules.Limits.Rows = rowChecker{at.Replica}
 	}
-	a, err := c.server.toStored(c.ctx, p.Records, h, &rules)
+	var mirrorTarget streamcopy.Rows
+	if rules.Streams != nil && !isUpdate(req) {
+		mirrorTarget = at.Replica
+	}
+	a, err := c.server.toStored(c.ctx, p.Records, h, &rules, mirrorTarget)
 	if err != nil {
 		return err
-	}
-	if rules.Streams && !isUpdate(req) {
-		if err := c.server.checkStreamCopies(c.ctx, a.Batch, at.Replica); err != nil {
-			return err
-		}
 	}
 	if grown := min(int64(len(a.Batch)-len(p.Records)), c.server.recompressed.total); grown > 0 {
 		if !c.server.recompressed.try(grown) {
@@ -353,8 +354,13 @@ func soleBatch(records []byte) (none recordbatch.Header, _ error) {
 }
 
 // toStored validates a batch with the header h, and gives it the topic's compression and timestamp type.
-func (s *Server) toStored(ctx context.Context, batch []byte, h recordbatch.Header, rules *Rules) (none storetype.Append, err error) {
-	recode := rules.Recompress && rules.Codec != h.Codec()
+// Unless mirrorTarget is nil, the batch must have copies of event streams for those rows.
+func (s *Server) toStored(ctx context.Context, batch []byte, h recordbatch.Header, rules *Rules, mirrorTarget streamcopy.Rows) (none storetype.Append, err error) {
+	codec := h.Codec()
+	if rules.Recompress {
+		codec = rules.Codec
+	}
+	recode := codec != h.Codec()
 	if h.Codec() != recordbatch.None || recode {
 		d, err := s.acquireDecompressor(ctx)
 		if err != nil {
@@ -367,8 +373,15 @@ func (s *Server) toStored(ctx context.Context, batch []byte, h recordbatch.Heade
 	if err != nil {
 		return none, err
 	}
-	if recode {
-		batch, err = recompress(batch, &h, rules.Limits.Decompressor, rules.Codec)
+	var repeats map[base.Offset]bool
+	if mirrorTarget != nil {
+		repeats, err = findRepeats(batch, rules, mirrorTarget)
+		if err != nil {
+			return none, err
+		}
+	}
+	if recode || len(repeats) > 0 {
+		batch, err = rebuild(batch, &h, rules.Limits.Decompressor, codec, repeats)
 		if err != nil {
 			return none, err
 		}
@@ -385,8 +398,8 @@ func (s *Server) toStored(ctx context.Context, batch []byte, h recordbatch.Heade
 	return storetype.Append{Batch: batch, Header: h, AheadMax: rules.AheadMax}, err
 }
 
-// recompress re-encodes a batch with the codec of the topic's compression.type.
-func recompress(batch []byte, h *recordbatch.Header, d *recordbatch.Decompressor, codec recordbatch.Codec) ([]byte, error) {
+// rebuild re-encodes a batch with a codec, and with fillers in place of the records that findRepeats has returned.
+func rebuild(batch []byte, h *recordbatch.Header, d *recordbatch.Decompressor, codec recordbatch.Codec, repeats map[base.Offset]bool) ([]byte, error) {
 	var it recordbatch.Iterator
 	if err := it.Reset(batch, d); err != nil {
 		return nil, err
@@ -401,7 +414,12 @@ func recompress(batch []byte, h *recordbatch.Header, d *recordbatch.Decompressor
 		if err != nil {
 			return nil, err
 		}
-		if err := b.Append(rec.Timestamp, rec.Key, rec.Value, headers); err != nil {
+		if repeats[rec.Offset] {
+			err = appendFiller(&b, rec, headers)
+		} else {
+			err = b.Append(rec.Timestamp, rec.Key, rec.Value, headers)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

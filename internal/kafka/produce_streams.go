@@ -1,46 +1,41 @@
 package kafka
 
 import (
-	"bytes"
-	"context"
+	"errors"
+	"slices"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/table/streamcopy"
 	"github.com/leatlog/leat/internal/table/streamkey"
 )
 
-var errOnlyAppend = kafkatype.Errorf(kafkatype.PolicyViolation, "%s", streamkey.RuleOnlyAppend)
-
-// checkStreamCopies returns an error unless a valid batch for a topic with event streams has only a mirror's copies, of which none
-// would replace another event. That happens if two sources, or a source and the target, append to the same stream.
-func (s *Server) checkStreamCopies(ctx context.Context, batch []byte, in kafkatype.Replica) error {
-	d, err := s.acquireDecompressor(ctx)
-	if err != nil {
-		return err
-	}
-	defer s.releaseDecompressor(d)
+// findRepeats returns the offsets of the records that a partition with event streams already has. It returns an error unless the
+// valid batch has only a mirror's copies, and these continue their streams.
+func findRepeats(batch []byte, rules *Rules, target streamcopy.Rows) (map[base.Offset]bool, error) {
 	var it recordbatch.Iterator
-	if err := it.Reset(batch, d); err != nil {
-		return err
+	if err := it.Reset(batch, rules.Limits.Decompressor); err != nil {
+		return nil, err
 	}
+	repeats := make(map[base.Offset]bool)
 	for it.Next() {
-		r := it.Record()
-		version := streamkey.Version(r.Key)
-		if version < 0 || !r.HasHeader(recordbatch.OriginHeader) {
-			return errOnlyAppend
-		}
-		if streamkey.IsBookkeeping(r) {
-			continue
-		}
-		stored, exists, err := in.Row(r.Key)
-		if err != nil {
-			return err
-		}
-		isRepeated := r.Value != nil && bytes.Equal(stored.Value, r.Value)
-		if exists && !isRepeated {
-			return kafkatype.Errorf(kafkatype.PolicyViolation, "a stream already has another event at version %d, at offset %d; "+
-				"append to each stream in only one Log", version, stored.Offset)
+		isRepeated, err := streamcopy.IsRepeated(rules.Streams, it.Record(), target)
+		switch {
+		case errors.Is(err, streamcopy.ErrNoCopy), errors.Is(err, streamcopy.ErrDiverged):
+			return nil, kafkatype.Errorf(kafkatype.PolicyViolation, "%v", err)
+		case err != nil:
+			return nil, err
+		case isRepeated:
+			repeats[it.Record().Offset] = true
 		}
 	}
-	return it.Err()
+	return repeats, it.Err()
+}
+
+// appendFiller adds a tombstone that deletes nothing in place of a repeated record. The record cannot just be left out, because
+// the producer's sequence numbers count it, and the mirror looks for its origin.
+func appendFiller(b *recordbatch.Builder, repeated *recordbatch.Record, headers []recordbatch.RecordHeader) error {
+	origins := slices.DeleteFunc(headers, func(h recordbatch.RecordHeader) bool { return h.Key != recordbatch.OriginHeader })
+	return b.Append(repeated.Timestamp, streamkey.FillerKey(repeated.Key), nil, origins)
 }

@@ -3,6 +3,7 @@ package kafka
 import (
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/table/streamkey"
 )
 
 // NewTopic describes a topic to create.
@@ -33,8 +34,8 @@ type Rules struct {
 	Limits recordbatch.Limits
 	// Aggregate means that only an Update, which the writer of an aggregate has made on another node, may write to the topic.
 	Aggregate bool
-	// Streams means that only an Update on another node and a mirror may write to the topic.
-	Streams bool
+	// Streams is nil unless the topic has event streams. Only an Update on another node and a mirror may then write to it.
+	Streams *streamkey.Format
 	// If Recompress is set, batches are stored with Codec.
 	Recompress bool
 	Codec      recordbatch.Codec

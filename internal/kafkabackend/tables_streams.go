@@ -9,7 +9,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/kafkatype"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/table/stream"
-	"github.com/leatlog/leat/internal/table/streamkey"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
 
@@ -24,8 +23,7 @@ func (b *backend) serveStream(ctx context.Context, t *table.Table, req *tableapi
 		return err
 	}
 	defer b.o.Calls.End()
-	format, _ := streamkey.FormatOf(t.Topic.Given().BareKeyShape())
-	s, err := stream.New(t, format.Stream(req.Key))
+	s, err := stream.New(t, t.Topic.Streams().Stream(req.Key))
 	if err != nil {
 		return err
 	}

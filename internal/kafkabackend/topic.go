@@ -106,7 +106,7 @@ func (t topic) Rules() kafka.Rules {
 			LogAppendTime: c.TimestampType == topicconfig.LogAppendTime,
 		},
 		Aggregate:  c.Aggregate,
-		Streams:    t.entry.HasStreams(),
+		Streams:    t.entry.Streams(),
 		Recompress: c.Compression != topicconfig.ProducerCompression,
 		Codec:      c.Compression.Codec(),
 		AppendTime: now.UnixMilli(),

@@ -113,6 +113,9 @@ func decodeRecord(offset base.Offset, value []byte) (r Record, err error) {
 	return r, d.end("copy of a record")
 }
 
+// DecodeCopy returns the record that is stored under one of CopyKeys. It aliases value.
+func DecodeCopy(key, value []byte) (Record, error) { return decodeRecord(offsetIn(key), value) }
+
 func copyKey(offset base.Offset) []byte { return makeKey(kindCopy, int64(offset)) }
 
 // copyRecord stores the copy of an item's record.

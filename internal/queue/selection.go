@@ -23,7 +23,9 @@ type Selection struct {
 	// Key, unless nil, and Headers narrow the selection.
 	Key     []byte
 	Headers map[string]string
-	At      Position
+	// BeforeVersion, unless 0, selects only the earlier events of the stream with Key.
+	BeforeVersion int64 `json:",omitempty"`
+	At            Position
 }
 
 // Position is where a Selection continues. The zero Position is its start.
@@ -130,15 +132,18 @@ func (s *selector) full() bool { return !s.taken.wantsMore() }
 
 func (s *selector) matches(r *Record) bool {
 	inRange := r.Offset < s.At.End || r.Offset >= spareOffsets
-	return inRange && s.matchesKey(r.Key) && r.hasHeaders(s.Headers)
+	return inRange && s.matchesKey(r) && r.hasHeaders(s.Headers)
 }
 
-// matchesKey also selects an event by the key of its stream, in whichever topic it is, such as that of the dead letters.
-func (s *selector) matchesKey(key []byte) bool {
-	if s.Key == nil {
+// matchesKey also selects an event by the key of its stream. It cancels no deletion that way, because a worker must learn of it.
+func (s *selector) matchesKey(r *Record) bool {
+	switch {
+	case s.Key == nil, r.Key != nil && bytes.Equal(r.Key, s.Key):
 		return true
+	case !streamkey.BelongsTo(r.Key, s.Key), s.Kind == Cancel && r.Value == nil:
+		return false
 	}
-	return key != nil && (bytes.Equal(key, s.Key) || streamkey.BelongsTo(key, s.Key))
+	return s.BeforeVersion == 0 || streamkey.Version(r.Key) < s.BeforeVersion
 }
 
 // visit applies the action to an item, if that is selected. For an item in a lock, key and it are zero.

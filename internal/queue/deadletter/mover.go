@@ -84,8 +84,10 @@ func (m *Mover) Move(ctx context.Context, group string, from base.TopicPartition
 	move := func(dead []queue.Delivery, withCopy bool) error {
 		return m.acceptWith(ctx, p, group, member, dead, func(tx *update.Tx, r engine.Record, d *queue.Delivery) error {
 			r.Headers = slices.DeleteFunc(r.Headers, m.isPendingDelay)
-			letter := New(cfg.DeadLetterTopic, group, r, d, withCopy)
-			if !withCopy {
+			// The copy of an event would outlast its stream. A deletion needs its copy, because an erasure removes the original.
+			isEvent := t.HasStreams() && r.Value != nil
+			letter := New(cfg.DeadLetterTopic, group, r, d, withCopy && !isEvent)
+			if !withCopy || isEvent {
 				letter.Headers = append(letter.Headers, recordbatch.RecordHeader{Key: topicIDHeader, Value: []byte(t.ID.String())})
 			}
 			return tx.Produce(1, func(int) *engine.Record { return &letter })

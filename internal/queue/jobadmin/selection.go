@@ -50,7 +50,9 @@ type selection struct {
 	// key, and topics has those topics in order.
 	keys   map[string][]byte
 	topics []string
-	totals queueapi.Totals
+	// beforeVersion is queue.Selection.BeforeVersion.
+	beforeVersion int64
+	totals        queueapi.Totals
 	// later is the Next after the last source, or "".
 	later string
 	// left is the error of a dead letter that stays. It ends neither the partition nor the request.
@@ -79,9 +81,7 @@ func (a *Admin) Change(ctx context.Context, req *queueapi.Request, authorize que
 			sources = sources[1:]
 		}
 	}
-	if len(x.totals.Changed) > 0 {
-		a.Logger.Info("jobs changed", "action", req.Op, "group", req.Group, "count", x.totals.Sum(), "were", formatStates(x.totals.Changed))
-	}
+	x.logChanges()
 	resp.Totals, resp.Next = x.totals, x.later
 	if len(sources) > 0 {
 		resp.Next = sources[0].String()
@@ -94,6 +94,23 @@ func (a *Admin) Change(ctx context.Context, req *queueapi.Request, authorize que
 		err = errors.Join(err, x.left)
 	}
 	return resp, err
+}
+
+// CancelEvents cancels a queue's jobs for the events of a stream that precede a version. p is the stream's partition.
+func (a *Admin) CancelEvents(ctx context.Context, group string, p *catalog.Partition, stream []byte, beforeVersion int64) (err error) {
+	x := &selection{Admin: a, Request: &queueapi.Request{Op: queueapi.CancelJobs, Group: group, Key: stream}, beforeVersion: beforeVersion}
+	s := &source{position{Topic: p.Topic.Name, Partition: p.Number}, p}
+	for done := false; !done && err == nil; {
+		done, err = x.step(ctx, s)
+	}
+	x.logChanges()
+	return err
+}
+
+func (x *selection) logChanges() {
+	if len(x.totals.Changed) > 0 {
+		x.Logger.Info("jobs changed", "action", x.Op, "group", x.Group, "count", x.totals.Sum(), "were", formatStates(x.totals.Changed))
+	}
 }
 
 // sources validates and authorizes the request, and returns what is left to visit. position.State is an index of states.
@@ -244,6 +261,7 @@ func (x *selection) send(ctx context.Context, s *source, group string, sel queue
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	sel.ID, sel.Key, sel.At = mathrand.Int64N(math.MaxInt64)+1, x.Key, s.At
+	sel.BeforeVersion = x.beforeVersion
 	if x.keys != nil {
 		topic := s.Topic
 		if s.Letters {

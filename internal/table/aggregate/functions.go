@@ -35,6 +35,7 @@ type Folder interface {
 	newBatch(*expiry) batch
 	// foldAlone returns a checksum of the rows that a record would give by itself, or 0 if the functions fail for it.
 	foldAlone(*engine.Record) uint32
+	decodeError(*engine.Record) error
 	// zeroRow and rowType return the fields of aggregatestate.Position with these names.
 	zeroRow() uint32
 	rowType() uint32
@@ -42,6 +43,11 @@ type Folder interface {
 
 // decodeCopy is Decode with a result that shares no memory with r or with another result.
 func (f *Functions[E, K, V]) decodeCopy(r *engine.Record) (E, error) { return f.Decode(clone(r)) }
+
+func (f *Functions[E, K, V]) decodeError(r *engine.Record) error {
+	_, err := f.decodeCopy(r)
+	return err
+}
 
 func clone(r *engine.Record) *engine.Record {
 	c := *r

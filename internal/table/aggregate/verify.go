@@ -112,6 +112,9 @@ func (s *session) verifyFunctions(ctx context.Context, v *verified) (err error) 
 			case stored == 0, s.opts.AllowChangedFunctions && s.opts.Folder.foldAlone(r) != stored:
 				some[i].Sum, replaced = stableSum(s.opts.Folder, r), true
 			case contradicts(s.opts.Folder, r, stored):
+				if err := s.opts.Folder.decodeError(r); err != nil { // a rebuild would stop at this record
+					return fmt.Errorf("the codec no longer decodes a record that was folded: %w", err)
+				}
 				return changeError(fmt.Sprintf("the functions have changed or depend on the local time zone, and give other rows for topic %q partition %d offset %d",
 					r.Topic, r.Partition, r.Offset))
 			}

@@ -2,8 +2,12 @@ package stream
 
 import (
 	"context"
+	"errors"
+	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/table/streamkey"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 	"github.com/leatlog/leat/internal/tx/update"
@@ -19,16 +23,29 @@ type progress struct {
 // Delete deletes the stream's events, or completes the deletion that an earlier call has begun. The caller must have entered
 // the Log's calls.
 func (s *Stream) Delete(ctx context.Context, updates *update.Runner) error {
-	for done := (progress{}); !done.isDone; {
+	return s.continueDeletion(ctx, updates, progress{})
+}
+
+// On a full disk, the tombstones of a long stream use up the reserve, and then free space with the rows that they delete. A deletion
+// that has made progress waits for that in up to diskPausesMax pauses of real time.
+const diskPause, diskPausesMax = time.Second, 30
+
+func (s *Stream) continueDeletion(ctx context.Context, updates *update.Runner, done progress) error {
+	for pausesLeft := 0; !done.isDone; {
 		var next progress
 		err := updates.Update(ctx, func(tx *update.Tx) (err error) {
 			next, err = s.In(tx).deleteSome(done, s.tombstonesPerCommit())
 			return err
 		})
-		if err != nil {
+		switch {
+		case err == nil:
+			done, pausesLeft = next, diskPausesMax
+		case errors.Is(err, storetype.ErrDiskFull) && pausesLeft > 0:
+			pausesLeft--
+			_ = base.Sleep(ctx, base.SystemClock{}, diskPause) // Update checks the context
+		default:
 			return err
 		}
-		done = next
 	}
 	return nil
 }
@@ -64,7 +81,7 @@ func (t *Tx) deleteSome(p progress, limit int64) (progress, error) {
 	case s.Version > s.Deleted:
 		p.version = s.Version + 1
 		add(engine.Record{Key: t.markerKey, Value: []byte{}, Headers: streamkey.DeletionHeaders(p.version)})
-	case first < s.Deleted:
+	case first <= s.Deleted:
 		p.version = s.Deleted
 	default:
 		return progress{isDone: true}, nil
@@ -80,7 +97,7 @@ func (t *Tx) deleteSome(p progress, limit int64) (progress, error) {
 	return p, t.tx.ProduceOwn(t.table, records...)
 }
 
-// firstRow returns a version below which the stream has no row. It is below the latest deletion if that has left any rows. No row
+// firstRow returns a version below which the stream has no row. It is above the latest deletion unless that has left rows. No row
 // is below from, which spares the scan the tombstones of earlier transactions.
 //
 // It scans, because a salvage can bring back any deleted row, and remove any other.
@@ -90,7 +107,7 @@ func (t *Tx) firstRow(s State, from int64) int64 {
 		return from
 	}
 	stored := t.peekVersion(t.scanFrom(from))
-	hasOldRow := stored > 0 && stored < s.Deleted && t.has(stored)
+	hasOldRow := stored > 0 && stored <= s.Deleted && t.has(stored)
 	if hasOldRow || t.isDeleting(s) {
 		return max(from, stored)
 	}

@@ -60,3 +60,9 @@ func Prefix(row []byte) []byte { return row[:max(0, len(row)-suffixBytes)] }
 
 // IsMarker reports whether a key is that of a marker.
 func IsMarker(row []byte) bool { return len(row) == markerKeyBytes && Version(row) == 0 }
+
+// FillerKey returns the key of the tombstone that takes the place of a repeated record. It is in the same partition, has no row,
+// and does not contain the stream's key.
+func FillerKey(repeated []byte) []byte {
+	return recordbatch.HashKey(repeated).AppendRoute(withVersion(nil, 0))
+}

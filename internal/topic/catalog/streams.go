@@ -3,11 +3,15 @@ package catalog
 import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/table/keyshape"
+	"github.com/leatlog/leat/internal/table/streamkey"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
 
 // HasStreams reports whether the topic is a table of event streams. That never changes.
-func (t *Topic) HasStreams() bool { return t.state.Load().hasStreams }
+func (t *Topic) HasStreams() bool { return t.Streams() != nil }
+
+// Streams returns the format of the topic's event streams, or nil.
+func (t *Topic) Streams() *streamkey.Format { return t.state.Load().streams }
 
 // checkStreams returns a ConfigError for a change that would expose events to other writes, or take other rows for events.
 func checkStreams(old, cfg *topicconfig.Config) error {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/table/keyshape"
+	"github.com/leatlog/leat/internal/table/streamkey"
 	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
@@ -30,7 +31,7 @@ type topicState struct {
 	created       time.Time
 	partitions    []*Partition
 	keyShape      *keyshape.Shape
-	hasStreams    bool
+	streams       *streamkey.Format
 }
 
 // set applies new metadata to t.
@@ -42,7 +43,10 @@ func (c *Catalog) set(t *Topic, r *engine.Topic) {
 	}
 	s.config = c.Effective(own)
 	s.config.Partitions = len(r.Parts)
-	s.hasStreams = s.given.HasStreams()
+	if s.given.HasStreams() {
+		format, _ := streamkey.FormatOf(s.given.BareKeyShape())
+		s.streams = &format
+	}
 	shape, _ := keyshape.Parse(s.given.BareKeyShape())
 	if shape.Restricts() {
 		s.keyShape = &shape
@@ -51,7 +55,11 @@ func (c *Catalog) set(t *Topic, r *engine.Topic) {
 	if old != nil {
 		s.partitions = old.partitions
 	}
-	if s.ignoresRetention() && !old.ignoresRetention() {
+	switch {
+	case !s.ignoresRetention() || old.ignoresRetention():
+	case s.streams != nil:
+		c.logger.Warn("retention has no effect on event streams; an event stays until its stream is deleted", "topic", t.Name)
+	default:
 		c.logger.Warn("retention has no effect on a table; to expire rows, set TopicConfig.RowTTL ("+topicconfig.RowTTLProperty+")", "topic", t.Name)
 	}
 	if had := len(s.partitions); len(r.Parts) > had {
@@ -69,7 +77,7 @@ func (c *Catalog) set(t *Topic, r *engine.Topic) {
 		Parts: r.Parts, MaxMessageBytes: cfg.MaxMessageBytes, NeedsKeys: cfg.CleanupPolicy.Compacts(), Table: cfg.Table, Aggregate: cfg.Aggregate, RejectExpiry: cfg.Table && cfg.RowTTL == 0,
 		Recompress: cfg.Compression != topicconfig.ProducerCompression, Codec: cfg.Compression.Codec(), AppendTime: cfg.TimestampType == topicconfig.LogAppendTime,
 		BeforeMax: max(0, cfg.MessageTimestampBeforeMax), AfterMax: max(0, cfg.MessageTimestampAfterMax), Ahead: cfg.TimestampAhead(), KeyShape: t.RowKeyShape(),
-		Streams: s.hasStreams,
+		Streams: s.streams != nil,
 	})
 }
 
@@ -91,7 +99,7 @@ func (t *Topic) KeyShape() *keyshape.Shape { return t.state.Load().keyShape }
 // RowKeyShape is KeyShape for a table, which rejects other keys. It is nil for another topic, and for event
 // streams, whose markers have other keys.
 func (t *Topic) RowKeyShape() *keyshape.Shape {
-	if s := t.state.Load(); s.config.Table && !s.hasStreams {
+	if s := t.state.Load(); s.config.Table && s.streams == nil {
 		return s.keyShape
 	}
 	return nil

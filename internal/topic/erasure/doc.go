@@ -1,7 +1,7 @@
 // Package erasure removes deleted records from the files of one node.
 //
 // A run has three parts. It first completes the deletions that are only decided: rows that aggregates have yet to delete,
-// expired rows, the copies that queues have, and records behind an open transaction. It then takes the deleted records out of
+// expired rows, the rest of a deleted stream, the copies that queues have, and records behind an open transaction. It then takes the deleted records out of
 // the Raft logs and of the batches, by compaction. Finally store.Purge rewrites the files.
 //
 // Runs do not overlap. A requested run covers all topics, and is repeated after a crash or a failure. A scheduled run

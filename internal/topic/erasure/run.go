@@ -105,6 +105,7 @@ func (r *run) run(ctx context.Context) (err error) {
 	for _, do := range []func() error{
 		r.begin,
 		awaitTransactions,
+		func() error { return r.each(ctx, "completing the deletions of streams", r.completeDeletions) },
 		func() error { return r.each(ctx, "deleting expired rows", r.expireRows) },
 		func() error { return r.each(ctx, "finishing acknowledged jobs", r.settleJobs) },
 		func() error { return r.dropCopies(ctx) },
@@ -118,6 +119,7 @@ func (r *run) run(ctx context.Context) (err error) {
 		func() error { return r.awaitReaders(ctx) },
 		func() error { return releaseLogs(ctx, r.partitions) },
 		func() error { return r.each(ctx, "compacting", r.compact) },
+		func() error { return r.cancelDeletedEvents(ctx) },
 		func() error { return r.dropStreamKeys(ctx) },
 		func() error {
 			return r.purge(ctx, db.PurgeOptions{Partitions: r.partitions, ReleaseLogs: releaseLogs, Report: r.report})
@@ -129,7 +131,7 @@ func (r *run) run(ctx context.Context) (err error) {
 		err = cmp.Or(err, do())
 	}
 	for _, p := range r.local {
-		if p.kept.Count > 0 {
+		if p.kept.Count > 0 && p.Topic.Name != engine.OffsetsTopic { // its keys are names and ids, which are never erased
 			r.tombstones = append(r.tombstones, p.kept)
 		}
 	}

@@ -48,6 +48,10 @@ type Options struct {
 	AwaitAggregates func(ctx context.Context, report progress.Reporter, patience time.Duration) error
 	// FoldsStreams is aggregate.FoldsStreams.
 	FoldsStreams func(ctx context.Context, rows *catalog.Topic) (bool, error)
+	// CompleteDeletions is stream.CompleteDeletions.
+	CompleteDeletions func(ctx context.Context, p *catalog.Partition) (found bool, err error)
+	// CancelEvents is jobadmin.Admin.CancelEvents.
+	CancelEvents func(ctx context.Context, group string, p *catalog.Partition, stream []byte, beforeVersion int64) error
 	Clock        base.Clock
 	Logger       *slog.Logger
 	Labels       *goroutine.Labels

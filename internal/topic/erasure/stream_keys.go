@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
 )
 
 // dropStreamKeys removes the tombstones of deleted streams before DeleteRetention has passed, because the key of a stream is often
@@ -55,7 +56,7 @@ func (r *run) awaitPassed(ctx context.Context, partitions []*localPartition) err
 		}
 		behind := 0
 		for _, p := range partitions {
-			p.passed, err = r.slowestReader(p, slowest)
+			p.passed, err = r.passedDeletions(p, slowest)
 			if err != nil && r.matters(p.Partition) {
 				return fmt.Errorf("%v: %w", p, err)
 			}
@@ -71,4 +72,19 @@ func (r *run) awaitPassed(ctx context.Context, partitions []*localPartition) err
 			return err
 		}
 	}
+}
+
+// passedDeletions is slowestReader, but counts a deletion as unread while it is an unfinished job, whose copy has the key too.
+func (r *run) passedDeletions(p *localPartition, slowest map[base.TopicPartition]base.Offset) (base.Offset, error) {
+	passed, err := r.slowestReader(p, slowest)
+	if err != nil {
+		return 0, err
+	}
+	err = r.o.Store.VisitJobCopies(p.At.ID(), func(_ string, job *queue.Record) error {
+		if job.Value == nil {
+			passed = min(passed, job.Offset)
+		}
+		return nil
+	})
+	return passed, err
 }

@@ -1,8 +1,12 @@
 package privacy
 
 import (
+	"errors"
+	"sync"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
@@ -36,5 +40,34 @@ func TestEraseRemovesAStreamWithItsKey(t *testing.T) {
 		version, err := streams.Append(ctx, customer, leat.AnyVersion)
 		require.NoError(t, err)
 		require.EqualValues(t, 3, version)
+	})
+}
+
+func TestEraseRemovesTheJobsAndDeadLettersOfAStream(t *testing.T) {
+	eachDeployment(t, func(t *testing.T, d deployment) {
+		ctx, m, text := t.Context(), markers{}, leat.StringCodec()
+		streams, err := leat.OpenStreams(ctx, d.Log, "customers", text, text, leat.TopicConfig{Partitions: 1})
+		require.NoError(t, err)
+		require.NoError(t, d.Log.AlterQueue(ctx, "mailer", func(c *leat.QueueConfig) { c.OrderByKey = true }))
+		worker, err := d.Log.NewWorker(ctx, "mailer", []string{"customers"})
+		require.NoError(t, err)
+		defer worker.Close()
+		finishNext := func(result error) {
+			jobs, err := worker.Take(ctx, 1)
+			assert.NoError(t, err)
+			assert.NoError(t, worker.Finish(ctx, result, jobs...))
+		}
+		customer := string(m.new("key", 0))
+		events := []string{string(m.new("dead", 0)), string(m.new("snoozed", 0)), string(m.new("blocked", 0))}
+		require.NoError(t, fixture.OnlyError(streams.Append(ctx, customer, 0, events...)))
+		finishNext(leat.Reject(errors.New("failed")))
+		finishNext(leat.Snooze(time.Hour))
+
+		require.NoError(t, streams.Delete(ctx, customer))
+		var running sync.WaitGroup
+		defer running.Wait()
+		running.Go(func() { finishNext(nil) }) // the deletion
+		require.Zero(t, erase(t, d.Log))
+		require.Empty(t, d.search(m))
 	})
 }

@@ -1,7 +1,6 @@
 package streams
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -12,8 +11,6 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
-	"github.com/leatlog/leat/mirror"
 )
 
 func TestNoOtherWriteChangesAnEvent(t *testing.T) {
@@ -80,62 +77,5 @@ func TestOpenStreamsRejectsOtherTopicsAndKeys(t *testing.T) {
 		} {
 			require.ErrorIs(s, err, leat.ErrInvalidConfig, name)
 		}
-	})
-}
-
-// startMirror copies the streams of s to another Log until the test ends.
-func startMirror(s *site, to *leat.Log) *mirror.Mirror {
-	m, err := mirror.New(mirror.Local(s.log), mirror.Local(to), mirror.Config{Name: "copy", Topics: map[string]string{topicName: topicName}, Logger: discard})
-	require.NoError(s, err)
-	done := make(chan struct{})
-	s.Cleanup(func() { <-done })
-	go func() {
-		defer close(done)
-		_ = m.Run(s.ctx) // Flush reports its errors
-	}()
-	return m
-}
-
-func TestMirrorCopiesStreamsAndTheirDeletions(t *testing.T) {
-	standalone(t, fourPartitions, func(source *site) {
-		target := newSite(source.T, leattest.New(source.T, quiet), leat.TopicConfig{Partitions: 7})
-		source.append("ann", 0, "a", "b")
-		source.append("bob", 0, "c")
-		m := startMirror(source, target.log)
-		require.NoError(source, m.Flush(source.ctx))
-		target.requireStream("ann", 0, element{1, "a"}, element{2, "b"})
-
-		elements := target.follow("ann", 2)
-		source.delete("ann")
-		source.append("ann", 3, "d")
-		require.NoError(source, m.Flush(source.ctx))
-		require.Equal(source, []element{{3, ""}, {4, "d"}}, receive(elements))
-		require.Equal(source, 2, storedEvents(source.T, target.log))
-		target.append("bob", 1, "after a failover")
-	})
-}
-
-func TestMirrorCreatesATopicWithStreams(t *testing.T) {
-	standalone(t, fourPartitions, func(source *site) {
-		l := leattest.New(source.T, quiet)
-		source.append("ann", 0, "a")
-		require.NoError(source, startMirror(source, l).Flush(source.ctx))
-		newSite(source.T, l, leat.TopicConfig{}).requireStream("ann", 0, element{1, "a"})
-	})
-}
-
-func TestMirrorReplacesNoEventOfItsTarget(t *testing.T) {
-	standalone(t, onePartition, func(source *site) {
-		target := newSite(source.T, leattest.New(source.T, quiet), onePartition)
-		target.append("ann", 0, "same", "own")
-		source.append("ann", 0, "same")
-		m := startMirror(source, target.log)
-		require.NoError(source, m.Flush(source.ctx))
-
-		source.append("ann", 1, "other")
-		ctx, cancel := context.WithTimeout(source.ctx, time.Minute)
-		defer cancel()
-		require.ErrorIs(source, m.Flush(ctx), kerr.PolicyViolation)
-		target.requireStream("ann", 0, element{1, "same"}, element{2, "own"})
 	})
 }

@@ -200,3 +200,30 @@ func TestEraseKeepsTombstonesForAChosenRetention(t *testing.T) {
 		require.Len(s, s.erase(), 1)
 	})
 }
+
+func TestAggregateNamesAnEventThatNoLongerDecodes(t *testing.T) {
+	standalone(t, onePartition, func(s *site) {
+		s.append("ann", 0, "a")
+		a, err := concatenate(s.ctx, s.streams, 1)
+		require.NoError(s, err)
+		requireRows(s.T, map[string]string{"ann": "a;"}, a)
+		require.NoError(s, a.Close())
+
+		failure := errors.New("another type")
+		changed := leat.NewCodec(leat.StringCodec().Encode, func([]byte) (string, error) { return "", failure })
+		reopened, err := leat.OpenStreams(s.ctx, s.log, topicName, leat.StringCodec(), changed, onePartition)
+		require.NoError(s, err)
+		require.ErrorIs(s, fixture.OnlyError(concatenate(s.ctx, reopened, 1)), failure)
+	})
+}
+
+func TestEraseReportsNoTombstonesOfGroups(t *testing.T) {
+	standalone(t, onePartition, func(s *site) {
+		s.append("ann", 0, "a")
+		s.process()
+		require.NoError(s, s.log.DeleteGroup(s.ctx, "g"))
+		result, err := s.log.Erase(s.ctx, nil)
+		require.NoError(s, err)
+		require.Empty(s, result.Tombstones)
+	})
+}
