@@ -35,6 +35,8 @@ const RowViewMax = 5 * time.Minute
 type KeyRange struct {
 	From, To []byte
 	Reverse  bool
+	// Wanted is about how many rows the reader will take, or 0 if that is unknown. It only sizes the store's first page.
+	Wanted int
 }
 
 // Contains reports whether key is in the range.

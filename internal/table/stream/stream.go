@@ -52,10 +52,13 @@ func New(t *table.Table, keys streamkey.Stream) (*Stream, error) {
 	return s, err
 }
 
+// usualEvents exceeds the length of most streams, so the store reads them with one iterator.
+const usualEvents = 32
+
 // from returns the keys of a version and all later ones.
 func (s *Stream) from(version int64) storetype.KeyRange {
 	from, to := s.keys.Bounds(version)
-	return storetype.KeyRange{From: from, To: to}
+	return storetype.KeyRange{From: from, To: to, Wanted: usualEvents}
 }
 
 // scanFrom describes the read of a version and all later ones.

@@ -32,7 +32,7 @@ func (t *Tx) peek(read engine.Read, visit func(storetype.Row) bool, following ..
 
 // peekVersion returns the version of the first stored row that a scan finds, or 0.
 func (t *Tx) peekVersion(scan engine.Read, following ...engine.Read) (version int64) {
-	scan.OnlyFirst = true
+	scan.OnlyFirst, scan.Keys.Wanted = true, 1
 	t.peek(scan, func(row storetype.Row) bool {
 		version = streamkey.Version(row.Key)
 		return false

@@ -2,8 +2,8 @@
 //
 // An event is a row of a table whose key shape ends with the fields Version and LeatRoute:
 //
-//	event key    | stream's key, as in a tuple               | version, 8 bytes | route, 7 bytes |
-//	marker key   | SHA-256 of the stream's key, in hex, 00 01 | version 0        | route, 7 bytes |
+//	event key    | stream's key, as in a tuple                           | version, 8 bytes | route, 7 bytes |
+//	marker key   | "deleted:", SHA-256 of the stream's key in hex, 00 01 | version 0        | route, 7 bytes |
 //
 // The version is stored as by IntCodec[int64]. The route gives the whole key the murmur2 hash of the stream's key. Kafka's
 // default partitioner therefore puts a stream where its key would be in any topic of the same size, and nothing that places keys

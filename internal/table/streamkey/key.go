@@ -14,8 +14,10 @@ const (
 	versionBytes = 8
 	suffixBytes  = versionBytes + recordbatch.RouteBytes
 	signBit      = 1 << 63
-	// markerKeyBytes counts the digest in hexadecimal, the end of that string, and the suffix.
-	markerKeyBytes = 2*sha256.Size + 2 + suffixBytes
+	// markerPrefix keeps a partition's markers together. Each call looks for one, and so finds their few blocks in the cache.
+	markerPrefix = "deleted:"
+	// markerKeyBytes counts the prefix, the digest in hexadecimal, the end of that string, and the suffix.
+	markerKeyBytes = len(markerPrefix) + 2*sha256.Size + 2 + suffixBytes
 )
 
 // Stream makes the keys of one stream's rows.
@@ -36,7 +38,7 @@ func (s Stream) Bounds(version int64) (from, to []byte) {
 // MarkerKey returns the key of the stream's marker.
 func (s Stream) MarkerKey() []byte {
 	digest := sha256.Sum256(s.name)
-	text := hex.AppendEncode(make([]byte, 0, 2*sha256.Size), digest[:])
+	text := hex.AppendEncode(append(make([]byte, 0, markerKeyBytes), markerPrefix...), digest[:])
 	prefix := keyshape.AppendString(make([]byte, 0, markerKeyBytes), text)
 	return s.hash.AppendRoute(withVersion(prefix, 0))
 }
