@@ -53,12 +53,10 @@ func (r *run) copiedDeletions(p *localPartition) (map[queuedStream]int64, error)
 	}
 	found := make(map[queuedStream]int64)
 	err := r.o.Store.VisitJobCopies(p.At.ID(), func(group string, job *queue.Record) error {
-		if job.Value == nil { // a worker must still learn of that deletion
-			return nil
-		}
 		key, version, err := format.Split(job.Key)
-		if err != nil {
-			return err
+		isEvent := err == nil && job.Value != nil // a redrive can bring any record, and a worker must still learn of a deletion
+		if !isEvent {
+			return nil
 		}
 		deleted, err := streamcopy.LastDeletion(p.replica, format.Stream(key).MarkerKey())
 		if version < deleted {
