@@ -71,6 +71,31 @@ func (s *leatStreams) loadChunk(events []streamEvent) error {
 	return nil
 }
 
+// importStreams writes whole streams in the order of their keys, which needs few compactions.
+func (s *leatStreams) importStreams(keys []string, values []Event) error {
+	var loaders errgroup.Group
+	loaders.SetLimit(leatLoaders)
+	written := 0
+	for chunk := range slices.Chunk(slices.Sorted(slices.Values(keys)), leatLoadEvents/streamLength) {
+		events := make([][]byte, len(chunk)*streamLength)
+		for i := range events {
+			events[i] = values[written%len(values)].Value
+			written++
+		}
+		loaders.Go(func() error {
+			return s.log.Update(context.Background(), func(tx *leat.Tx) error {
+				for i, key := range chunk {
+					if _, err := s.streams.AppendTx(tx, key, 0, events[i*streamLength:][:streamLength]...); err != nil {
+						return err
+					}
+				}
+				return nil
+			})
+		})
+	}
+	return loaders.Wait()
+}
+
 func (s *leatStreams) append(e streamEvent) (int64, error) {
 	version, err := s.streams.Append(context.Background(), e.key, e.position, e.value)
 	if errors.Is(err, leat.ErrConflict) {

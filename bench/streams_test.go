@@ -91,13 +91,13 @@ func BenchmarkStreams(b *testing.B) {
 	}
 	for _, system := range streamSystems {
 		b.Run("events=1x/system="+system, func(b *testing.B) {
-			f := fillStreams(b, system, streams)
+			f := fillStreams(b, system, streams, 0)
 			f.measureReads(b)
 			f.use(b, func(store streamStore) { f.measureAppends(b, store) })
 		})
 	}
 	b.Run("events=10x/system=leat", func(b *testing.B) {
-		fillStreams(b, "leat", 10*streams).measureReads(b)
+		fillStreams(b, "leat", 10*streams, 9*streams).measureReads(b)
 	})
 }
 
@@ -110,8 +110,9 @@ type filledStreams struct {
 	positions []int64
 }
 
-// fillStreams writes streams of streamLength events into a new directory, and reports its size.
-func fillStreams(b *testing.B, system string, streams int) *filledStreams {
+// fillStreams writes streams of streamLength events into a new directory, and reports its size. The first streams, as many as
+// imported, are written in bulk, which only leat supports.
+func fillStreams(b *testing.B, system string, streams, imported int) *filledStreams {
 	f := &filledStreams{
 		streamConfig: streamConfig{System: system, Dir: dataDir(b), Partitions: partitions(b), Filling: true},
 		values:       OrderEvents(distinctEvents),
@@ -122,7 +123,10 @@ func fillStreams(b *testing.B, system string, streams int) *filledStreams {
 	}
 	begin := time.Now()
 	f.use(b, func(store streamStore) {
-		for first := 0; first < streams; first += activeStreams {
+		if imported > 0 {
+			must(b, store.(*leatStreams).importStreams(f.keys[:imported], f.values))
+		}
+		for first := imported; first < streams; first += activeStreams {
 			f.fillRange(b, store, first, min(first+activeStreams, streams))
 		}
 		awaitCompactions(b)

@@ -19,7 +19,7 @@ func main() {
 	only := flag.String("only", "", "run only the workloads whose name (section/workload) matches this `regexp`")
 	renderOnly := flag.Bool("render", false, "run nothing, and rewrite the tables from the saved samples")
 	short := flag.Bool("short", false, "run the smallest sizes as a smoke test, and leave the pages unchanged")
-	timeout := flag.Duration("timeout", 90*time.Minute, "limit for all workloads together, excluding compilation")
+	timeout := flag.Duration("timeout", 2*time.Hour, "limit for all workloads together, excluding compilation")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

@@ -19,8 +19,8 @@ import (
 
 // These limits keep a process that hangs from using up the time of the other workloads.
 const (
-	benchmarkTimeout = 3 * time.Minute // one round of one Go benchmark
-	wireTimeout      = 6 * time.Minute // all rounds and systems
+	benchmarkTimeout = 3 * time.Minute  // one round of one Go benchmark
+	wireTimeout      = 12 * time.Minute // all rounds and systems
 )
 
 // machineFile is the file, among the samples, that describes the machine of the latest run.

@@ -96,6 +96,20 @@ func spaceHeadline(system string) row {
 	return r
 }
 
+// streamAppendHeadline returns a row of the README that compares leat with the peer that appends fastest.
+func streamAppendHeadline() row {
+	r := newRow("Event streams: appends of 64 callers", streams, "appends/s", "jetstream-fsync")
+	r.suffix = "/s"
+	return r
+}
+
+// streamReadHeadline returns a row of the README that compares leat with the peer that reads fastest.
+func streamReadHeadline() row {
+	r := newRow("Event streams: reading 20 events", streams, "read-ns", "sqlite").dividedBy(1e6)
+	r.suffix = " ms"
+	return r
+}
+
 // aggregateRow returns a row that compares an aggregate with Kafka Streams.
 func aggregateRow(label, peer, suffix string) row {
 	r := newRow(label, "Aggregate/rows=6k", rate, "kafka")
@@ -215,6 +229,8 @@ func tables() []table {
 			latencyHeadline("Embedded: latency", sync1, "jetstream-tuned"),
 			latencyHeadline("Embedded: latency with `AcksLeader`", sync1, "jetstream-tuned").on("leat-acks1"),
 			aggregateRow("Embedded: aggregates", "Kafka Streams, exactly once, no fsync", "/s"),
+			streamAppendHeadline(),
+			streamReadHeadline(),
 			spaceHeadline("sqlite"),
 			spaceHeadline("jetstream-s2"),
 			throughputHeadline("Kafka protocol: throughput", wireProduce1KiB, "disk"),
