@@ -66,11 +66,6 @@ func (s *Stream) scanFrom(version int64) engine.Read {
 	return engine.Read{Kind: engine.ReadRows, In: s.partition.At, Keys: s.from(version)}
 }
 
-// lookUp describes the read of one version.
-func (s *Stream) lookUp(version int64) engine.Read {
-	return engine.RowRead(s.partition.At, s.keys.Key(version))
-}
-
 func (s *Stream) lookUpMarker() engine.Read { return engine.RowRead(s.partition.At, s.markerKey) }
 
 func (s *Stream) record(row storetype.Row) engine.Record {
