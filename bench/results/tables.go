@@ -106,7 +106,7 @@ func streamAppendHeadline() row {
 // streamReadHeadline returns a row of the README that compares leat with the peer that reads fastest.
 func streamReadHeadline() row {
 	r := newRow("Event streams: reading 20 events", streams, "read-ns", "sqlite").dividedBy(1e6)
-	r.suffix = " ms"
+	r.peers[0].label, r.suffix = "SQLite with fsync", " ms"
 	return r
 }
 

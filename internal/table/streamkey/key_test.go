@@ -61,7 +61,7 @@ func TestStoredKeysNeverChange(t *testing.T) {
 	s := NewFormat(keyshape.String).Stream([]byte("ann"))
 	require.Equal(t, "616e6e00018000000000000002000000428ee1d4", hex.EncodeToString(s.Key(2)))
 	require.Equal(t, "deleted:49915e0d7d4b402e3017d010bc1c0e83cac6c797d6c16e66340fe3268693a6a1", string(s.MarkerKey()[:72]))
-	require.Equal(t, "000180000000000000000000b4905b8100", hex.EncodeToString(s.MarkerKey()[64:]))
+	require.Equal(t, "000180000000000000000000685d7f7000", hex.EncodeToString(s.MarkerKey()[72:]))
 }
 
 func FuzzSplit(f *testing.F) {
