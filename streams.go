@@ -195,7 +195,8 @@ func (s *Streams[K, V]) Read(ctx context.Context, key K, after int64) iter.Seq2[
 // ReadTx is Read in a transaction, and sees its earlier appends. If the stream changes before the commit, the transaction's
 // function runs again.
 func (s *Streams[K, V]) ReadTx(tx *Tx, key K, after int64) iter.Seq2[Event[K, V], error] {
-	return readEach(tx, s.events(key, after, func(of *stream.Stream, yield stream.Yield) error { return of.In(txOf(tx)).Read(after, yield) }))
+	read := func(of *stream.Stream, yield stream.Yield) error { return of.In(txOf(tx)).Read(after, yield) }
+	return readEach(tx, s.events(key, after, read))
 }
 
 // Follow is like Read, but then blocks for each further event and deletion. It may skip events that have been deleted. An error,

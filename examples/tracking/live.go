@@ -32,7 +32,7 @@ func (s *shop) serveEvents(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	err = s.follow(w, r, int64(after))
 	if _, ahead := errors.AsType[*leat.VersionError](err); ahead {
-		// The browser has events that the Log lacks, as after a restore. An error status would stop it for good, so start again.
+		// The browser has events that the Log lacks, as after a restore. An error status would stop it permanently, so start again.
 		fmt.Fprint(w, "id: 0\nevent: reset\ndata: null\n\n")
 		err = s.follow(w, r, 0)
 	}

@@ -98,7 +98,8 @@ func (a *Admin) Change(ctx context.Context, req *queueapi.Request, authorize que
 
 // CancelEvents cancels a queue's jobs for the events of a stream that precede a version. p is the stream's partition.
 func (a *Admin) CancelEvents(ctx context.Context, group string, p *catalog.Partition, stream []byte, beforeVersion int64) (err error) {
-	x := &selection{Admin: a, Request: &queueapi.Request{Op: queueapi.CancelJobs, Group: group, Key: stream}, beforeVersion: beforeVersion}
+	req := &queueapi.Request{Op: queueapi.CancelJobs, Group: group, Key: stream}
+	x := &selection{Admin: a, Request: req, beforeVersion: beforeVersion}
 	s := &source{position{Topic: p.Topic.Name, Partition: p.Number}, p}
 	for done := false; !done && err == nil; {
 		done, err = x.step(ctx, s)

@@ -1,7 +1,7 @@
 // Package stream keeps event streams in the rows of a table. Package streamkey has the stored form.
 //
 // Let D be the version of a stream's latest deletion, or 0. The stream has a row for each version from D+1 to its last, and for no
-// higher one. A missing row in between is a gap, which only a salvage or a mirror's filter can leave.
+// higher one. A missing row in between is a gap, which only a salvage or a mirror that has skipped records can leave.
 //
 // A deletion stores D in the marker, which hides the history. It then deletes the older rows in ascending order, in as many
 // transactions as that takes, and ends with its announcement (delete.go). Nothing is appended until the row D-1 is gone, so no
