@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine/sharetype"
+	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -34,6 +35,8 @@ func (c *coder) layout(p any) bool {
 		c.fields(&v.Member.ID, &v.MaxRecords, &v.MaxBytes, &v.Suspect, &v.NextLock, &v.Acks, &v.Leave)
 	case *sharetype.Result:
 		c.fields(&v.AckErrs, &v.Deliveries, &v.Unreceived, &v.ReadErr, &v.More, &v.Suspects)
+	case *storetype.KeyRange:
+		c.fields(&v.From, &v.To, &v.Reverse)
 	case *queueapi.Request:
 		c.fields(&v.Op, &v.Group, &v.State, &v.Page, &v.Limit, &v.Key, &v.All, &v.Job, &v.At, &v.Topic, &v.Schedule)
 	case *queueapi.Response:

@@ -35,7 +35,7 @@ const RowViewMax = 5 * time.Minute
 type KeyRange struct {
 	From, To []byte
 	Reverse  bool
-	// Wanted is about how many rows the reader will take, or 0 if that is unknown. It only sizes the store's first page.
+	// Wanted is about how many rows the reader will take, or 0 if that is unknown. It only sizes the local store's first page.
 	Wanted int
 }
 
