@@ -2,6 +2,7 @@ package bench
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
@@ -23,6 +24,7 @@ const (
 	// streamWarmUp precedes each measurement, and streamPeriod is its duration.
 	streamWarmUp = 2 * time.Second
 	streamPeriod = 10 * time.Second
+	streamRounds = 3
 )
 
 // errStreamMoved is returned for an append to a stream that is not at the expected position.
@@ -82,42 +84,59 @@ func streamKey(stream int) string {
 	return string(RandomUUID(rand.New(rand.NewPCG(7, uint64(stream)))))
 }
 
-// BenchmarkStreams fills a system with event streams once, and then measures its disk space, reads and appends.
-// With events=10x, it omits the appends. An operation is the whole run, so use -benchtime 1x.
+// BenchmarkStreams fills each system with event streams once. It then measures their reads, and finally their appends, in rounds in
+// which the systems alternate. With events=10x, it omits the appends. An operation is a whole measurement, so use -benchtime 1x.
 func BenchmarkStreams(b *testing.B) {
 	streams := envInts(b, envEvents, scaled(2_000_000))[0] / streamLength
 	if streams < eventCallers {
 		b.Fatalf("%s must be at least %d, for one stream per caller", envEvents, eventCallers*streamLength)
 	}
-	for _, system := range streamSystems {
-		b.Run("events=1x/system="+system, func(b *testing.B) {
-			f := fillStreams(b, system, streams, 0)
-			f.measureReads(b)
-			f.use(b, func(store streamStore) { f.measureAppends(b, store) })
+	var stores []*filledStreams
+	fill := func(times int, system string) {
+		f := &filledStreams{name: fmt.Sprintf("events=%dx/system=%s", times, system)}
+		f.streamConfig = streamConfig{System: system, Dir: dataDir(b), Partitions: partitions(b), Filling: true}
+		b.Run(f.name, func(b *testing.B) {
+			f.fill(b, times*streams, (times-1)*streams)
+			stores = append(stores, f)
 		})
 	}
-	b.Run("events=10x/system=leat", func(b *testing.B) {
-		fillStreams(b, "leat", 10*streams, 9*streams).measureReads(b)
-	})
+	for _, system := range streamSystems {
+		fill(1, system)
+	}
+	small := len(stores)
+	fill(10, "leat")
+	alternate(b, stores, (*filledStreams).measureReads)
+	alternate(b, stores[:small], (*filledStreams).measureAppends)
+}
+
+// alternate measures each store in each round, so that a change of the machine's speed affects them all.
+func alternate(b *testing.B, stores []*filledStreams, measure func(*filledStreams, *testing.B)) {
+	for range streamRounds {
+		for _, f := range stores {
+			b.Run(f.name, func(b *testing.B) {
+				measure(f, b)
+				b.ReportMetric(0, "ns/op")
+			})
+			syscall.Sync()
+		}
+	}
 }
 
 // filledStreams is the directory of a store, with what its writers know.
 type filledStreams struct {
 	streamConfig
+	name   string // of the benchmark
 	values []Event
 	keys   []string
 	// positions holds the position of each stream. Only the caller that owns a stream accesses its element.
 	positions []int64
 }
 
-// fillStreams writes streams of streamLength events into a new directory, and reports its size. The first streams, as many as
+// fill writes streams of streamLength events into the empty directory, and reports its size. The first streams, as many as
 // imported, are written in bulk, which only leat supports.
-func fillStreams(b *testing.B, system string, streams, imported int) *filledStreams {
-	f := &filledStreams{
-		streamConfig: streamConfig{System: system, Dir: dataDir(b), Partitions: partitions(b), Filling: true},
-		values:       OrderEvents(distinctEvents),
-		positions:    make([]int64, streams),
-	}
+func (f *filledStreams) fill(b *testing.B, streams, imported int) {
+	f.values = OrderEvents(distinctEvents)
+	f.positions = make([]int64, streams)
 	for stream := range streams {
 		f.keys = append(f.keys, streamKey(stream))
 	}
@@ -141,7 +160,6 @@ func fillStreams(b *testing.B, system string, streams, imported int) *filledStre
 	must(b, err)
 	b.ReportMetric(float64(space)/float64(streams*streamLength), "disk-B/record")
 	b.ReportMetric(0, "ns/op")
-	return f
 }
 
 // fillRange writes the streams [first, end), one event of each in turn.
@@ -161,20 +179,23 @@ func (f *filledStreams) fillRange(b *testing.B, store streamStore, first, end in
 	}
 }
 
-func (f *filledStreams) measureAppends(b *testing.B, store streamStore) {
+func (f *filledStreams) measureAppends(b *testing.B) {
 	measure := func(unit string, appendEvent func(streamEvent) (int64, error)) {
 		f.appendFor(b, streamWarmUp, len(f.keys), appendEvent)
 		begin := time.Now()
 		appends := f.appendFor(b, streamPeriod, len(f.keys), appendEvent)
 		b.ReportMetric(float64(appends)/time.Since(begin).Seconds(), unit)
 	}
-	measure("appends/s", store.append)
-	switch store := store.(type) {
-	case *sqliteStreams:
-		measure("grouped-appends/s", store.appendInGroup)
-	case *leatStreams:
-		f.measureFollowers(b, store)
-	}
+	f.use(b, func(store streamStore) {
+		awaitCompactions(b)
+		measure("appends/s", store.append)
+		switch store := store.(type) {
+		case *sqliteStreams:
+			measure("grouped-appends/s", store.appendInGroup)
+		case *leatStreams:
+			f.measureFollowers(b, store)
+		}
+	})
 }
 
 // appendFor appends to random ones of the first streams for a period, and returns the number of appends.

@@ -19,7 +19,7 @@ func TestTableMarkdown(t *testing.T) {
 	s.parse(`goos: linux
 # warm-up: BenchmarkA/system=leat	1	1e+09 records/s
 BenchmarkA/system=leat-2   	  100	 33086 ns/op	 30000 records/s
-BenchmarkA/system=leat-2   	  100	 33086 ns/op	 10000 records/s
+BenchmarkA/system=leat#01-2   	  100	 33086 ns/op	 10000 records/s
 BenchmarkA/system=leat-2   	  100	 33086 ns/op	 2.5e+06 records/s
 BenchmarkA/system=kafka-flush	1	7000 records/s
 BenchmarkA/system=kafka-flush	1	9000 records/s

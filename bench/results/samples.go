@@ -56,8 +56,8 @@ func loadSamples(dir string, workloads []workload) (*samples, error) {
 	return s, nil
 }
 
-// resultLine matches a name, the optional GOMAXPROCS suffix, the iterations, and value-unit pairs.
-var resultLine = regexp.MustCompile(`(?m)^Benchmark(\S+?)(?:-\d+)?[ \t]+\d+[ \t]+(.+)$`)
+// resultLine matches a name, the optional suffixes for a repeated name and for GOMAXPROCS, the iterations, and value-unit pairs.
+var resultLine = regexp.MustCompile(`(?m)^Benchmark(\S+?)(?:#\d+)?(?:-\d+)?[ \t]+\d+[ \t]+(.+)$`)
 
 // parse adds the results in text, which is in Go's benchmark format.
 func (s *samples) parse(text string) {

@@ -131,8 +131,7 @@ func workloads() []workload {
 			on(kvIncrement1, "leat", "jetstream", "jetstream-fsync", "bbolt"),
 			on(kvIncrement64, "leat", "jetstream", "jetstream-fsync", "bbolt", "bbolt-batch"))},
 
-		{name: "streams/peers", rounds: 1, benchtime: "1x", timeout: 10 * time.Minute, benchmarks: on(streams, "leat", "sqlite", "jetstream-fsync")},
-		{name: "streams/ten-times", rounds: 1, benchtime: "1x", timeout: 30 * time.Minute, benchmarks: onLeat(tenTimesStreams)},
+		{name: "streams/all", rounds: 1, benchtime: "1x", timeout: 40 * time.Minute, benchmarks: []string{"Streams"}}, // runs its own rounds
 
 		{name: "kafka/produce-consume", rounds: 3, wire: "-only stream,sync,acks1 -systems leat,leat-rights,kfake,kafka,kafka-flush"},
 		{name: "kafka/beside-bulk", rounds: 3, wire: "-only beside-bulk -systems leat,kafka-flush"},
