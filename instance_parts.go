@@ -276,6 +276,9 @@ func (in *instance) initQueues(e engine.Engine) {
 		Calls:     in.calls,
 		Logger:    in.cfg.Logger,
 		Consumers: in.consumerEnv(),
+		IsDeletedEvent: func(ctx context.Context, p *catalog.Partition, key []byte) (bool, error) {
+			return stream.IsDeleted(ctx, in.tables.Of(p.Topic), p, key)
+		},
 	})
 }
 

@@ -33,7 +33,7 @@ var (
 	ErrRunning = errors.New("mirror: already running")
 )
 
-var errNotInStream = errors.New("it does not continue an event stream of the target; append to each stream, and delete it, in only one Log")
+var errNotInStream = errors.New("it does not continue its event stream in the target; both Logs have changed that stream, or the source was restored")
 
 // RecordError means that a partition is paused before a record that the target rejects or would not keep, or for which
 // [Config.Map] fails. The mirror keeps retrying that record.

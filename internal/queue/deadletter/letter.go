@@ -29,6 +29,8 @@ const (
 	originalHeaderPrefix = headerPrefix + "original."
 	// topicIDHeader has the id of the job's topic, in a queue's letter without a copy of its record.
 	topicIDHeader = headerPrefix + "topic.id"
+	// eventHeader marks a queue's letter of an event of a stream, as opposed to a deletion. It has no value.
+	eventHeader = headerPrefix + "event"
 )
 
 // TooLargeMessage is logged for a dead letter whose copy of the record did not fit.
@@ -90,6 +92,8 @@ func header(letter engine.Record, key string) []byte {
 }
 
 func isCopyHeader(h recordbatch.RecordHeader) bool { return h.Key == queue.DeadCopyHeader }
+
+func isEventHeader(h recordbatch.RecordHeader) bool { return h.Key == eventHeader }
 
 func isLetterHeader(key string) bool {
 	return strings.HasPrefix(key, headerPrefix) || key == queue.DeadCopyHeader

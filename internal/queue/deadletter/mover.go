@@ -37,6 +37,8 @@ type Options struct {
 	Logger  *slog.Logger
 	// Consumers is for reading the records that dead letters refer to.
 	Consumers consume.Env
+	// IsDeletedEvent reports whether the event with a record key has been deleted. The topic of p has event streams.
+	IsDeletedEvent func(ctx context.Context, p *catalog.Partition, key []byte) (bool, error)
 }
 
 // Mover moves jobs to dead letter topics and back. It is safe for concurrent use, and needs no closing.
@@ -89,6 +91,9 @@ func (m *Mover) Move(ctx context.Context, group string, from base.TopicPartition
 			letter := New(cfg.DeadLetterTopic, group, r, d, withCopy && !isEvent)
 			if !withCopy || isEvent {
 				letter.Headers = append(letter.Headers, recordbatch.RecordHeader{Key: topicIDHeader, Value: []byte(t.ID.String())})
+			}
+			if isEvent {
+				letter.Headers = append(letter.Headers, recordbatch.RecordHeader{Key: eventHeader})
 			}
 			return tx.Produce(1, func(int) *engine.Record { return &letter })
 		})

@@ -2,8 +2,11 @@ package deadletter
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/sharetype"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
@@ -27,16 +30,37 @@ func (r refusal) Error() string { return string(r) }
 
 func (r refusal) Unwrap() error { return queue.ErrJobState }
 
-// readOriginal completes a job whose letter has no copy of its record. topicID is that of the letter's header.
-func (r *redrive) readOriginal(ctx context.Context, j *job, topicID string) error {
+// readOriginal completes a job whose letter has no copy of its record.
+func (r *redrive) readOriginal(ctx context.Context, j *job, letter engine.Record) error {
 	low, end, err := j.home.LeaderBounds(ctx)
 	if err != nil {
 		return err
 	}
-	recreated := topicID != j.home.Topic.ID.String() // the offset belongs to another record
-	if recreated || j.id.Offset < low || j.id.Offset >= end {
+	recreated := string(header(letter, topicIDHeader)) != j.home.Topic.ID.String() // the offset belongs to another record
+	if recreated || j.id.Offset >= end {
 		return errNoRecord
 	}
+	err = errNoRecord
+	if j.id.Offset >= low {
+		err = r.readRecord(ctx, j)
+	}
+	if !j.home.Topic.HasStreams() || !slices.ContainsFunc(letter.Headers, isEventHeader) {
+		return err
+	}
+	// A deleted event must not run after the job of its deletion. It can still be in the log, and only a deletion removes it there.
+	isDeleted := errors.Is(err, errNoRecord)
+	if err == nil {
+		isDeleted, err = r.m.o.IsDeletedEvent(ctx, j.home, j.record.Key)
+	}
+	if isDeleted {
+		j.home = nil
+		return nil
+	}
+	return err
+}
+
+// readRecord sets the record of a job, or returns errNoRecord.
+func (r *redrive) readRecord(ctx context.Context, j *job) error {
 	opts := consume.DefaultOptions()
 	opts.FetchBytes = 1
 	c := consume.New(r.m.o.Consumers, opts)

@@ -200,7 +200,7 @@ func (r *redrive) run(ctx context.Context) (err error) {
 type job struct {
 	letter queue.Delivery
 	id     queueapi.JobID
-	// home is nil for a letter of another queue that shares the dead letter topic. This queue only passes it.
+	// home is nil for a letter that this queue only passes: that of a deleted event, or of another queue that shares the dead letter topic.
 	home   *catalog.Partition
 	record queue.Record
 }
@@ -264,7 +264,7 @@ func (r *redrive) jobOf(ctx context.Context, d *queue.Delivery) (*job, error) {
 			engine.ErrUnknownPartition, r.group, j.id.Topic, j.id.Partition)
 	}
 	if !slices.ContainsFunc(letter.Headers, isCopyHeader) {
-		return j, r.readOriginal(ctx, j, string(header(letter, topicIDHeader)))
+		return j, r.readOriginal(ctx, j, letter)
 	}
 	j.setRecord(letter.Key, letter.Value, described.Headers)
 	return j, nil

@@ -86,14 +86,32 @@ func isFirstOrNext(previous, key []byte) bool {
 }
 
 func jumpAt(ctx context.Context, t *table.Table, p *catalog.Partition, row storetype.Row) (jump, error) {
-	key, version, err := t.Topic.Streams().Split(row.Key)
-	if err != nil {
-		return jump{}, catalog.PartitionError(t.Topic.Name, p.Number, err)
-	}
-	s, err := New(t, t.Topic.Streams().Stream(key))
+	s, err := ofEvent(t, p, row.Key)
 	if err != nil {
 		return jump{}, err
 	}
 	state, err := s.State(ctx)
-	return jump{stream: s, version: version, offset: row.Offset, deleted: state.Deleted}, err
+	return jump{stream: s, version: streamkey.Version(row.Key), offset: row.Offset, deleted: state.Deleted}, err
+}
+
+// IsDeleted reports whether the event with a record key in p has been deleted.
+func IsDeleted(ctx context.Context, t *table.Table, p *catalog.Partition, eventKey []byte) (bool, error) {
+	s, err := ofEvent(t, p, eventKey)
+	if err != nil {
+		return false, err
+	}
+	state, err := s.State(ctx)
+	if err != nil {
+		return false, err
+	}
+	return streamkey.Version(eventKey) < state.Deleted, nil
+}
+
+// ofEvent returns the stream of the event with a record key in p.
+func ofEvent(t *table.Table, p *catalog.Partition, eventKey []byte) (*Stream, error) {
+	key, _, err := t.Topic.Streams().Split(eventKey)
+	if err != nil {
+		return nil, catalog.PartitionError(t.Topic.Name, p.Number, err)
+	}
+	return New(t, t.Topic.Streams().Stream(key))
 }

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/leatlog/leat/internal/engine/storetype"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -38,24 +39,43 @@ func IsRepeated(f *streamkey.Format, r *recordbatch.Record, target Rows) (bool, 
 		return false, ErrNoCopy
 	}
 	s := f.Stream(key)
-	deleted, err := LastDeletion(target, s.MarkerKey())
-	if err != nil || version < deleted {
-		return true, err
+	marker, deleted, err := readMarker(target, s.MarkerKey())
+	if err != nil {
+		return false, err
 	}
 	stored, exists, err := target.Row(r.Key)
-	isAnnouncement := r.Value == nil
-	switch {
-	case err != nil:
+	if err != nil {
 		return false, err
-	case isAnnouncement && !exists: // it leaves no trace, so only a later event shows that it has been here
-		_, hasContinued, err := target.Row(s.Key(version + 1))
-		return hasContinued, err
+	}
+	isAnnouncement := r.Value == nil
+	var isRepeated bool
+	switch {
+	case isAnnouncement && (!exists || version < deleted): // it leaves no trace, so only a later event shows that it has been here
+		next, hasContinued, err := target.Row(s.Key(max(version, deleted) + 1))
+		if !hasContinued {
+			return version < deleted, err
+		}
+		isRepeated = precedes(r, next)
+	case version < deleted:
+		isRepeated = precedes(r, marker)
 	case !exists && version > deleted:
 		return false, nil
-	case exists && !isAnnouncement && bytes.Equal(stored.Value, r.Value):
-		return true, nil
+	default:
+		isRepeated = exists && !isAnnouncement && bytes.Equal(stored.Value, r.Value)
 	}
-	return false, fmt.Errorf("%w at version %d", ErrDiverged, version)
+	if !isRepeated {
+		return false, fmt.Errorf("%w at version %d", ErrDiverged, version)
+	}
+	return true, nil
+}
+
+// clockSkewMax is by how much the clocks of the nodes that write one stream may differ.
+const clockSkewMax = 5 * time.Second
+
+// precedes reports whether a copy can have been written before a row with a higher version. A newer copy is from a source that has
+// been restored from a backup, and so uses the version again.
+func precedes(r *recordbatch.Record, later storetype.Row) bool {
+	return r.Timestamp <= later.Timestamp+clockSkewMax.Milliseconds()
 }
 
 func isRepeatedMarker(r *recordbatch.Record, target Rows) (bool, error) {
@@ -73,9 +93,14 @@ func isRepeatedMarker(r *recordbatch.Record, target Rows) (bool, error) {
 
 // LastDeletion returns the version in a stream's marker, or 0 if it has none.
 func LastDeletion(rows Rows, markerKey []byte) (int64, error) {
-	marker, exists, err := rows.Row(markerKey)
-	if !exists {
-		return 0, err
+	_, deleted, err := readMarker(rows, markerKey)
+	return deleted, err
+}
+
+func readMarker(rows Rows, key []byte) (marker storetype.Row, deleted int64, err error) {
+	marker, exists, err := rows.Row(key)
+	if exists {
+		deleted, err = streamkey.DeletedAt(marker.Headers)
 	}
-	return streamkey.DeletedAt(marker.Headers)
+	return marker, deleted, err
 }

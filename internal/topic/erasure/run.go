@@ -121,6 +121,7 @@ func (r *run) run(ctx context.Context) (err error) {
 		func() error { return r.each(ctx, "compacting", r.compact) },
 		func() error { return r.cancelDeletedEvents(ctx) },
 		func() error { return r.dropStreamKeys(ctx) },
+		func() error { return r.cancelDeletedEvents(ctx) },
 		func() error {
 			return r.purge(ctx, db.PurgeOptions{Partitions: r.partitions, ReleaseLogs: releaseLogs, Report: r.report})
 		},

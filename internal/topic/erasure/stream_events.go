@@ -21,8 +21,11 @@ func (r *run) completeDeletions(ctx context.Context, p *localPartition) error {
 	return err
 }
 
-// cancelDeletedEvents cancels the jobs of each deleted stream of which a queue has copied an event, as it does for a retry. It runs
-// after the compaction, so that no further event can be copied.
+// cancelDeletedEvents cancels the jobs of each deleted stream of which a queue has copied an event, as it does for a retry.
+//
+// It runs before dropStreamKeys, because such a job can block the job of the deletion. It runs again afterwards: a running job has
+// no copy yet, and may have failed in between. A job that is still running keeps its queue from passing the deletion, whose
+// tombstone the run then reports.
 func (r *run) cancelDeletedEvents(ctx context.Context) error {
 	return r.report.Await(ctx, "canceling the jobs of deleted events", patience, func() (left []string, first error) {
 		for i := range r.local {

@@ -79,3 +79,65 @@ func TestDeadLetterHasNoCopyOfAnEvent(t *testing.T) {
 		require.ElementsMatch(s, []element{{2, ""}, {1, "b"}}, s.work(nil))
 	})
 }
+
+func TestRedriveDiscardsTheLetterOfADeletedEvent(t *testing.T) {
+	everywhere(t, onePartition, func(s *site) {
+		s.append("erased", 0, "bad")
+		s.append("deleted", 0, "bad")
+		s.append("kept", 0, "a", "bad")
+		require.Len(s, s.work(map[string]error{"bad": leat.Reject(errors.New("failed"))}), 1)
+		s.delete("erased")
+		require.Len(s, s.work(nil), 1)
+		s.erase()
+		s.delete("deleted")
+		require.Len(s, s.work(nil), 1)
+
+		sent, err := s.log.Redrive(s.ctx, "q")
+		require.NoError(s, err)
+		require.Equal(s, 1, sent)
+		require.Equal(s, []element{{2, "bad"}}, s.work(nil))
+		dead, _, err := s.log.Jobs(s.ctx, "q", leat.JobQuery{State: leat.JobDead})
+		require.NoError(s, err)
+		require.Empty(s, dead)
+	})
+}
+
+func TestRedriveDiscardsNoDeletion(t *testing.T) {
+	standalone(t, onePartition, func(s *site) {
+		require.NoError(s, s.log.AlterQueue(s.ctx, "q", func(c *leat.QueueConfig) { c.DeadLetterCopy = false }))
+		s.append("ann", 0, "a")
+		s.delete("ann")
+		s.work(map[string]error{"": leat.Reject(errors.New("failed"))})
+		require.Empty(s, s.erase())
+		require.ErrorIs(s, fixture.OnlyError(s.log.Redrive(s.ctx, "q")), leat.ErrJobState)
+	})
+}
+
+// The queue copies the event only when its first attempt fails, which is after the compaction.
+func TestEraseCancelsAJobThatFailsMeanwhile(t *testing.T) {
+	standalone(t, onePartition, func(s *site) {
+		s.append("ann", 0, "a")
+		ctx, cancel := context.WithCancel(s.ctx)
+		var worker sync.WaitGroup
+		defer worker.Wait()
+		defer cancel()
+		compacted := make(chan struct{})
+		worker.Go(func() {
+			_ = s.streams.Topic().Work(ctx, "q", func(_ context.Context, _ *leat.Job, e event) error { // the checks below show its work
+				if e.Tombstone {
+					return nil
+				}
+				<-compacted
+				return leat.Snooze(time.Hour)
+			}, leat.WithWorkers(2))
+		})
+		time.Sleep(time.Second)
+		s.delete("ann")
+		time.AfterFunc(5*time.Second, func() { close(compacted) })
+
+		require.Empty(s, s.erase())
+		jobs, _, err := s.log.Jobs(s.ctx, "q", leat.JobQuery{})
+		require.NoError(s, err)
+		require.Empty(s, jobs)
+	})
+}

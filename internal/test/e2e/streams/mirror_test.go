@@ -143,6 +143,41 @@ func TestMirrorLowersNoVersionOfItsTarget(t *testing.T) {
 	})
 }
 
+// restored returns a Log like a backup of the source from the time when the mirror had copied nothing.
+func restored(source *site) *site {
+	time.Sleep(time.Minute)
+	return newSite(source.T, leattest.New(source.T, quiet), onePartition)
+}
+
+func TestMirrorStopsAtAReusedVersionOfADeletedEvent(t *testing.T) {
+	withTarget(t, func(source, target *site) {
+		source.append("ann", 0, "a", "b", "c")
+		source.delete("ann")
+		require.NoError(source, mirrorOnce(source, target, mirrorConfig))
+		source = restored(source)
+		source.append("ann", 0, "new")
+		require.ErrorIs(source, mirrorOnce(source, target, mirrorConfig), kerr.PolicyViolation)
+	})
+}
+
+func TestMirrorStopsAtAReusedVersionOfADeletion(t *testing.T) {
+	withTarget(t, func(source, target *site) {
+		source.append("ann", 0, "a", "b")
+		source.delete("ann")
+		source.append("ann", 3, "c")
+		require.NoError(source, mirrorOnce(source, target, mirrorConfig))
+		source = restored(source)
+		source.append("ann", 0, "a")
+		source.delete("ann")
+		start := map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: topicName}: {Offset: 1}}
+		require.NoError(source, source.log.SetGroupOffsets(source.ctx, "leat-mirror.copy", start))
+		require.ErrorIs(source, mirrorOnce(source, target, mirrorConfig), kerr.PolicyViolation)
+
+		target.delete("ann")
+		require.NoError(source, mirrorOnce(source, target, mirrorConfig))
+	})
+}
+
 // The mirror needs several batches, and only the last one shows the conflict.
 func TestDeleteRemovesAnEventThatAMirrorHasHidden(t *testing.T) {
 	withTarget(t, func(source, target *site) {
