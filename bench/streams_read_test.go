@@ -4,7 +4,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -22,6 +26,7 @@ type streamReadRequest struct {
 
 // measureReads opens the closed store in a new process, which reads random streams one at a time.
 func (f *filledStreams) measureReads(b *testing.B) {
+	must(b, warmPageCache(f.Dir))
 	request, err := json.Marshal(streamReadRequest{f.streamConfig, len(f.keys), scaled(streamWarmUp), scaled(streamPeriod)})
 	must(b, err)
 	output, err := procs.Start(b, streamReaderChild, string(request)).Output()
@@ -31,6 +36,21 @@ func (f *filledStreams) measureReads(b *testing.B) {
 	for unit, value := range metrics {
 		b.ReportMetric(value, unit)
 	}
+}
+
+// warmPageCache reads the files below dir. The other systems' fills may have displaced them.
+func warmPageCache(dir string) error {
+	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.Type().IsRegular() {
+			return err
+		}
+		file, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(io.Discard, file)
+		return errors.Join(err, file.Close())
+	})
 }
 
 // runStreamReader is the main function of the child process. It prints its metrics as JSON.
