@@ -47,7 +47,8 @@ func (r *redrive) readOriginal(ctx context.Context, j *job, letter engine.Record
 	if !j.home.Topic.HasStreams() || !slices.ContainsFunc(letter.Headers, isEventHeader) {
 		return err
 	}
-	// A deleted event must not run after the job of its deletion. It can still be in the log, and only a deletion removes it there.
+	// A deleted event must not run after the job of its deletion. It stays in the log until a compaction, so a record that was
+	// found proves nothing. A missing one counts as deleted, although a salvage may have lost it: it cannot run in either case.
 	isDeleted := errors.Is(err, errNoRecord)
 	if err == nil {
 		isDeleted, err = r.m.o.IsDeletedEvent(ctx, j.home, j.record.Key)
