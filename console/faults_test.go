@@ -130,7 +130,8 @@ var (
 	explained = regexp.MustCompile(`(is|are|be) unknown|unknown number|Aborted:|up to \d+ record`) // matches no correct page
 	// alarms may say anything, because they cannot be mistaken for health. variable matches text
 	// that changes with time.
-	alarms   = regexp.MustCompile(`(?s)<ul class="troubles">.*?</ul>|<div id="gaps".*?</div>|"(end|unread)":"(The result is incomplete|Aborted:)[^\n]*`)
+	alarms = regexp.MustCompile(`(?s)<ul class="troubles">.*?</ul>|<div id="gaps".*?</div>|"(end|unread)":"(The result is incomplete|Aborted:)[^\n]*` +
+		`|Some data is unavailable[^<]*|<h2>Affected topics</h2>.*?</table>`)
 	variable = regexp.MustCompile(`(?s)<figure.*?</figure>|<header>.*?</header>|\d+ (s|min|h) ago|"(found|scanned|total)":\d+|"indexes":\[.*?]`)
 	clauses  = regexp.MustCompile(`<[^>]*>|, | with |\\n|[{}]|","`)
 )

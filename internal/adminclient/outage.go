@@ -66,7 +66,7 @@ func (c *Cluster) Outage(v Visibility) (o Outage) {
 	o.Advice = "Restart it. It catches up by itself. If it is lost permanently, add a node first; then drain and remove the lost one."
 	switch {
 	case !c.Quorum() || all.WithoutLeader > 0:
-		o.Verdict = "Some data is unavailable until the nodes that are down return. Keep their disks: they may have the only copy of some records."
+		o.Verdict = "Some data is unavailable. If nodes are down, bring them back, and keep their disks: they may have the only copy of some records."
 		o.Advice = "Restart it with its data directory, or repair the network. A drain cannot move partitions that have no leader."
 	case all.UnderReplicated == 0 && len(c.Unreachable) == 0:
 	case certain:
