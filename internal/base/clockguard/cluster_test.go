@@ -74,6 +74,12 @@ func (c *cluster) setClocks(skew time.Duration) {
 
 func (c *cluster) run(d time.Duration) {
 	c.poll()
+	c.pass(d)
+	c.poll()
+}
+
+// pass lets time pass without a poll.
+func (c *cluster) pass(d time.Duration) {
 	c.now = c.now.Add(d)
 	for _, n := range c.nodes {
 		if n.down {
@@ -82,7 +88,6 @@ func (c *cluster) run(d time.Duration) {
 			n.clock.Advance(d)
 		}
 	}
-	c.poll()
 }
 
 // requireAge checks the age of a timestamp on all running nodes.
@@ -110,6 +115,31 @@ func TestOneWrongClockChangesNoAge(t *testing.T) {
 		c.run(day)
 		c.requireAge(start, 34*day)
 		c.requireAge(stamp, 32*day)
+	}
+}
+
+func TestPauseDuringPollOfWrongClockChangesNoAge(t *testing.T) {
+	const pause = 8 * time.Hour
+	for _, skew := range []time.Duration{year, -year} {
+		for _, votesFirst := range []bool{true, false} {
+			c := newCluster(t)
+			n := c.nodes[0]
+			c.setClock(n, skew)
+			poll := n.poll
+			n.poll = func(all bool) Poll {
+				early := poll(all)
+				c.pass(pause)
+				if votesFirst {
+					return early
+				}
+				return poll(all)
+			}
+			n.renew(n.agreed.Load())
+			n.poll = poll
+
+			require.WithinDuration(t, c.now, n.Stamp(n.clock.Now()), Tolerance)
+			c.requireAge(start, pause)
+		}
 	}
 }
 

@@ -113,8 +113,14 @@ func (g *Guard) apply(p Poll, began int64, old *agreement) *agreement {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	own := g.voteLocked()
-	for i := range p.Votes { // each was cast at some time during the poll
-		p.Votes[i].Wall += max(0, min(own.Wall-p.Votes[i].Wall, g.steady-began))
+	// Each vote was cast at some time during the poll, which takes hours if the machine is paused. It counts as cast
+	// when it fits the expected time best. This node's clock may be wrong, so it gives that time only without an agreement.
+	expected := own.Wall
+	if old != nil && old.verified {
+		expected = old.at(g.steady)
+	}
+	for i := range p.Votes {
+		p.Votes[i].Wall += max(0, min(expected-p.Votes[i].Wall, g.steady-began))
 	}
 	a := agree(own, g.steady, p, old)
 
