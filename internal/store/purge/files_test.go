@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
@@ -88,7 +89,8 @@ func filesWith(t *testing.T, d *DB, text string) (found []string) {
 func TestRewriteBlobsCountsOnCompressionAsLastResort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const values, valueBytes = 100, 4000
-		d := openCompressing(t, pebble.DBCompressionBalanced)
+		// Without its assembly code, MinLZ leaves such a run of zeros uncompressed.
+		d := openCompressing(t, pebble.UniformDBCompressionSettings(block.SnappyCompression))
 		key := func(i int) []byte { return keys.Entry(keys.KindData, 1, base.Offset(i)) }
 		for i := range values {
 			require.NoError(t, d.Pebble.Set(key(i), fmt.Appendf(make([]byte, valueBytes), "value %d.", i), pebble.NoSync))
