@@ -20,7 +20,9 @@ import (
 // buildCLI returns the path of the program leat. It links faster without debug information.
 func buildCLI(t *testing.T) string {
 	program := filepath.Join(t.TempDir(), "leat")
-	output, err := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", program, "../../../cmd/leat").CombinedOutput()
+	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", program, "../../../cmd/leat")
+	build.Env = append(build.Environ(), "GOARCH=") // the command needs 64 bits, even if the test has 32
+	output, err := build.CombinedOutput()
 	require.NoError(t, err, "%s", output)
 	return program
 }
