@@ -386,11 +386,13 @@ func (c *Cluster) Stop(id int) {
 }
 
 // closeLog closes l. It ignores the errors that injected faults cause: a failed disk, group members
-// whose session has expired, and members and workers that cannot reach their coordinator or leader.
+// whose session has expired, members and workers that cannot reach their coordinator or leader, and
+// workers with a job that an interrupted transaction still holds.
 func closeLog(l *leat.Log) error {
 	err := l.Close()
 	_, noLeader := errors.AsType[*leat.LeaderError](err)
-	if noLeader || errors.Is(err, leat.ErrStorageFailed) || errors.Is(err, leat.ErrGroupNotAvailable) || errors.Is(err, leat.ErrMemberLost) {
+	lost := errors.Is(err, leat.ErrMemberLost) || errors.Is(err, leat.ErrLockLost)
+	if noLeader || lost || errors.Is(err, leat.ErrStorageFailed) || errors.Is(err, leat.ErrGroupNotAvailable) {
 		return nil
 	}
 	return err
