@@ -113,8 +113,9 @@ func (g *Guard) apply(p Poll, began int64, old *agreement) *agreement {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	own := g.voteLocked()
-	// Each vote was cast at some time during the poll, which takes hours if the machine is paused. It counts as cast
-	// when it fits the expected time best. This node's clock may be wrong, so it gives that time only without an agreement.
+	// A vote is older than this moment by up to the duration of the poll, which is hours if the machine was paused.
+	// Each vote therefore moves toward the expected time, by at most that duration. The last verified agreement
+	// predicts that time better than this node's clock, which may be wrong.
 	expected := own.Wall
 	if old != nil && old.verified {
 		expected = old.at(g.steady)
